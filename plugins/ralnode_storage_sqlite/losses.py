@@ -5,6 +5,7 @@ A read-only store cannot forget; it then remembers in memory what it must not se
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import Callable, Iterable, Sequence
 
@@ -24,6 +25,7 @@ class Losses:
         self._writer = writer
         self._on_lost = on_lost
         self._banned: set[BlockKey] = set()
+        self._lifting = asyncio.Lock()
 
     def without_banned(self, keys: Iterable[BlockKey]) -> list[BlockKey]:
         return [key for key in keys if key not in self._banned] if self._banned else list(keys)
@@ -34,6 +36,16 @@ class Losses:
 
     def is_banned(self, key: BlockKey) -> bool:
         return key in self._banned
+
+    async def lift_bans(self, keys: Iterable[BlockKey]) -> None:
+        """Before these are stored again, or the bad ones would be taken for them. Raises StorageError while they cannot be forgotten."""
+        async with self._lifting:  # a second caller must not take what the first one stores for the bad block
+            for piece in pieces([key for key in keys if key in self._banned], ROWS_PER_CHANGE):
+                places = await self._index.places(piece)
+                await self._writer.submit(
+                    QuarantineBlocks([Found(*each, "found bad earlier") for each in places.items()])
+                )
+                self._banned.difference_update(piece)
 
     def report(self, keys: Sequence[BlockKey]) -> None:
         if keys:

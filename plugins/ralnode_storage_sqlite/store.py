@@ -153,6 +153,8 @@ class SqliteStorage:
             raise StorageError(f"cannot store more than {UNACKNOWLEDGED_BYTES_MAX} B at once. Nothing was stored.")
         if blocks:
             opened = self._open
+            if opened.losses.has_banned:
+                await opened.losses.lift_bans([block.key for block in blocks])
             if staged:
                 opened.parts.ledger.cache.stages()
             await opened.evictor.make_room_for(

@@ -63,8 +63,8 @@ class Storage(Protocol):
         already is not written again, and cache becomes a copy; a linked one becomes a copy of its own. Raises StorageFullError
         before anything is written.
 
-        `staged`: as cache that stays for a day, until `keep` makes copies of it. Copies and cache that are here already stay what
-        they are, and stay here for a day, too; a linked block is stored, since its file may change.
+        `staged`: see above; `keep` makes copies of them. Copies and cache that are here already stay what
+        they are, and stay here for as long; a linked block is stored, since its file may change.
 
         `written` is called on the event loop once `blocks` will not be looked at again, which may be long before they are
         durable: a caller that keeps several puts under way may let go of the content then."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import sqlite3
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ import pytest
 
 from ralnode.api import Held, StorageError, StorageFullError
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
+from ralnode_storage_sqlite.transaction import Transaction
 
 Open = Callable[..., Awaitable[Any]]
 Faulty = Any
@@ -167,6 +169,26 @@ async def test_a_read_only_store_never_serves_what_it_found_bad(
         assert await store.get_many(keys_of([good, bad, linked])) == [good.data, None, None]
         assert await store.held(keys_of([good, bad, linked])) == [Held.COPY, Held.NO, Held.NO]
     assert sorted(lost) == sorted([bad.key, linked.key])
+
+
+async def test_a_block_that_was_found_bad_while_the_disk_was_full_can_be_stored_again(
+    open_store: Open, faulty_disk: Faulty, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def full(*_: object) -> None:
+        error = sqlite3.OperationalError("database or disk is full")
+        error.sqlite_errorcode = sqlite3.SQLITE_FULL
+        raise error
+
+    store, block = await open_store(disk=faulty_disk), make_block(1)
+    await store.put([block])
+    with monkeypatch.context() as patch:
+        patch.setattr(Transaction, "commit", full)
+        faulty_disk.fail("read", errno.EIO)
+        assert await store.get(block.key) is None
+        with pytest.raises(StorageFullError):
+            await store.put([block])
+    await asyncio.gather(store.put([block]), store.put([block]))
+    assert await store.get(block.key) == block.data
 
 
 async def test_a_cancelled_put_is_stored_whole_or_not_at_all_and_the_store_goes_on(open_store: Open) -> None:
