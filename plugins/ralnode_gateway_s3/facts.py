@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from email.utils import formatdate
 from typing import Final
 
 from ralnode.api import Facts, Item
+from ralnode.api.httpconditions import http_date
 from ralnode_gateway_s3.checksums import PREFIX as CHECKSUM
 
 META: Final = "x-amz-meta-"
@@ -36,7 +36,7 @@ def headers_of(item: Item, *, with_checksums: bool = False) -> dict[str, str]:
     facts = item.facts
     found = {
         "etag": f'"{facts.etag}"',
-        "last-modified": formatdate(facts.mtime_ms // 1000, usegmt=True),
+        "last-modified": http_date(facts.mtime_ms // 1000),
         "content-type": facts.content_type or "binary/octet-stream",
         "content-length": str(item.size_bytes),
         "accept-ranges": "bytes",

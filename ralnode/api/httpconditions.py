@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from email.utils import parsedate_to_datetime
+from email.utils import formatdate, parsedate_to_datetime
+from functools import lru_cache
 from typing import Literal
 
 from ralnode.api.roles.tree import Condition
@@ -36,6 +37,12 @@ def names(value: str, etag: str | None) -> bool:
 def etags_of(value: str) -> frozenset[str]:
     """Without quotes: S3 clients leave them out. `*` stays."""
     return frozenset(tag.strip().removeprefix("W/").strip('"') for tag in value.split(","))
+
+
+@lru_cache(maxsize=64)
+def http_date(unix_seconds: int) -> str:
+    """For `Date` and `Last-Modified`."""
+    return formatdate(unix_seconds, usegmt=True)
 
 
 def _is_newer(mtime_seconds: float | None, date: str | None) -> bool | None:

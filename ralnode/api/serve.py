@@ -10,8 +10,8 @@ import asyncio
 import ipaddress
 import socket
 import ssl
+import time
 from dataclasses import dataclass
-from email.utils import formatdate
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
@@ -20,6 +20,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from uvicorn.server import ServerState
 
 from ralnode.api.errors import LocalError
+from ralnode.api.httpconditions import http_date
 
 HEAD_BYTES_MAX: Final = 16 * 1024
 HEAD_SECONDS_MAX: Final = 10.0
@@ -92,19 +93,19 @@ class BoundedProtocol(HttpToolsProtocol):
     def data_received(self, data: bytes) -> None:
         if not self._is_in_body:
             end = data.find(b"\r\n\r\n") if self.takes_bodies else -1
-            self._head_bytes += len(data) if end < 0 else end
+            self._head_bytes += len(data) if end < 0 else end + 1
             if self._head_bytes > HEAD_BYTES_MAX:
                 self._refuse_head()
                 return
-            if self._deadline is None:
-                self._expect_head()
         super().data_received(data)
+        if self._head_bytes and not self._is_in_body and self._deadline is None:
+            self._expect_head()
 
     def on_headers_complete(self) -> None:
         self._forget_deadline()
         self._is_in_body = True
         self.url = self.url.replace(b"#", b"%23")  # part of the name; without it, DELETE /photos/#1 would mean /photos/
-        self.server_state.default_headers = [(b"date", formatdate(usegmt=True).encode())]
+        self.server_state.default_headers = [(b"date", http_date(int(time.time())).encode())]
         super().on_headers_complete()
 
     def on_message_complete(self) -> None:
