@@ -18,6 +18,7 @@ from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.names.looking import Looking, Seen
 from ralnode.names.rows import Kind, Row, decode_facts, folders_above, split
 from ralnode.node.blocks.finder import BlockFinder, Wanted
+from ralnode.node.blocks.recent import RecentFiles
 from ralnode.node.settings.options import suggest
 from ralnode.node.tree.keeper import Keeper
 from ralnode.node.tree.times import parse_time
@@ -34,6 +35,7 @@ class Reader:
         self._engine = engine
         self._keeper = keeper
         self._clock = clock
+        self._recent = RecentFiles()
 
     async def open(self, reference: str) -> Reading:
         """`NAME`, `NAME/path`, `NAME@TIME`, `CID`, `CID/path`; what exists as it is written goes first. Raises NotFoundError, UsageError,
@@ -105,7 +107,10 @@ class Reader:
     async def content(self, root: Root, start: int, size_bytes: int) -> AsyncGenerator[bytes, None]:
         """Of a file. One that is a single block is read at once, without looking what it is."""
         if cids.codec_of(root) == cids.RAW:
-            (data,) = await self._finder.get(Wanted(self._source_of(root), [root]))
+            data = self._recent.get(root)
+            if data is None:
+                (data,) = await self._finder.get(Wanted(self._source_of(root), [root]))
+                self._recent.put(root, data)
             yield data[start : start + size_bytes]
             return
         file = await self.dag(root, "", cids.to_text(root))
