@@ -70,9 +70,5 @@ class Buckets:
             raise S3Error("AccessDenied", f"The key {call.program.name} may not read the bucket {bucket}")
         if bucket == call.program.folder.partition("/")[0]:
             return  # `ralnode token add` has named it, so it is there without a file, too
-        try:
-            if (await self._tree.stat(bucket)).is_folder:
-                return
-        except NotFoundError:
-            pass
-        raise S3Error("NoSuchBucket", f"There is no folder {bucket!r} at the top of the pool")
+        if not await self._tree.is_folder(bucket):
+            raise S3Error("NoSuchBucket", f"There is no folder {bucket!r} at the top of the pool")

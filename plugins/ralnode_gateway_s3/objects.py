@@ -97,12 +97,12 @@ class Objects:
         about = {"etag": f'"{item.facts.etag}"', "x-amz-version-id": item.version}
         return Response(headers=about | call.body.checksums)
 
-    async def stage(self, call: Call) -> Staged:
+    async def stage(self, call: Call, *, is_part: bool = False) -> Staged:
         """The content of this request. Raises S3Error when it is damaged."""
         size_bytes = call.body.size_bytes or 0
         if size_bytes > _LARGE_BYTES and size_bytes > (await self._tree.room()).free_bytes:
             raise S3Error("XMinioStorageFull", "The pool has no room for it. Nothing was changed")
-        staged = await self._tree.stage(call.body.pieces())
+        staged = await self._tree.stage(call.body.pieces(), is_part=is_part)
         try:
             check_md5(call.asked.headers, staged.md5)
         except S3Error:

@@ -76,7 +76,7 @@ class Uploads:
         if not 1 <= number <= PARTS_MAX:
             raise S3Error("InvalidArgument", f"partNumber must be from 1 to {PARTS_MAX}")
         is_copy = "x-amz-copy-source" in call.asked.headers
-        staged = await (self._copied(call) if is_copy else self._objects.stage(call))
+        staged = await (self._copied(call) if is_copy else self._objects.stage(call, is_part=True))
         async with upload.turn:  # not while its parts become a file
             if upload.done or self._uploads.get(call.asked.query["uploadId"]) is not upload:
                 await self._tree.forget(staged)
@@ -100,7 +100,7 @@ class Uploads:
             spans = wanted_spans({"range": wanted}, source.size_bytes, "") or [Span(0, source.size_bytes)]
         except UnsatisfiableError as error:
             raise S3Error("InvalidRange", str(error)) from None
-        return await self._tree.stage(await self._tree.open(source, *spans[0]))
+        return await self._tree.stage(await self._tree.open(source, *spans[0]), is_part=True)
 
     async def complete(self, call: Call) -> Response:
         upload = self._find(call)

@@ -124,7 +124,7 @@ def add(writing: Writing, files: Sequence[NewFile], place: Place) -> Outcome:
     if place.mirrors or is_other:
         for name in left:
             writing.delete(name)
-    if "/" not in path or not has_options(writing, path):
+    if "/" not in path or not writing.has_options(entry_of(path)):
         writing.set_options(entry_of(path), place.copies, place.priority, origin)
     return Outcome(path, new, changed, same, len(left), replaced + (len(left) if place.mirrors or is_other else 0))
 
@@ -141,11 +141,6 @@ def _check_known(writing: Writing, named: Sequence[tuple[str, NewFile]]) -> None
     for name, file in named:
         if file.is_known and writing.table.db.execute(query, (file.content.root,)).fetchone() is None:
             raise RefusedError(f"{name} was deleted for good while it was added. Nothing was changed. Add it again")
-
-
-def has_options(writing: Writing, path: str) -> bool:
-    found = writing.table.db.execute("SELECT said FROM entries WHERE name = ?", (entry_of(path),)).fetchone()
-    return found is not None and found[0] > 0
 
 
 def _check(writing: Writing, place: Place, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]) -> None:

@@ -64,30 +64,31 @@ class Content:
     interior_bytes: int = 0
 
 
-def _with_date(unix_ms: int) -> int:
+def with_date(unix_ms: int) -> int:
     """The nearest time in the years 1 to 9999: programs are told dates, and there are no others."""
     return min(max(unix_ms, -62_135_596_800_000), 253_402_300_799_000)
 
 
 def encode_facts(facts: Facts) -> bytes:
     """Raises ValueError when it is too much."""
-    facts = replace(facts, mtime_ms=_with_date(facts.mtime_ms))
-    if facts == Facts(facts.mtime_ms):
-        return dagcbor.encode([facts.mtime_ms]) if facts.mtime_ms else b""
-    meta = [[name, value] for name, value in sorted(facts.meta.items())]
-    data = dagcbor.encode([facts.mtime_ms, facts.is_executable, facts.target, facts.content_type, facts.etag, meta])
+    mtime_ms, meta = with_date(facts.mtime_ms), [[name, value] for name, value in sorted(facts.meta.items())]
+    values = [mtime_ms, facts.is_executable, facts.target, facts.content_type, facts.etag, meta]
+    if not any(values[1:]):
+        return dagcbor.encode([mtime_ms]) if mtime_ms else b""
+    data = dagcbor.encode(values)
     if len(data) > FACTS_BYTES_MAX:
         raise ValueError(f"what is said about the file has more than {FACTS_BYTES_MAX} bytes")
-    decode_facts(data)  # what is written here must be good everywhere
+    _facts_of(values)  # what is written here must be good everywhere
     return data
 
 
 def decode_facts(data: bytes) -> Facts:
     """Raises ValueError."""
-    if not data:
-        return NO_FACTS
-    values = fields.array(dagcbor.decode(data), "the facts", 1)
-    mtime_ms = _with_date(fields.integer(values[0], "the time of change", NEVER, -NEVER))
+    return _facts_of(fields.array(dagcbor.decode(data), "the facts", 1)) if data else NO_FACTS
+
+
+def _facts_of(values: list[Any]) -> Facts:
+    mtime_ms = with_date(fields.integer(values[0], "the time of change", NEVER, -NEVER))
     if len(values) == 1:
         return Facts(mtime_ms)
     _, is_executable, target, content_type, etag, meta = fields.array(values, "the facts", 6)[:6]

@@ -65,6 +65,14 @@ class Names:
     def write(self, works: Sequence[Callable[[Writing], T]], now_ms: int) -> tuple[list[T | Exception], NamesChanged]:
         """Several changes with one wait for the disk. One that raises an error leaves nothing behind, and the others count; an error of the
         disk takes them all back. Raises LocalError."""
+        if len(works) == 1:  # a savepoint would copy every page that changes, soon into a temporary file
+            try:
+                result, changed = self.change(works[0], now_ms)
+                return [result], changed
+            except Exception as error:
+                if isinstance(error.__cause__, sqlite3.Error):
+                    raise
+                return [error], self._changed(Touched())
         results: list[T | Exception] = []
         touched = Touched()
         with self._transaction():
@@ -88,10 +96,11 @@ class Names:
 
     def change(self, work: Callable[[Writing], T], now_ms: int) -> tuple[T, NamesChanged]:
         """One change. Raises what `work` raises; then nothing was changed."""
-        (result,), changed = self.write([work], now_ms)
-        if isinstance(result, Exception):
-            raise result
-        return result, changed
+        with self._transaction():
+            writing = self._writing(now_ms)
+            result = work(writing)
+            writing.finish()
+            return result, self._changed(writing.touched)
 
     def merge(self, data: bytes, now_ms: int) -> NamesChanged:
         """Takes in what another node has said. Raises PeerError, and nothing was changed."""
@@ -138,8 +147,7 @@ class Names:
 
     def mark(self) -> bytes:
         """Equal where two tables are."""
-        facts = b"".join(writer + seen.to_bytes(8, "big") for writer, seen in sorted(self.table.seen().items()))
-        return hashlib.blake2b(facts + self.table.value("expired").to_bytes(8, "big"), digest_size=16).digest()
+        return _mark(self.table.seen(), self.table.value("expired"))
 
     def news_for(self, seen: Mapping[Writer, int]) -> bytes:
         """What a node lacks that has seen this much."""
@@ -180,17 +188,19 @@ class Names:
         self, sources: Iterable[Source], gone: tuple[Root, ...], erased: frozenset[Root], entries: Iterable[int]
     ) -> NamesChanged:
         names = [each for entry in sorted(entries) for each in self._entries(entry)]
+        seen = self.table.seen()
+        latest_ms, expired_ms, lost_ms = self.table.values("clock", "expired", "lost")
         return NamesChanged(
             sources=tuple(sources),
             gone=gone,
             erased=erased,
             entries={name: entry for name, entry in names if name and not name.startswith(HIDDEN)},
             keys=keys_in(self.table) if any(name == KEYS for name, _ in names) else None,
-            seen=self.table.seen(),
-            mark=self.mark(),
-            latest_ms=self.table.value("clock"),
-            expired_ms=self.table.value("expired"),
-            is_lost=self.table.value("lost") > max(0, self.table.value("clock") - KEEP_MS),
+            seen=seen,
+            mark=_mark(seen, expired_ms),
+            latest_ms=latest_ms,
+            expired_ms=expired_ms,
+            is_lost=lost_ms > max(0, latest_ms - KEEP_MS),
         )
 
     def _sources(self, roots: str) -> list[Source]:
@@ -315,6 +325,11 @@ def move_aside(folder: Path) -> Path:
     except OSError as error:
         raise LocalError(f"cannot move the damaged {path} aside: {error.strerror}. Nothing is lost") from error
     return aside
+
+
+def _mark(seen: Mapping[Writer, int], expired_ms: int) -> bytes:
+    facts = b"".join(writer + number.to_bytes(8, "big") for writer, number in sorted(seen.items()))
+    return hashlib.blake2b(facts + expired_ms.to_bytes(8, "big"), digest_size=16).digest()
 
 
 def _refused(error: sqlite3.Error) -> LocalError:

@@ -59,6 +59,11 @@ COLUMNS: Final = (
 BELOW: Final = "(r.parent = :path OR (r.parent > :path || '/' AND r.parent < :path || '0'))"
 """Rows below a folder; "0" comes after "/"."""
 EVERYWHERE: Final = "(:path = :path)"
+_SHOWN_AT: Final = f"SELECT {COLUMNS} FROM rows r WHERE r.parent = ? AND r.shown = ? LIMIT 1"
+_ANY_BELOW: Final = (
+    "SELECT 1 FROM rows WHERE shown IS NOT NULL AND parent = :path UNION ALL "
+    "SELECT 1 FROM rows WHERE shown IS NOT NULL AND parent >= :path || '/' AND parent < :path || '0' LIMIT 1"
+)
 
 
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
@@ -116,6 +121,11 @@ class Table:
     def value(self, key: str, otherwise: Any = 0) -> Any:
         found = self.db.execute("SELECT value FROM meta WHERE key = ?", (key,)).fetchone()
         return found[0] if found else otherwise
+
+    def values(self, *keys: str) -> tuple[int, ...]:
+        """Numbers, in one query; 0 for those that were never set."""
+        query = "SELECT " + ", ".join(["coalesce((SELECT value FROM meta WHERE key = ?), 0)"] * len(keys))
+        return tuple(self.db.execute(query, keys).fetchone())
 
     def set_value(self, key: str, value: Any) -> None:
         self.db.execute("INSERT OR REPLACE INTO meta VALUES(?, ?)", (key, value))
@@ -181,24 +191,26 @@ class Table:
             )
         )
 
-    def is_shared(self, path: str) -> bool:
-        """Whether several rows of this very path are there."""
+    def live_count(self, path: str) -> int:
+        """How many `live_at` finds."""
         query = "SELECT count(*) FROM rows WHERE parent = ? AND name = ? AND ended = ?"
-        return bool(self.db.execute(query, (*split(path), NEVER)).fetchone()[0] > 1)
+        return int(self.db.execute(query, (*split(path), NEVER)).fetchone()[0])
 
     def shown_at(self, path: str) -> Row | None:
         """What people see under this name, if it is no folder that only has things in it."""
-        parent, name = split(path)
-        return next(self.rows("r.parent = :parent AND r.shown = :name", parent=parent, name=name), None)
+        found = self.db.execute(_SHOWN_AT, split(path)).fetchone()
+        return self.row(found) if found else None
+
+    def kind_at(self, path: str) -> Kind | None:
+        """Of what `shown_at` finds."""
+        found = self.db.execute("SELECT kind FROM rows WHERE parent = ? AND shown = ?", split(path)).fetchone()
+        return Kind(found[0]) if found else None
 
     def has_below(self, path: str) -> bool:
         """Whether something is shown below it."""
         if not path:
             return self.db.execute("SELECT 1 FROM rows WHERE shown IS NOT NULL LIMIT 1").fetchone() is not None
-        values = {"path": path}
-        direct = "SELECT 1 FROM rows r WHERE r.shown IS NOT NULL AND r.parent = :path LIMIT 1"
-        deeper = "SELECT 1 FROM rows r WHERE r.shown IS NOT NULL AND r.parent >= :path || '/' AND r.parent < :path || '0' LIMIT 1"
-        return any(self.db.execute(query, values).fetchone() is not None for query in (direct, deeper))
+        return self.db.execute(_ANY_BELOW, {"path": path}).fetchone() is not None
 
     def entry(self, name: str) -> int:
         """The number of an entry; made when it is new."""

@@ -53,18 +53,23 @@ class Writing:
     def __init__(self, table: Table, me: Writer, now_ms: int) -> None:
         self.table = table
         self.touched = Touched()
-        self.clock = max(table.value("clock") + 1, now_ms)
-        self.expired = table.value("expired")
-        self._me = table.number_of(me)
+        clock, self.expired = table.values("clock", "expired")
+        self.clock: int = max(clock + 1, now_ms)
+        self._writer, self._me = me, table.number_of(me)
         (self._before,) = table.db.execute("SELECT seen FROM writers WHERE id = ?", (self._me,)).fetchone()
         self._number = self._before
         self._changed: set[tuple[int, int]] = set()
         """Rows that have ended, or were marked."""
         self._said: set[int] = set()
         """Entries whose options are new."""
+        self._with_options: set[str] = set()
         self._entries: dict[str, int] = {}
         self._folders: set[str] = set()
         """Found to be folders, or free, in this change."""
+
+    def tick(self) -> None:
+        """What follows is no part of what was done so far, though it is saved with it: equal times mark a move, and order no versions."""
+        self.clock += 1
 
     def finish(self) -> None:
         last = max(self._number, self._before + 1)
@@ -81,19 +86,22 @@ class Writing:
 
     # --- files and folders ------------------------------------------------------------------------------------------
 
-    def put(self, path: str, content: Content, facts: bytes = b"", *, keeps: bool = False) -> None:
+    def put(self, path: str, content: Content, facts: bytes = b"", *, keeps: bool = False) -> Id:
         """A new version of a file, or a new one. It replaces what is shown at this path and nothing else. `keeps`: what was there stays
-        for 30 days, however young it is. Raises OccupiedError: a folder is there, or a file where a folder is needed; BadNameError."""
+        for 30 days, however young it is. Returns the row that is shown there now. Raises, before it changes anything, BadNameError
+        and OccupiedError: a folder is there, or a file where a folder is needed."""
         self.check_name(path)
-        before = self.table.shown_at(path)
+        before, count = self.table.shown_at(path), self.table.live_count(path)
         self.check_free(path, content.kind, before)
+        if before is not None and (before.content, before.facts) == (content, facts):
+            return before.id
+        is_plain = count == 0 if before is None else count == 1 and before.path == path
         if before is not None:
-            if (before.content, before.facts) == (content, facts):
-                return
-            self._end(self._twins(before), deleted=keeps)
+            self._end([before] if is_plain else self._twins(before), deleted=keeps)
         self.put_new(path, content, facts)
-        if self.table.is_shared(path):
+        if not is_plain and self.table.live_count(path) > 1:
             self.touched.roots |= resolve_one(self.table, path)
+        return Id(self._writer, self._number)
 
     def put_new(self, path: str, content: Content, facts: bytes = b"") -> None:
         """Where nothing is, and no folder above is a file: the caller knows that."""
@@ -109,8 +117,7 @@ class Writing:
             )
         for folder in folders_above(path):
             if folder not in self._folders:
-                found = self.table.shown_at(folder)
-                if found is not None and found.content.kind is not Kind.FOLDER:
+                if self.table.kind_at(folder) not in (None, Kind.FOLDER):
                     raise OccupiedError(
                         f"{folder} is no folder that files can be put into. Nothing was changed. Choose another name"
                     )
@@ -226,6 +233,13 @@ class Writing:
             self.put(path, row.content, row.facts, keeps=True)
 
     # --- options ----------------------------------------------------------------------------------------------------
+
+    def has_options(self, name: str) -> bool:
+        """Whether anybody has set those of this entry."""
+        query = "SELECT 1 FROM entries WHERE name = ? AND said > 0"
+        if name not in self._with_options and self.table.db.execute(query, (name,)).fetchone():
+            self._with_options.add(name)
+        return name in self._with_options
 
     def set_options(self, name: str, copies: int, priority: int, origin: str) -> None:
         """Of an entry. Two changes at once: the later counts. Raises UsageError."""

@@ -59,6 +59,7 @@ from ralnode.node.add.model import Added
 from ralnode.node.add.publishing import Publisher
 from ralnode.node.add.pull import Puller
 from ralnode.node.add.resume import forget_old
+from ralnode.node.add.small import SmallFiles
 from ralnode.node.add.staging import Staging
 from ralnode.node.add.watch import Seeder
 from ralnode.node.blocks.border import GuardedTransport
@@ -454,7 +455,8 @@ class Node:
             lambda root, size_bytes: self.tree.reader.content(root, 0, size_bytes),
             self.engine, self.publishing,
         )  # fmt: skip
-        self.items = Items(self.tree, self.staging, self.publisher, self.engine, clock)
+        self._small_files = SmallFiles(self.storage, self.publishing, self.keeper)
+        self.items = Items(self.tree, self.staging, self._small_files, self.publisher, self.engine, clock)
         self.verify_job = VerifyJob(lambda: self.storage)
         self.rotation = Rotation(self.identity, self.data, self.engine, self.request_reopening)
 
@@ -472,6 +474,7 @@ class Node:
             "next secret": self.rotation.watch(),
             "parts of adds": self.growing.tend(),
             "names": self.keeper.run(),
+            "small files": self._small_files.run(),
             "trash": self.trash.run(),
             "lists": self.lists.run(),
         }

@@ -64,6 +64,12 @@ class MemoryTree:
     def _below(self, folder: str) -> Iterator[Item]:
         return (item for path, item in self._there.items() if not folder or path.startswith(folder + "/"))
 
+    async def is_folder(self, path: str) -> bool:
+        try:
+            return (await self.stat(path)).is_folder
+        except NotFoundError:
+            return False
+
     async def list(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         if not (await self.stat(folder)).is_folder:
             raise OccupiedError(f"{folder} is a file, no folder")
@@ -77,7 +83,7 @@ class MemoryTree:
         data = self._contents[file.cid][start:end]
         return _pieces(data)
 
-    async def stage(self, source: AsyncIterator[bytes]) -> Staged:
+    async def stage(self, source: AsyncIterator[bytes], *, is_part: bool = False) -> Staged:
         data = bytearray()
         async for piece in source:
             data += piece

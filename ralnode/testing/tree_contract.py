@@ -66,6 +66,23 @@ class TreeContract:
         for folder in ("", "home", "home/notes"):
             assert (await tree.stat(folder)).is_folder
 
+    async def test_a_file_that_was_asked_for_before_is_seen_to_change(self, tree: Tree) -> None:
+        for content in (b"old", b"new"):
+            await write(tree, "home/a", content)
+            assert await read(tree, await tree.stat("home/a")) == content
+        await tree.delete("home")
+        with pytest.raises(NotFoundError):
+            await tree.stat("home/a")
+
+    async def test_folders_are_told_from_files_and_from_nothing(self, tree: Tree) -> None:
+        await write(tree, "home/notes/a", b"x")
+        await write(tree, "file", b"x")
+        await tree.make_folder("empty")
+        paths = ["", "empty", "home", "home/notes", "home/notes/a", "home/other", "file", "other"]
+        assert [path for path in paths if await tree.is_folder(path)] == paths[:4]
+        await tree.delete("home/notes/a")
+        assert [path for path in paths if await tree.is_folder(path)] == paths[:2]
+
     async def test_a_file_without_a_date_has_that_of_its_writing(self, tree: Tree) -> None:
         assert (await write(tree, "home/a", b"x")).facts.mtime_ms > 1_600_000_000_000
 

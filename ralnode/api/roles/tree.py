@@ -55,7 +55,7 @@ class Item:
 
 @dataclass(frozen=True, slots=True)
 class Staged:
-    """Content that is stored and has no name yet."""
+    """Content that has no name yet."""
 
     cid: bytes
     size_bytes: int
@@ -63,6 +63,8 @@ class Staged:
     """In hex."""
     id: str = ""
     """Tells it from others with the same content."""
+    content: bytes | None = field(default=None, repr=False, compare=False)
+    """For the tree alone: of a small file, which is stored only when it gets its name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +127,10 @@ class Tree(Protocol):
         """With a version, also one that was replaced or deleted and is still kept."""
         ...
 
+    async def is_folder(self, path: str) -> bool:
+        """False also where nothing is. Quicker than `stat` at the top of the pool."""
+        ...
+
     async def list(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         """What is in a folder, from `start` on, itself included, in the byte order of `name` for files and `name/` for folders: so a
         walk in depth gives S3's order. A page costs what it returns, not what the folder holds."""
@@ -135,9 +141,9 @@ class Tree(Protocol):
         the generator if you stop early."""
         ...
 
-    async def stage(self, source: AsyncIterator[bytes]) -> Staged:
-        """Stores content that has no name yet, in pieces of any size; durable on return. If `source` raises, nothing is left. It may
-        be larger than this node."""
+    async def stage(self, source: AsyncIterator[bytes], *, is_part: bool = False) -> Staged:
+        """Takes content that has no name yet, in pieces of any size. If `source` raises, nothing is left. It may be larger than this
+        node. Less than 1 MiB may stay in memory until `put`, unless it `is_part` of an upload that other requests go on with."""
         ...
 
     async def forget(self, staged: Staged) -> None:

@@ -10,7 +10,7 @@ from typing import TypeVar
 import numpy as np
 
 from ralnode.api import Keys, RefusedError, Root, Storage, UnavailableError
-from ralnode.core.blocktable import ABSENT, COPY
+from ralnode.core.blocktable import ABSENT
 from ralnode.core.keysets import distinct
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
@@ -95,10 +95,8 @@ class Publisher:
         short = await aside(count, lambda: distinct(keys.short_keys()))
         with self._publishing.relying_on(short):
             await self._publishing.wait_for_removals(short)
-            blocks = await list_files(self._storage, dags) if count == 1 else []
-            if not blocks or (blocks[0].held != COPY).any():  # a small upload is one already
-                await keep_all(self._storage, keys)
-                blocks = await list_files(self._storage, dags)
+            await keep_all(self._storage, keys)
+            blocks = await list_files(self._storage, dags)
             absent = [listed.leaves.keys[listed.held == ABSENT] for listed in blocks if listed.leaves is not None]
             lacking = distinct(np.concatenate(absent)) if absent else np.empty(0, np.uint64)
             if len(lacking) and not await self._are_elsewhere(lacking):

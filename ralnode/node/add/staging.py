@@ -5,23 +5,22 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import secrets
 from array import array
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from ralnode.api import Block, BlockKey, NotFoundError, Reservation, Root, Staged, Storage, StorageFullError
 from ralnode.api.limits import MIB
+from ralnode.api.workers import Workers
 from ralnode.core.engine import Engine
 from ralnode.dag import cid as cids
-from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
+from ralnode.dag.build import Built, FileBuilder, Leaf, leaf_cid, make_leaf
 from ralnode.dag.errors import DagError
 from ralnode.dag.profile import V1_2025
 from ralnode.dag.walk import Dag
-from ralnode.node.add.growing import GrowingAdd, GrowingAdds
+from ralnode.node.add.growing import GROUP_BYTES, GrowingAdd, GrowingAdds
 from ralnode.node.add.model import AddOptions
 from ralnode.node.add.nameless import NAMELESS_SECONDS, Nameless
 from ralnode.node.add.tree import LEAF_BYTES
@@ -31,12 +30,13 @@ from ralnode.node.blocks.writer import Budget, GroupWriter
 from ralnode.node.limits import ROOM_SECONDS
 
 _TURNS: Final = 4
-"""Uploads that hash and write at once. Others wait with one chunk in memory, and read no more from their clients."""
+"""Chunks that are hashed and written at once. Other uploads wait with one chunk in memory, and read no more from their clients."""
 _QUICK_BYTES: Final = 65_536
 """Hashed without a thread."""
-_GROUP_BYTES: Final = V1_2025.chunk_bytes
+_PIECES_MAX: Final = 2048
+"""Of one chunk: a client may send byte by byte."""
 _GROUPS_MAX: Final = 3
-"""With 8 a large upload is a sixth faster, but small ones beside it wait for the disk for 50 ms."""
+"""Not durable yet, of each upload. Small files beside it wait for the disk behind them."""
 _HELD_BYTES_MAX: Final = 16 * MIB
 """Of all uploads together, gathered and not written yet."""
 _SPARE_BYTES: Final = 6 * MIB
@@ -67,47 +67,28 @@ class Staging:
         self._nameless = Nameless()
         self._turns = asyncio.Semaphore(_TURNS)
         self._budget = Budget(_HELD_BYTES_MAX)
-        self._threads = ThreadPoolExecutor(2, thread_name_prefix="upload")
+        self._cutter = Workers("upload cut")
+        self._summer = Workers("upload md5")
+        """One thread, so in order. It is the slowest step, and has the next chunks waiting."""
 
     def close(self) -> None:
         """After the last upload has ended or was cancelled."""
-        self._threads.shutdown(wait=False, cancel_futures=True)
+        self._cutter.stop()
+        self._summer.stop()
 
-    async def stage(self, source: AsyncIterator[bytes], copies: int) -> Staged:
-        """Durable on return, in bounded memory. Raises what `source` raises, and StorageFullError."""
-        async with aclosing(_chunks(source)) as chunks:
-            first = [await anext(chunks)]  # in a list, so that it can be dropped before the upload ends
-            if len(first[0]) < V1_2025.chunk_bytes:
-                with suppress(StorageFullError):
-                    return await self._stage_block(first[0])
-            return await self._stage_large(first, chunks, copies)
+    async def stage(self, source: AsyncIterator[bytes], copies: int, *, is_part: bool) -> Staged:
+        """See `ralnode.api.Tree.stage`; in bounded memory. Raises what `source` raises, and StorageFullError."""
+        chunks = _Chunks(source)
+        if not is_part and (content := await chunks.all_if_small()) is not None:
+            return _in_memory(content) if len(content) <= _QUICK_BYTES else await asyncio.to_thread(_in_memory, content)
+        return await self._store(chunks, copies)
 
-    async def _stage_block(self, content: bytes) -> Staged:
-        """As a copy at once: another wait for the disk would only make it one. If it never gets a name, the engine lets go of it."""
-
-        def make() -> tuple[Leaf, Block, str]:
-            return *make_leaf(V1_2025, content), hashlib.md5(content, usedforsecurity=False).hexdigest()
-
-        is_quick = len(content) <= _QUICK_BYTES
-        leaf, block, md5 = make() if is_quick else await asyncio.to_thread(make)
-        id, needed, short = secrets.token_hex(8), array("I"), cids.short_keys([block.key])
-        self._nameless.add(needed, short)
-        try:
-            with self._publishing.relying_on(short):
-                await self._publishing.wait_for_removals(short)
-                await self._storage.put([block])
-        except BaseException:
-            self._nameless.remove(needed)
-            raise
-        self._nameless.keep(id, needed)
-        return Staged(leaf.cid, len(content), md5, id)
-
-    async def _stage_large(self, first: list[bytes], chunks: AsyncIterator[bytes], copies: int) -> Staged:
+    async def _store(self, chunks: _Chunks, copies: int) -> Staged:
         room = _Room(self._storage, self._growing, self._make_room, copies)
         writer = GroupWriter(
             self._storage,
             reserve=room.reserve,
-            group_bytes=_GROUP_BYTES,
+            group_bytes=GROUP_BYTES,
             budget=self._budget,
             staged=True,
             under_way_max=_GROUPS_MAX,
@@ -115,7 +96,6 @@ class Staging:
         stored: list[BlockKey] = []
         needed = array("I")
         builder, md5 = FileBuilder(V1_2025), hashlib.md5(usedforsecurity=False)
-        run = asyncio.get_running_loop().run_in_executor
 
         async def write(blocks: Sequence[Block], leaves: Sequence[Leaf]) -> None:
             keys = [block.key for block in blocks]
@@ -124,22 +104,22 @@ class Staging:
             await writer.add(blocks, then=partial(room.stored, leaves))
 
         async def store(chunk: bytes) -> None:
-            summing = run(self._threads, md5.update, chunk)
-            leaf, blocks = await run(self._threads, _cut, builder, chunk)
-            await summing
+            leaf, blocks = await self._cutter.run(partial(_cut, builder, chunk))
             await write(blocks, [leaf])
             await room.publish_part()
 
         try:
             async with writer:
-                chunk = first.pop()
+                chunk = await chunks.next()
                 while True:
                     await self._turns.acquire()
                     storing = asyncio.create_task(store(chunk), name="store a chunk")
-                    storing.add_done_callback(lambda _: self._turns.release())
+                    summing = self._summer.run(partial(md5.update, chunk))
+                    both = asyncio.gather(storing, summing, return_exceptions=True)
+                    both.add_done_callback(lambda _: self._turns.release())
                     chunk = b""  # it goes as soon as it is written
                     try:
-                        chunk = await anext(chunks, b"")  # comes in while the one before is hashed
+                        chunk = await chunks.next()  # comes in while the one before is hashed
                     finally:
                         await storing
                     if not chunk:
@@ -147,6 +127,7 @@ class Staging:
                 built, last = builder.finish()
                 await write(last, [])
                 await writer.finish()
+            await summing
             id = room.whole()
             self._nameless.keep(id, needed)
         except BaseException:
@@ -182,11 +163,13 @@ class Staging:
             )
 
     async def aligned(self, parts: Sequence[Staged], copies: int) -> list[Staged]:
-        """The same content in parts of whole chunks, but for the last. From the first one on that is not so, it is staged again."""
+        """The same content in parts of whole chunks, but for the last. From the first one on that is not so, it is staged again; so is
+        what is only in memory."""
         full = [part for part in parts if part.size_bytes] or list(parts[:1])
         odd = next((at for at, part in enumerate(full) if part.size_bytes % V1_2025.chunk_bytes), len(full))
-        if odd < len(full) - 1:
-            full[odd:] = [await self.stage(self._contents(full[odd:]), copies)]
+        odd = min(odd, len(full) - 1)
+        if odd < len(full) - 1 or full[odd].content is not None:
+            full[odd:] = [await self.stage(self._contents(full[odd:]), copies, is_part=True)]
         return full
 
     async def join(self, parts: Sequence[Staged]) -> tuple[Built, Dag]:
@@ -200,6 +183,9 @@ class Staging:
 
     async def _contents(self, parts: Sequence[Staged]) -> AsyncGenerator[bytes, None]:
         for part in parts:
+            if part.content is not None:
+                yield part.content
+                continue
             async for piece in self._read(part.cid, part.size_bytes):
                 yield piece
 
@@ -280,23 +266,43 @@ class _Room:
             await self._growing.end(self._add)
 
 
-async def _chunks(source: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
-    """All are of `chunk_bytes` but the last; at least one."""
-    held, is_first = bytearray(), True
-    async for piece in source:
-        held += piece
-        while len(held) >= V1_2025.chunk_bytes:
-            is_first = False
-            yield _take(held)
-    if held or is_first:
-        yield _take(held)
+class _Chunks:
+    """Cuts pieces of any size into chunks, and copies each byte once."""
+
+    def __init__(self, source: AsyncIterator[bytes]) -> None:
+        self._source = source
+        self._pieces: list[bytes | memoryview] = []
+        self._held_bytes = 0
+
+    async def all_if_small(self) -> bytes | None:
+        """Before `next`. None, and nothing is taken, if there is a whole chunk."""
+        await self._fill()
+        return self._take() if self._held_bytes < V1_2025.chunk_bytes else None
+
+    async def next(self) -> bytes:
+        """Shorter than a chunk at the end, and empty from then on."""
+        await self._fill()
+        return self._take()
+
+    async def _fill(self) -> None:
+        while self._held_bytes < V1_2025.chunk_bytes and (piece := await anext(self._source, None)) is not None:
+            self._pieces.append(piece)
+            self._held_bytes += len(piece)
+            if len(self._pieces) > _PIECES_MAX:
+                self._pieces = [b"".join(self._pieces)]
+
+    def _take(self) -> bytes:
+        taken, self._pieces = self._pieces, []
+        self._held_bytes = over = max(0, self._held_bytes - V1_2025.chunk_bytes)
+        if over:
+            last = memoryview(taken[-1])
+            taken[-1], self._pieces = last[:-over], [last[-over:]]
+        return b"".join(taken)
 
 
-def _take(held: bytearray) -> bytes:
-    with memoryview(held) as view, view[: V1_2025.chunk_bytes] as start:
-        chunk = bytes(start)
-    del held[: V1_2025.chunk_bytes]
-    return chunk
+def _in_memory(content: bytes) -> Staged:
+    md5 = hashlib.md5(content, usedforsecurity=False).hexdigest()
+    return Staged(leaf_cid(V1_2025, content), len(content), md5, content=content)
 
 
 def _cut(builder: FileBuilder, chunk: bytes) -> tuple[Leaf, list[Block]]:

@@ -7,11 +7,12 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final, NamedTuple
 
 from ralnode.api import (
     ANY,
     NO_FACTS,
+    Block,
     ChangedError,
     Condition,
     Facts,
@@ -26,35 +27,46 @@ from ralnode.api import (
     Root,
     Staged,
     StorageError,
+    StorageFullError,
     UsageError,
     joined_etag,
 )
 from ralnode.api.limits import MIB
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
-from ralnode.names.adding import has_options
 from ralnode.names.looking import Looking, Seen
-from ralnode.names.rows import Content, Kind, Row, decode_facts, encode_facts, entry_of, joined
+from ralnode.names.rows import Content, Id, Kind, Row, decode_facts, encode_facts, entry_of, joined, with_date
 from ralnode.names.writing import Writing
 from ralnode.node.add.publishing import Publisher, content_of
+from ralnode.node.add.small import SmallFiles
 from ralnode.node.add.staging import Staging
 from ralnode.node.tree.tree import Tree, check_not_hidden
 
-T = TypeVar("T")
 _FOLDER: Final = Content(Kind.FOLDER)
+_KNOWN_MAX: Final = 4096
+"""Answers of `stat` that are remembered until any name changes: about 3 MiB."""
 
 
 class Items:
     """Implements `ralnode.api.Tree`. Links, which only `ralnode add` makes, are not shown."""
 
     def __init__(
-        self, tree: Tree, staging: Staging, publisher: Publisher, engine: Engine, now: Callable[[], Instant]
+        self,
+        tree: Tree,
+        staging: Staging,
+        small: SmallFiles,
+        publisher: Publisher,
+        engine: Engine,
+        now: Callable[[], Instant],
     ) -> None:
         self._tree = tree
         self._staging = staging
+        self._small = small
         self._publisher = publisher
         self._engine = engine
         self._now = now
+        self._known: dict[str, Item] = {}
+        self._known_at = 0
 
     # --- questions --------------------------------------------------------------------------------------------------
 
@@ -62,13 +74,31 @@ class Items:
         if version:
             found = next((item for item in await self.versions(path) if item.version == version), None)
         else:
-            found = await self._tree.look(partial(_item_at, path=path))
+            found = await self._present(path)
             if found is None:  # it may be in a folder that came by its CID
                 await self._tree.opening.above(path, must_exist=True)
-                found = await self._tree.look(partial(_item_at, path=path))
+                found = await self._present(path)
         if found is None:
             raise NotFoundError(f"there is no file or folder {path[:200]!r}")
         return found
+
+    async def _present(self, path: str) -> Item | None:
+        """Programs ask for the same file again and again: before they read it, and for each range."""
+        if self._known_at != self._tree.change_count or len(self._known) >= _KNOWN_MAX:
+            self._known, self._known_at = {}, self._tree.change_count
+        known = self._known  # after a change it is another one, which this answer must not get into
+        found = known.get(path) or await self._tree.look(partial(_item_at, path=path))
+        if found is not None:
+            known[path] = found
+        return found
+
+    async def is_folder(self, path: str) -> bool:
+        if (entry := self._engine.files.entries.get(path)) is not None:
+            return entry.is_folder
+        try:
+            return (await self.stat(path)).is_folder
+        except NotFoundError:
+            return False
 
     async def list(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         if not (await self.stat(folder)).is_folder:
@@ -96,8 +126,8 @@ class Items:
 
     # --- content ----------------------------------------------------------------------------------------------------
 
-    async def stage(self, source: AsyncIterator[bytes]) -> Staged:
-        return await self._staging.stage(source, self._tree.options_at("")[0])
+    async def stage(self, source: AsyncIterator[bytes], *, is_part: bool = False) -> Staged:
+        return await self._staging.stage(source, self._tree.options_at("")[0], is_part=is_part)
 
     async def forget(self, staged: Staged) -> None:
         await self._staging.forget(staged)
@@ -105,11 +135,25 @@ class Items:
     async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:
         self._tree.check_clock()
         check_not_hidden(path)
-        facts = replace(facts, etag=facts.etag or (parts[0].md5 if len(parts) == 1 else joined_etag(parts)))
-        data = self._encode(facts)
-        aligned = await self._staging.aligned(parts, self._tree.options_at(path)[0])
+        facts = self._completed(facts, parts[0].md5 if len(parts) == 1 else joined_etag(parts))
+        new = _NewFile(path, facts, _encode(facts), only_if, *self._tree.options_at(path))
         try:
-            item = await self._name(path, aligned, data, only_if)
+            return await self._put(new, parts)
+        except OccupiedError:
+            if not await self._tree.opening.above(path):
+                raise
+            return await self._put(new, parts)
+
+    async def _put(self, new: _NewFile, parts: Sequence[Staged]) -> Item:
+        if len(parts) == 1 and parts[0].content is not None:
+            root, size = parts[0].cid, parts[0].size_bytes
+            name = partial(new.write, Content(Kind.FILE, root, size, dag_bytes=size, leaf_count=1, leaf_bytes=size))
+            with suppress(StorageFullError):  # below, room is made for it
+                return await self._small.put(Block(root, parts[0].content), name)
+        aligned = await self._staging.aligned(parts, new.copies)
+        try:
+            built, dag = await self._staging.join(aligned)
+            item = await self._publisher.name(new.path, [(built.cid, dag)], partial(new.write, content_of(built, dag)))
         except Exception:  # not when cancelled: then it may still get its name
             for part in set(aligned).difference(parts):
                 await self._staging.forget(part)
@@ -121,30 +165,11 @@ class Items:
                 await self._staging.forget(part)
         return item
 
-    async def _name(self, path: str, parts: Sequence[Staged], data: bytes, only_if: Condition) -> Item:
-        copies, priority = self._tree.options_at(path)
-        built, dag = await self._staging.join(parts)
-
-        def work(writing: Writing) -> Item:
-            if only_if != ANY:
-                _check(_item_at(Looking(writing.table), path), path, only_if)
-            writing.put(path, content_of(built, dag), data)
-            if not has_options(writing, path):
-                writing.set_options(entry_of(path), copies, priority, "")
-            return _there(writing, path)
-
-        try:
-            return await self._publisher.name(path, [(built.cid, dag)], work)
-        except OccupiedError:
-            if not await self._tree.opening.above(path):
-                raise
-            return await self._publisher.name(path, [(built.cid, dag)], work)
-
     # --- names alone ------------------------------------------------------------------------------------------------
 
     async def set_facts(self, path: str, facts: Facts) -> Item:
         item = await self.stat(path)
-        data = self._encode(Facts(facts.mtime_ms) if item.is_folder else facts)
+        data = _encode(self._completed(Facts(facts.mtime_ms) if item.is_folder else facts))
 
         def work(writing: Writing) -> Item:
             before, row = _there(writing, path), writing.table.shown_at(path)
@@ -159,7 +184,7 @@ class Items:
 
     async def make_folder(self, path: str) -> Item:
         await self._tree.prepare(path)
-        data = self._encode(NO_FACTS)
+        data = _encode(self._completed(NO_FACTS))
 
         def work(writing: Writing) -> Item:
             writing.check_name(path)
@@ -199,7 +224,7 @@ class Items:
         replaces: bool = False,
     ) -> Item:
         await self._tree.prepare(new)
-        data = None if facts is None else self._encode(replace(facts, etag=facts.etag or source.facts.etag))
+        data = None if facts is None else _encode(self._completed(facts, source.facts.etag))
 
         def work(writing: Writing) -> tuple[Item, Root]:
             _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
@@ -207,7 +232,7 @@ class Items:
                 _copy_folder(writing, source.path, new, is_deep=is_deep)
                 return _there(writing, new), b""
             row = next(
-                (row for row in Looking(writing.table).versions_at(source.path) if _version(row) == source.version),
+                (row for row in Looking(writing.table).versions_at(source.path) if _version(row.id) == source.version),
                 None,
             )
             if row is None:
@@ -232,15 +257,42 @@ class Items:
 
         return await self._tree.change(work)
 
-    def _encode(self, facts: Facts) -> bytes:
-        """Always with a time. Raises UsageError."""
-        try:
-            return encode_facts(replace(facts, mtime_ms=facts.mtime_ms or self._now().unix_ms))
-        except ValueError as error:
-            raise UsageError(f"{error}. Nothing was changed") from None
+    def _completed(self, facts: Facts, etag: str = "") -> Facts:
+        """Always with a time."""
+        return replace(facts, mtime_ms=with_date(facts.mtime_ms or self._now().unix_ms), etag=facts.etag or etag)
+
+
+def _encode(facts: Facts) -> bytes:
+    """Raises UsageError."""
+    try:
+        return encode_facts(facts)
+    except ValueError as error:
+        raise UsageError(f"{error}. Nothing was changed") from None
 
 
 # --- within a transaction ---------------------------------------------------------------------------------------------
+
+
+class _NewFile(NamedTuple):
+    """All but its content. `copies` and `priority` count if it is the first file of its entry."""
+
+    path: str
+    facts: Facts
+    encoded_facts: bytes
+    only_if: Condition
+    copies: int
+    priority: int
+
+    def write(self, content: Content, writing: Writing) -> Item:
+        """Raises BadNameError, ChangedError and OccupiedError before it changes anything."""
+        path = self.path
+        if self.only_if != ANY:
+            writing.check_name(path)
+            _check(_item_at(Looking(writing.table), path), path, self.only_if)
+        row = writing.put(path, content, self.encoded_facts)
+        if not writing.has_options(entry_of(path)):
+            writing.set_options(entry_of(path), self.copies, self.priority, "")
+        return Item(path, False, content.size_bytes, self.facts, content.root, _version(row))
 
 
 def _there(writing: Writing, path: str) -> Item:
@@ -314,11 +366,11 @@ def _item(path: str, row: Row | None) -> Item:
         facts = replace(
             facts, mtime_ms=facts.mtime_ms or row.born, etag=facts.etag or f"{row.content.root[-16:].hex()}-0"
         )
-    return Item(path, False, row.content.size_bytes, facts, row.content.root, _version(row))
+    return Item(path, False, row.content.size_bytes, facts, row.content.root, _version(row.id))
 
 
-def _version(row: Row) -> str:
-    return f"{base64.urlsafe_b64encode(row.id.writer).decode()}-{row.id.number}"
+def _version(row: Id) -> str:
+    return f"{base64.urlsafe_b64encode(row.writer).decode()}-{row.number}"
 
 
 # --- pieces -----------------------------------------------------------------------------------------------------------

@@ -34,6 +34,8 @@ class Keeper:
     """`run` is an essential service; `tell` hands an event to the engine at once."""
 
     def __init__(self, names: Names, folder: Path, clock: Callable[[], Instant], tell: Callable[[Event], None]) -> None:
+        self.change_count = 0
+        """Grows whenever the table may have changed, before that is answered."""
         self._names = names
         self._looking = Looking(Table(folder / FILE, is_reader=True))
         self._clock = clock
@@ -74,7 +76,7 @@ class Keeper:
         try:
             async with self._lock:
                 write = partial(self._names.write, [work.run for work in works], self._clock().unix_ms)
-                results, changed = await self._in(self._writer, write)
+                results, changed = await self._changing(write)
                 good = [work for work, result in zip(works, results, strict=True) if not isinstance(result, Exception)]
                 self._tell(replace(changed, blocks=tuple(listed for work in good for listed in work.blocks)))
         except RalnodeError as error:
@@ -109,7 +111,7 @@ class Keeper:
 
         async def run() -> NamesChanged:
             async with self._lock:
-                changed = await self._in(self._writer, work)
+                changed = await self._changing(work)
                 self._tell(changed)
                 return changed
 
@@ -126,7 +128,7 @@ class Keeper:
     async def news_for(self, seen: Mapping[bytes, int]) -> bytes:
         """What a node lacks that has seen this much. Changes go on meanwhile."""
         async with self._lock:
-            await self._in(self._writer, partial(self._names.compare, seen))
+            await self._changing(partial(self._names.compare, seen))
         return await self._in(self._teller, partial(self._names.tell, seen, self._telling))
 
     async def seen(self) -> Mapping[bytes, int]:
@@ -136,6 +138,12 @@ class Keeper:
     async def look(self, question: Callable[[Looking], T]) -> T:
         """Beside changes that are under way, and with all that were answered."""
         return await self._in(self._reader, partial(question, self._looking))
+
+    async def _changing(self, work: Callable[[], T]) -> T:
+        try:
+            return await self._in(self._writer, work)
+        finally:
+            self.change_count += 1
 
     async def _in(self, thread: Workers, work: Callable[[], T]) -> T:
         """What has begun runs to its end, also when nobody waits any more."""

@@ -48,6 +48,11 @@ class Tree:
 
     # --- questions --------------------------------------------------------------------------------------------------
 
+    @property
+    def change_count(self) -> int:
+        """See `Keeper.change_count`."""
+        return self._keeper.change_count
+
     async def look(self, question: Callable[[Looking], T]) -> T:
         return await self._keeper.look(question)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import threading
 import tracemalloc
 from collections.abc import AsyncIterator, Sequence
@@ -15,11 +16,14 @@ import pytest
 from home_nodes import Home, add, know_each_other, until, whole
 
 from ralnode.api import (
+    BadNameError,
     BlockKey,
     ChangedError,
     Condition,
     Content,
     Held,
+    Item,
+    OccupiedError,
     StorageFullError,
     Tree,
     UnavailableError,
@@ -59,6 +63,75 @@ async def test_of_two_that_create_the_same_file_one_is_told_that_it_is_there(nod
     assert sum(isinstance(each, ChangedError) for each in outcomes) == 7
 
 
+async def test_small_files_that_come_together_are_one_change_and_each_has_its_own_outcome(node: Node) -> None:
+    tree, before = node.api.tree, node.keeper.change_count
+    paths = ["home/a", "home/a/b", "home/c/d", "home/c", "home/..", "home/e"]
+    outcomes = await asyncio.gather(*(write(tree, path, path.encode()) for path in paths), return_exceptions=True)
+    assert [type(each) for each in outcomes] == [Item, OccupiedError, Item, OccupiedError, BadNameError, Item]
+    assert node.keeper.change_count <= before + 2  # the trash may have been looked after, too
+    for item in (each for each in outcomes if isinstance(each, Item)):
+        assert await tree.stat(item.path) == item
+        assert await read(tree, item) == item.path.encode()
+        assert await node.tree.copies.of([item.cid]) == {item.cid: 1}
+
+
+async def test_files_that_are_written_together_are_not_taken_for_a_move(node: Node) -> None:
+    tree = node.api.tree
+    old = await write(tree, "home/a", b"same")
+    await asyncio.gather(write(tree, "home/a", b"new"), write(tree, "home/b", b"same"))
+    await node.tree.erase("home/b")
+    assert await read(tree, await tree.stat("home/a", old.version)) == b"same"
+
+
+async def test_a_small_file_that_is_cancelled_does_not_harm_those_beside_it(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put = node.store.put
+
+    async def cancelling(*arguments: Any, **options: Any) -> None:
+        first.cancel()
+        await put(*arguments, **options)
+
+    monkeypatch.setattr(node.store, "put", cancelling)
+    first, second = (asyncio.create_task(write(node.api.tree, name, name.encode())) for name in "ab")
+    assert await read(node.api.tree, await second) == b"b"
+    assert first.cancelled()
+
+
+async def test_of_small_files_that_do_not_fit_together_as_many_are_stored_as_fit(tmp_path: Path) -> None:
+    async with Home(tmp_path / "home").node("attic", "40 MB") as node:
+        tree, contents = node.api.tree, [Random(number).randbytes(1_000_000) for number in range(50)]
+        staged = [await tree.stage(pieces(content)) for content in contents]
+        putting = [tree.put(f"home/{number}", [each]) for number, each in enumerate(staged)]
+        outcomes = await asyncio.gather(*putting, return_exceptions=True)
+        assert {type(each) for each in outcomes} == {Item, StorageFullError}
+        stored = await tree.list("home")
+        assert len(stored) == sum(isinstance(each, Item) for each in outcomes) >= 28
+        assert all([await read(tree, item) == contents[int(item.name)] for item in stored])
+
+
+async def test_a_file_that_was_asked_for_here_is_seen_to_change_on_another_machine(tmp_path: Path) -> None:
+    home = Home(tmp_path / "home")
+    async with home.node("ann", "50 MB") as ann, home.node("bob", "50 MB") as bob:
+        await until(lambda: know_each_other(ann, bob))
+        for content in (b"old", b"new"):
+            await write(ann.api.tree, "home/a", content)
+            await until(lambda: ann.engine.seen() == bob.engine.seen())
+            assert await read(bob.api.tree, await bob.api.tree.stat("home/a")) == content
+
+
+@pytest.mark.parametrize("piece_bytes", [300, MIB - 1, MIB, 3 * MIB])
+async def test_content_is_the_same_in_whatever_pieces_it_comes(node: Node, piece_bytes: int) -> None:
+    film = Random(1).randbytes(3 * MIB + 5)
+    staged = await node.api.tree.stage(
+        pieces(b"", *(film[at : at + piece_bytes] for at in range(0, len(film), piece_bytes)))
+    )
+    assert staged.md5 == hashlib.md5(film, usedforsecurity=False).hexdigest()
+    item = await node.api.tree.put("film", [staged])
+    assert (await node.dag.walk(item.cid)).leaves.sizes().tolist() == [MIB, MIB, MIB, 5]
+    assert await read(node.api.tree, item) == film
+
+
 async def test_parts_of_whole_chunks_are_joined_without_being_written_again(node: Node) -> None:
     parts = [Random(number).randbytes(5 * MIB) for number in range(4)]
     staged = [await node.api.tree.stage(pieces(part)) for part in parts]
@@ -71,7 +144,7 @@ async def test_parts_of_whole_chunks_are_joined_without_being_written_again(node
 async def test_giving_up_an_upload_leaves_what_another_one_has_in_common_with_it(node: Node) -> None:
     film = Random(1).randbytes(5 * MIB)
     for content in (film, film[: MIB // 2]):
-        first, again = [await node.api.tree.stage(pieces(content)) for _ in range(2)]
+        first, again = [await node.api.tree.stage(pieces(content), is_part=True) for _ in range(2)]
         before = node.storage.usage().cache_bytes
         await node.api.tree.forget(first)
         assert node.storage.usage().cache_bytes == before
@@ -105,7 +178,7 @@ async def test_an_upload_gets_no_name_while_its_content_is_being_deleted(
 
     monkeypatch.setattr(node.store, "delete", slowly)
     await write(node.api.tree, "home/old", b"same")
-    staged = await node.api.tree.stage(pieces(b"same"))
+    staged = await node.api.tree.stage(pieces(b"same"), is_part=True)
     await node.tree.erase("home/old")
     await begun.wait()
     before = asyncio.create_task(node.api.tree.put("home/before", [staged]))

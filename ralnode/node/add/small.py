@@ -1,0 +1,116 @@
+"""`SmallFiles`: uploads of one block each. Those that come at about the same time share one write to the store and one change of names,
+which cost more than the files do."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from ralnode.api import BadNameError, Block, ChangedError, Item, Keys, OccupiedError, Storage
+from ralnode.core.blocktable import COPY, Leaves
+from ralnode.core.events import Listed
+from ralnode.dag import cid as cids
+from ralnode.names.writing import Writing
+from ralnode.node.blocks.publishing import Publishing
+from ralnode.node.tree.keeper import Keeper
+
+_GROUP_FILES_MAX: Final = 64
+_WAIT_SECONDS_MAX: Final = 0.005
+"""For the next files of the clients that were just answered."""
+
+
+class _File(NamedTuple):
+    block: Block
+    name: Callable[[Writing], Item]
+    done: asyncio.Future[Item]
+
+
+class SmallFiles:
+    """`run` is an essential service."""
+
+    def __init__(self, storage: Storage, publishing: Publishing, keeper: Keeper) -> None:
+        self._storage = storage
+        self._publishing = publishing
+        self._keeper = keeper
+        self._waiting: list[_File] = []
+        self._wanted_count = 1
+        self._enough = asyncio.Event()
+
+    def put(self, block: Block, name: Callable[[Writing], Item]) -> asyncio.Future[Item]:
+        """Done when both are durable. `name` may raise BadNameError, ChangedError or OccupiedError before it has changed anything; the
+        block is stored then. Any other error is that of the whole group: after StorageFullError this file alone may still fit."""
+        done: asyncio.Future[Item] = asyncio.get_running_loop().create_future()
+        self._waiting.append(_File(block, name, done))
+        if len(self._waiting) >= self._wanted_count:
+            self._enough.set()
+        return done
+
+    async def run(self) -> None:
+        """Never returns. A program that copies a folder sends the next file as soon as it is answered. So the next group waits for as many,
+        but no longer than a group takes; a single client never waits."""
+        while True:
+            await self._wait_for(1)
+            group = [file for file in self._waiting[:_GROUP_FILES_MAX] if not file.done.cancelled()]
+            del self._waiting[:_GROUP_FILES_MAX]
+            count, begun = len(group), time.monotonic()
+            if group:
+                await self._answer(group)
+            del group  # it may hold megabytes
+            seconds = min(time.monotonic() - begun, _WAIT_SECONDS_MAX)
+            timer = asyncio.get_running_loop().call_later(seconds, self._enough.set)
+            await self._wait_for(min(len(self._waiting) + count, _GROUP_FILES_MAX))
+            timer.cancel()
+
+    async def _wait_for(self, count: int) -> None:
+        if len(self._waiting) < count:
+            self._wanted_count = count
+            self._enough.clear()
+            await self._enough.wait()
+
+    async def _answer(self, group: Sequence[_File]) -> None:
+        try:
+            results = await self._write(group)
+        except Exception as error:
+            results = [error for _ in group]
+        for file, result in zip(group, results, strict=True):
+            if file.done.cancelled():
+                continue
+            if isinstance(result, Exception):
+                file.done.set_exception(result)
+            else:
+                file.done.set_result(result)
+
+    async def _write(self, group: Sequence[_File]) -> list[Item | Exception]:
+        blocks = [file.block for file in group]
+        keys = cids.short_keys([block.key for block in blocks])
+        ascending = np.sort(keys)
+        with self._publishing.relying_on(ascending):
+            await self._publishing.wait_for_removals(ascending)
+            await self._storage.put(blocks)
+            return await self._keeper.change(partial(_name_all, [file.name for file in group]), _listed(blocks, keys))
+
+
+def _name_all(names: Sequence[Callable[[Writing], Item]], writing: Writing) -> list[Item | Exception]:
+    results: list[Item | Exception] = []
+    for name in names:
+        if results:
+            writing.tick()
+        try:
+            results.append(name(writing))
+        except (BadNameError, ChangedError, OccupiedError) as error:
+            results.append(error)
+    return results
+
+
+def _listed(blocks: Sequence[Block], keys: Keys) -> list[Listed]:
+    sizes = np.array([len(block.data) or 1 for block in blocks], np.uint32)
+    held = np.array([COPY] * len(blocks), np.uint8)
+    return [
+        Listed(block.key, Leaves(keys[at : at + 1], sizes[at : at + 1]), held[at : at + 1])
+        for at, block in enumerate(blocks)
+    ]
