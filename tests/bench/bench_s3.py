@@ -146,13 +146,28 @@ def main() -> int:
             (Path(name) / "theirs").mkdir()
             with serving(Path(name) / "theirs") as theirs:
 
-                def compare(what: str, action: Callable[[Client], object], bar: float) -> None:
-                    figures.append(speed_ratio(what, lambda: action(ours), lambda: action(theirs), bar))
+                def compare(
+                    what: str,
+                    action: Callable[[Client], object],
+                    bar: float,
+                    before: Callable[[], object] = lambda: None,
+                ) -> None:
+                    figures.append(speed_ratio(what, lambda: action(ours), lambda: action(theirs), bar, before=before))
 
                 compare("PUT 64 MiB, as fast as rclone", lambda each: each.ask("PUT", "/b/large", large()), 0.9)
+                # Above, our waits for the disk include what rclone has left unwritten.
+                compare(
+                    "PUT 64 MiB, the disk idle before", lambda each: each.ask("PUT", "/b/large", large()), 0.9, os.sync
+                )
                 compare("GET 64 MiB", lambda each: each.ask("GET", "/b/large"), 2)
                 compare(f"PUT {SMALL_COUNT} × 4 KiB", lambda each: each.many("PUT", SMALL_BYTES), 0.5)
-                compare(f"GET {SMALL_COUNT} × 4 KiB", lambda each: each.many("GET"), 1)
+                compare(f"GET {SMALL_COUNT} × 4 KiB, read before", lambda each: each.many("GET"), 1)
+                compare(
+                    f"GET {SMALL_COUNT} × 4 KiB, for the first time",
+                    lambda each: each.many("GET"),
+                    1,
+                    lambda: [each.many("PUT", SMALL_BYTES) for each in (ours, theirs)],
+                )
         peak = memory_mib(node.pid or 0, "VmHWM") - idle
         figures.append(Figure("memory above idle, at peak", peak, "MiB", 90, at_least=False))
     return report(figures)

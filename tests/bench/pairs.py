@@ -40,11 +40,22 @@ def seconds(action: Callable[[], object]) -> float:
 
 
 def speed_ratio(
-    what: str, ours: Callable[[], object], theirs: Callable[[], object], bar: float, *, pairs: int = 5, detail: str = ""
+    what: str,
+    ours: Callable[[], object],
+    theirs: Callable[[], object],
+    bar: float,
+    *,
+    pairs: int = 5,
+    detail: str = "",
+    before: Callable[[], object] = lambda: None,
 ) -> Figure:
-    """How many times as fast as `theirs` we are: the median of time(theirs) / time(ours) over the pairs, one warm-up."""
+    """How many times as fast as `theirs` we are: the median of time(theirs) / time(ours) over the pairs, one warm-up. `before` is done
+    before each pair, and not timed."""
     ours(), theirs()
-    timed = [(seconds(ours), seconds(theirs)) for _ in range(pairs)]
+    timed = []
+    for _ in range(pairs):
+        before()
+        timed.append((seconds(ours), seconds(theirs)))
     ratios = sorted(b / a for a, b in timed)
     median_ours, median_theirs = (statistics.median(column) for column in zip(*timed, strict=True))
     shown = f"{median_ours:.2f} s against {median_theirs:.2f} s; ratios {ratios[0]:.2f} to {ratios[-1]:.2f}"
