@@ -30,6 +30,9 @@ class Losses:
     def without_banned(self, keys: Iterable[BlockKey]) -> list[BlockKey]:
         return [key for key in keys if key not in self._banned] if self._banned else list(keys)
 
+    def banned_of(self, keys: Iterable[BlockKey]) -> list[BlockKey]:
+        return list(self._banned.intersection(keys)) if self._banned else []
+
     @property
     def has_banned(self) -> bool:
         return bool(self._banned)
@@ -39,8 +42,10 @@ class Losses:
 
     async def lift_bans(self, keys: Iterable[BlockKey]) -> None:
         """Before these are stored again, or the bad ones would be taken for them. Raises StorageError while they cannot be forgotten."""
+        if not (banned := self.banned_of(keys)):
+            return
         async with self._lifting:  # a second caller must not take what the first one stores for the bad block
-            for piece in pieces([key for key in keys if key in self._banned], ROWS_PER_CHANGE):
+            for piece in pieces(self.banned_of(banned), ROWS_PER_CHANGE):
                 places = await self._index.places(piece)
                 await self._writer.submit(
                     QuarantineBlocks([Found(*each, "found bad earlier") for each in places.items()])

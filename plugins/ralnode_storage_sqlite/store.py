@@ -153,8 +153,7 @@ class SqliteStorage:
             raise StorageError(f"cannot store more than {UNACKNOWLEDGED_BYTES_MAX} B at once. Nothing was stored.")
         if blocks:
             opened = self._open
-            if opened.losses.has_banned:
-                await opened.losses.lift_bans([block.key for block in blocks])
+            await opened.losses.lift_bans(block.key for block in blocks)
             if staged:
                 opened.parts.ledger.cache.stages()
             await opened.evictor.make_room_for(
@@ -163,8 +162,10 @@ class SqliteStorage:
 
     async def keep(self, keys: Sequence[BlockKey]) -> Sequence[BlockKey]:
         opened = self._open
-        missing: list[BlockKey] = []
-        for piece in _sorted_pieces(keys, opened.parts.ledger.rows_at_once):
+        missing = opened.losses.banned_of(keys)
+        for piece in _sorted_pieces(
+            opened.losses.without_banned(keys) if missing else keys, opened.parts.ledger.rows_at_once
+        ):
             missing += await opened.writer.submit(KeepBlocks(piece))
         return missing
 
@@ -175,6 +176,7 @@ class SqliteStorage:
         await opened.evictor.restore_room()
 
     async def link(self, path: Path, slices: Sequence[FileSlice]) -> None:
+        await self._open.losses.lift_bans(each.key for each in slices)
         await self._open.linking.link(path, slices)
 
     async def delete(self, keys: Sequence[BlockKey]) -> int:

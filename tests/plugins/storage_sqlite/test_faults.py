@@ -171,8 +171,9 @@ async def test_a_read_only_store_never_serves_what_it_found_bad(
     assert sorted(lost) == sorted([bad.key, linked.key])
 
 
+@pytest.mark.parametrize("is_linked", [False, True])
 async def test_a_block_that_was_found_bad_while_the_disk_was_full_can_be_stored_again(
-    open_store: Open, faulty_disk: Faulty, monkeypatch: pytest.MonkeyPatch
+    open_store: Open, faulty_disk: Faulty, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, is_linked: bool
 ) -> None:
     def full(*_: object) -> None:
         error = sqlite3.OperationalError("database or disk is full")
@@ -187,7 +188,11 @@ async def test_a_block_that_was_found_bad_while_the_disk_was_full_can_be_stored_
         assert await store.get(block.key) is None
         with pytest.raises(StorageFullError):
             await store.put([block])
-    await asyncio.gather(store.put([block]), store.put([block]))
+    assert await store.keep([block.key]) == [block.key]
+    if is_linked:
+        await store.link(tmp_path / "file", write_file(tmp_path / "file", [block]))
+    else:
+        await asyncio.gather(store.put([block]), store.put([block]))
     assert await store.get(block.key) == block.data
 
 
