@@ -93,7 +93,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def data_received(self, data: bytes) -> None:
         if not self._is_in_body:
             end = data.find(b"\r\n\r\n") if self.takes_bodies else -1
-            self._head_bytes += len(data) if end < 0 else end + 1
+            self._head_bytes += len(data) if end < 0 else end + 1  # never 0: empty lines begin a head, too
             if self._head_bytes > HEAD_BYTES_MAX:
                 self._refuse_head()
                 return

@@ -4,9 +4,10 @@ import asyncio
 from typing import Any
 
 import pytest
+from starlette.responses import Response
 
 from ralnode.api import LocalError
-from ralnode.api.serve import AsgiServer, Limits, bind_port
+from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
 
 BODY = bytes(8 << 20)
 """More than the system takes for a client that reads nothing."""
@@ -44,3 +45,19 @@ def test_a_taken_port_is_named_with_its_cure() -> None:
             LocalError, match=rf"^cannot open the page at 127\.0\.0\.1, port {port}: .* in use\. Stop it$"
         ):
             bind_port("127.0.0.1", port, "the page", "Stop it")
+
+
+@pytest.mark.parametrize("begun", [b"GET / HTTP/1.1\r\nHo", b"\r\n\r\n"])
+async def test_a_second_head_that_never_ends_is_cut_off(monkeypatch: pytest.MonkeyPatch, begun: bytes) -> None:
+    server = AsgiServer(Response(), Limits(8, close_seconds=1, idle_seconds=600), BoundedBodyProtocol)
+    listener = bind_port("127.0.0.1", 0, "a test", "")
+    address = listener.getsockname()
+    await server.listen(listener)
+    reader, writer = await asyncio.open_connection(*address)
+    writer.write(b"GET / HTTP/1.1\r\n\r\n")
+    await reader.readuntil(b"\r\n\r\n")
+    monkeypatch.setattr("ralnode.api.serve.HEAD_SECONDS_MAX", 0.05)
+    writer.write(begun)
+    assert await reader.read() == b""
+    writer.close()
+    await server.close()
