@@ -278,7 +278,8 @@ class Names:
             if db.in_transaction:
                 db.execute("ROLLBACK")
             self.table.forget_writers()
-            self._me, self._at_start, self._told = numbers
+            if self._me != numbers[0]:  # only then: `tell` may have raised `_told` meanwhile, in another thread
+                self._me, self._at_start, self._told = numbers
             if isinstance(error, sqlite3.Error):
                 raise _refused(error) from error
             raise

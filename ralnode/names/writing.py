@@ -62,14 +62,11 @@ class Writing:
         """Rows that have ended, or were marked."""
         self._said: set[int] = set()
         """Entries whose options are new."""
+        self._ended_roots: set[Root] = set()
         self._with_options: set[str] = set()
         self._entries: dict[str, int] = {}
         self._folders: set[str] = set()
         """Found to be folders, or free, in this change."""
-
-    def tick(self) -> None:
-        """What follows is no part of what was done so far, though it is saved with it: equal times mark a move, and order no versions."""
-        self.clock += 1
 
     def finish(self) -> None:
         last = max(self._number, self._before + 1)
@@ -86,15 +83,24 @@ class Writing:
 
     # --- files and folders ------------------------------------------------------------------------------------------
 
-    def put(self, path: str, content: Content, facts: bytes = b"", *, keeps: bool = False) -> Id:
+    def put(
+        self, path: str, content: Content, facts: bytes = b"", *, keeps: bool = False, is_separate: bool = False
+    ) -> Id:
         """A new version of a file, or a new one. It replaces what is shown at this path and nothing else. `keeps`: what was there stays
-        for 30 days, however young it is. Returns the row that is shown there now. Raises, before it changes anything, BadNameError
+        for 30 days, however young it is. `is_separate`: it has nothing to do with the other files of this change.
+
+        Returns the row that is shown there now. Raises, before it changes anything, BadNameError
         and OccupiedError: a folder is there, or a file where a folder is needed."""
         self.check_name(path)
         before, count = self.table.shown_at(path), self.table.live_count(path)
         self.check_free(path, content.kind, before)
         if before is not None and (before.content, before.facts) == (content, facts):
             return before.id
+        replaces_new = before is not None and before.content.root in self.touched.roots
+        if is_separate and (replaces_new or content.root in self._ended_roots):
+            self.clock += (
+                1  # content that ends under one name and begins under another at the same time counts as moved
+            )
         is_plain = count == 0 if before is None else count == 1 and before.path == path
         if before is not None:
             self._end([before] if is_plain else self._twins(before), deleted=keeps)
@@ -330,6 +336,7 @@ class Writing:
             until = max(self.clock + kept_ms, self.expired + DAY_MS)  # an end needs time to get round
             ended.append((self.clock, until, *self._key(row)))
             self._touch(row.path, row.content.root)
+            self._ended_roots.add(row.content.root)
         self.table.db.executemany(
             "UPDATE rows SET ended = min(ended, ?), until = min(until, ?), shown = NULL WHERE writer = ? AND number = ?",
             ended,

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
+from pathlib import Path
 from random import Random
 from typing import Any
 
@@ -16,7 +17,7 @@ from ralnode.names.adding import NewFile, Outcome, Place, add
 from ralnode.names.merging import read_news
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, HOUR_MS, KEEP_MS, Content, Kind, decode_facts, encode_facts
 from ralnode.names.store import Names
-from ralnode.names.table import MEMORY, Table
+from ralnode.names.table import FILE, MEMORY, Table
 
 NOON = 20_000 * DAY_MS + 12 * HOUR_MS
 
@@ -331,6 +332,36 @@ def test_after_a_start_a_disk_that_was_set_back_writes_under_a_new_name(attic: M
     assert sorted(barn.tree()) == sorted(other.tree()) == ["five", "four", "one", "three", "two"]
     other.names.close()
     again.names.close()
+
+
+def test_what_is_told_while_a_change_is_refused_stays_told(barn: Machine, tmp_path: Path) -> None:
+    """Or the node would think that its disk was set back, and what it deletes next would come back."""
+    attic = Machine("a", Table(tmp_path / FILE))
+    with closing(attic.names), closing(Table(tmp_path / FILE, is_reader=True)) as second:
+
+        def refused(_: object) -> None:
+            barn.names.merge(attic.names.tell(barn.names.seen(), second), attic.now)
+            raise RefusedError("no")
+
+        attic.put("one")
+        attic.names.write([refused], attic.now)
+        attic.do("delete", "one")
+        meet(barn, attic)
+        assert attic.tree() == {}
+
+
+def test_separate_files_in_one_change_move_the_clock_only_where_they_meet(attic: Machine) -> None:
+    def write(*files: tuple[str, str]) -> int:
+        attic.now += 1000
+        _, changed = attic.names.change(
+            lambda writing: [writing.put(path, content(text), is_separate=True) for path, text in files], attic.now
+        )
+        return changed.latest_ms - attic.now
+
+    assert write(("a", "x"), ("b", "x"), ("c", "y")) == 0
+    assert write(("a", "1"), ("d", "x"), ("e", "y"), ("c", "2"), ("c", "3")) == 3
+    assert attic.kept("c") == ["3", "2", "y"]
+    assert {each.what for each in attic.names.looking.history("", 100)} == {"added", "changed"}
 
 
 def test_a_failed_merge_leaves_no_trace(attic: Machine, barn: Machine, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -20,8 +20,9 @@ from ralnode.node.blocks.publishing import Publishing
 from ralnode.node.tree.keeper import Keeper
 
 _GROUP_FILES_MAX: Final = 64
+"""Less than 64 MiB, which the store takes at once. The content is in memory anyway: each file has a request that waits."""
 _WAIT_SECONDS_MAX: Final = 0.005
-"""For the next files of the clients that were just answered."""
+"""So long at most a group waits for the next files of the clients that were just answered."""
 
 
 class _File(NamedTuple):
@@ -98,8 +99,6 @@ class SmallFiles:
 def _name_all(names: Sequence[Callable[[Writing], Item]], writing: Writing) -> list[Item | Exception]:
     results: list[Item | Exception] = []
     for name in names:
-        if results:
-            writing.tick()
         try:
             results.append(name(writing))
         except (BadNameError, ChangedError, OccupiedError) as error:

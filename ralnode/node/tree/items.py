@@ -44,7 +44,9 @@ from ralnode.node.tree.tree import Tree, check_not_hidden
 
 _FOLDER: Final = Content(Kind.FOLDER)
 _KNOWN_MAX: Final = 4096
-"""Answers of `stat` that are remembered until any name changes: about 3 MiB."""
+"""Answers of `stat` that are remembered until any name changes: about 3 MiB, more with long names and facts."""
+_KNOWN_META_MAX: Final = 8
+"""Pairs of a file that is remembered. A program may give it hundreds, which take 34 KB."""
 
 
 class Items:
@@ -88,7 +90,7 @@ class Items:
             self._known, self._known_at = {}, self._tree.change_count
         known = self._known  # after a change it is another one, which this answer must not get into
         found = known.get(path) or await self._tree.look(partial(_item_at, path=path))
-        if found is not None:
+        if found is not None and len(found.facts.meta) <= _KNOWN_META_MAX:
             known[path] = found
         return found
 
@@ -289,7 +291,7 @@ class _NewFile(NamedTuple):
         if self.only_if != ANY:
             writing.check_name(path)
             _check(_item_at(Looking(writing.table), path), path, self.only_if)
-        row = writing.put(path, content, self.encoded_facts)
+        row = writing.put(path, content, self.encoded_facts, is_separate=True)
         if not writing.has_options(entry_of(path)):
             writing.set_options(entry_of(path), self.copies, self.priority, "")
         return Item(path, False, content.size_bytes, self.facts, content.root, _version(row))

@@ -21,6 +21,7 @@ from ralnode.api import (
     ChangedError,
     Condition,
     Content,
+    Facts,
     Held,
     Item,
     OccupiedError,
@@ -96,6 +97,62 @@ async def test_a_small_file_that_is_cancelled_does_not_harm_those_beside_it(
     first, second = (asyncio.create_task(write(node.api.tree, name, name.encode())) for name in "ab")
     assert await read(node.api.tree, await second) == b"b"
     assert first.cancelled()
+
+
+async def test_a_small_file_keeps_its_block_when_an_equal_one_is_erased_before_it_has_its_name(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old = await write(node.api.tree, "home/old", b"same")
+    await write(node.api.tree, "home/other", b"other")
+    put = node.store.put
+
+    async def then_erasing(*arguments: Any, **options: Any) -> None:
+        await put(*arguments, **options)
+        await node.tree.erase("home")
+        await until(lambda: node.storage.usage().block_count < 2)
+
+    monkeypatch.setattr(node.store, "put", then_erasing)
+    await write(node.api.tree, "new", b"same")
+    assert await node.storage.get(old.cid) == b"same"
+
+
+async def test_an_answer_that_a_change_has_overtaken_is_not_remembered(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tree, look = node.api.tree, node.tree.look
+
+    async def late(question: Any) -> Any:
+        monkeypatch.setattr(node.tree, "look", look)
+        found = await look(question)
+        await write(tree, "home/a", b"new")
+        await tree.stat("home")
+        return found
+
+    await write(tree, "home/a", b"old")
+    monkeypatch.setattr(node.tree, "look", late)
+    await tree.stat("home/a")
+    assert await read(tree, await tree.stat("home/a")) == b"new"
+
+
+async def test_files_with_much_metadata_are_not_remembered(node: Node) -> None:
+    await write(node.api.tree, "a", b"x", facts=Facts(meta={str(number): "xy" for number in range(200)}))
+    assert await node.api.tree.stat("a") is not await node.api.tree.stat("a")
+
+
+async def test_a_small_file_that_is_read_again_needs_no_store(node: Node) -> None:
+    item = await write(node.api.tree, "a", b"hello")
+    await read(node.api.tree, item)
+    await node.storage.delete([item.cid])
+    assert await read(node.api.tree, item, 1, 3) == b"el"
+
+
+async def test_the_md5_is_that_of_all_content_when_the_disk_is_quicker(node: Node) -> None:
+    film, go_on = Random(1).randbytes(2 * MIB), threading.Event()
+    node.staging._summer.run(lambda: go_on.wait(60))
+    staging = asyncio.create_task(node.api.tree.stage(pieces(film)))
+    await until(lambda: node.storage.usage().block_count == 3)
+    go_on.set()
+    assert (await staging).md5 == hashlib.md5(film, usedforsecurity=False).hexdigest()
 
 
 async def test_of_small_files_that_do_not_fit_together_as_many_are_stored_as_fit(tmp_path: Path) -> None:

@@ -30,3 +30,15 @@ async def test_files_come_back_and_a_full_pool_loses_none(connect, node, tmp_pat
         assert [(each["Key"], each["Size"]) for each in found["Contents"]] == [("a/k", 11 * MIB)]
         answer = await s3.get_object(Bucket="b", Key="a/k")
         assert await asyncio.to_thread(answer["Body"].read) == data[: 11 * MIB]
+
+
+async def test_small_parts_wait_on_the_disk_and_not_in_memory(connect, node, tmp_path) -> None:
+    async with Home(tmp_path / "home").node("attic", "60 MB") as attic:
+        node.tree, s3 = attic.api.tree, connect()
+        await s3.create_bucket(Bucket="b")
+        await s3.put_object(Bucket="b", Key="old", Body=b"hello")
+        upload = {"Bucket": "b", "Key": "k"}
+        upload["UploadId"] = (await s3.create_multipart_upload(**upload))["UploadId"]
+        await s3.upload_part(**upload, PartNumber=1, Body=b"x")
+        await s3.upload_part_copy(**upload, PartNumber=2, CopySource="b/old", CopySourceRange="bytes=0-1")
+        assert attic.storage.usage().block_count == 3
