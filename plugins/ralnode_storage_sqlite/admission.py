@@ -45,6 +45,8 @@ class Admission:
         self._index = parts.index
         self._ledger = parts.ledger
         self._home = parts.home
+        self._segments = parts.segments
+        self._log = parts.log
         self._threads = parts.threads
         self._free_bytes_then = 0
 
@@ -86,11 +88,18 @@ class Admission:
 
     async def _choose_fresh(self, batch: Sequence[Entry], written: Sequence[Container[BlockKey]]) -> None:
         """Leaves in each put what is not owned yet, nor written already, nor put by another of the batch. What was
-        written when we begin is passed in, so it does not matter whether its commit comes in between."""
+        written when we begin is passed in, so it does not matter whether its commit comes in between.
+
+        What is owned is read and compared: the caller may delete its own copy as soon as it is answered."""
         puts = [entry.change for entry in batch if isinstance(entry.change, PutBlocks)]
-        entries = await self._index.entries(list({block.key for put in puts for block in put.offered}))
+        offered = {block.key: block for put in puts for block in put.offered}
+        entries = await self._index.entries(list(offered))
         linked = {key: entry.place for key, entry in entries.items() if entry.place.is_linked}
-        own = {key: entry.until for key, entry in entries.items() if not entry.place.is_linked}
+        stored = [(entry.place, offered[key]) for key, entry in entries.items() if key not in linked]
+        damaged = await self._threads.write(self._segments.damaged, stored) if stored else set()
+        if damaged:
+            self._log.warning("damaged blocks that have come again and are stored anew: %d", len(damaged))
+        own = {key: entry.until for key, entry in entries.items() if key not in linked and key not in damaged}
         known, minute = set(own), self._ledger.cache.minute
         for put in puts:
             fresh = {
@@ -99,7 +108,7 @@ class Admission:
                 if block.key not in known and not any(block.key in keys for keys in written)
             }
             put.blocks = list(fresh.values())
-            put.linked = linked
+            put.linked, put.damaged = linked, damaged
             # What is not committed yet may change them.
             put.settled = () if written else {key for key, until in own.items() if put.until(until, minute) == until}
             known |= fresh.keys()

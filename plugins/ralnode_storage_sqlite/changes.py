@@ -53,8 +53,8 @@ class Change:
 
 
 class PutBlocks(Change):
-    """The writer sets `blocks` to those that the store has no bytes of, `linked` to where some of them lie by reference, and
-    `settled` to those that are what they shall be."""
+    """The writer sets `blocks` to those that the store has no good bytes of, `linked` to where some of them lie by reference, `damaged`
+    to those that it has bad bytes of, and `settled` to those that are what they shall be."""
 
     rank = 0
 
@@ -69,6 +69,7 @@ class PutBlocks(Change):
         self.offered = offered
         self.reservation = reservation
         self.linked: dict[BlockKey, Place] = {}
+        self.damaged: Container[BlockKey] = ()
         self.settled: Container[BlockKey] = ()
         self._is_staged = staged
         self.size_bytes = sum(len(block.data) for block in offered)
@@ -102,7 +103,13 @@ class PutBlocks(Change):
     def apply(self, transaction: Transaction) -> None:
         minute = transaction.minute
         linked = [self.linked[key] for key in self._keys if key in self.linked]
-        transaction.own(self._keys, linked, minute + STAGED_MINUTES if self._is_staged else 0)
+        bad = transaction.entries([key for key in self._keys if key in self.damaged])
+        if bad:
+            QuarantineBlocks([Found(key, old.place, "stored anew") for key, old in bad.items()]).apply(transaction)
+        for key, old in bad.items():
+            transaction.own([key], (), self.until(old.until, minute))
+        new = [key for key in self._keys if key not in bad]
+        transaction.own(new, linked, minute + STAGED_MINUTES if self._is_staged else 0)
         if self._known:
             transaction.mark(self._known, lambda before: self.until(before, minute))
 

@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import groupby
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
-from ralnode.api import Block
+from ralnode.api import Block, BlockKey
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Buffer, Disk
@@ -154,8 +156,25 @@ class SegmentWriter:
         again."""
         for segment in ends:
             self._disk.sync(self._descriptor(segment))
+            path = segment_path(self._folder, segment)
+            if self._disk.stamp_of_path(bytes(path)) is None:  # a file that was deleted takes writes without an error
+                raise OSError(errno.ENOENT, f"{path} has disappeared")
         if has_new_file:
             self._disk.sync_folder(self._folder)
+
+    def damaged(self, stored: Sequence[tuple[Place, Block]]) -> set[BlockKey]:
+        """Those of these blocks that cannot be read at their places, or are different there. Blocking."""
+        found = {block.key for _, block in stored}
+        for segment, some in groupby(sorted(stored), lambda each: each[0].file):
+            with suppress(OSError):
+                descriptor = self._disk.open_to_read(segment_path(self._folder, segment))
+                try:
+                    for place, block in some:
+                        if self._disk.read(descriptor, place.length, place.offset) == block.data:
+                            found.remove(block.key)
+                finally:
+                    self._disk.close(descriptor)
+        return found
 
     def _descriptor(self, segment: int) -> int:
         if segment not in self._descriptors:

@@ -60,7 +60,7 @@ class Storage(Protocol):
         staged: bool = False,
     ) -> None:
         """Stores blocks that the caller has verified, as copies; on return they are durable. All or nothing. A block that is here
-        already is not written again, and cache becomes a copy; a linked one becomes a copy of its own. Raises StorageFullError
+        already is written again only if it is damaged, and cache becomes a copy; a linked one becomes a copy of its own. Raises StorageFullError
         before anything is written.
 
         `staged`: see above; `keep` makes copies of them. Copies and cache that are here already stay what

@@ -196,6 +196,32 @@ async def test_a_block_that_was_found_bad_while_the_disk_was_full_can_be_stored_
     assert await store.get(block.key) == block.data
 
 
+@pytest.mark.parametrize("staged", [False, True])
+@pytest.mark.parametrize("is_cut", [False, True])
+async def test_a_put_replaces_a_damaged_block_that_nobody_has_noticed(
+    open_store: Open, tmp_path: Path, staged: bool, is_cut: bool
+) -> None:
+    store, blocks = await open_store(), make_blocks(2, 20_000)
+    await store.put(blocks)
+    segment = next((tmp_path / "store/segments").glob("*.car"))
+    segment.write_bytes(segment.read_bytes()[:-8] + (b"" if is_cut else b"damaged!"))
+    await asyncio.gather(store.put(blocks, staged=staged), store.put(blocks, staged=staged))
+    for _ in range(2):
+        assert await store.get_many(keys_of(blocks)) == [block.data for block in blocks]
+        assert await store.held(keys_of(blocks)) == [Held.COPY, Held.COPY]
+        assert (store.usage().block_count, store.usage().cache_bytes) == (2, 0)
+        await store.close()
+        store = await open_store()
+
+
+async def test_nothing_is_acknowledged_that_went_into_a_deleted_segment(open_store: Open, tmp_path: Path) -> None:
+    store = await open_store()
+    await store.put([make_block(1)])
+    next((tmp_path / "store/segments").glob("*.car")).unlink()
+    with pytest.raises(StorageError, match=r"000001\.car has disappeared.*restart the node"):
+        await store.put([make_block(2)])
+
+
 async def test_a_cancelled_put_is_stored_whole_or_not_at_all_and_the_store_goes_on(open_store: Open) -> None:
     store = await open_store()
     blocks = make_blocks(4, 50_000)
