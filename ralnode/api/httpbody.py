@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from typing import Final
 
 from starlette.datastructures import Headers
@@ -16,6 +17,8 @@ PIECE_SECONDS_MAX: Final = 60.0
 """A client that sends nothing for so long has gone."""
 DISCARDED_BYTES_MAX: Final = 64 * 1024 * 1024
 """Of a body that nobody wants; what backup programs send at a time is smaller. Beyond it the connection is closed, and some clients then miss the answer."""
+DISCARDING_SECONDS_MAX: Final = 10.0
+"""Likewise. Whoever has no key must not hold a connection by sending a byte now and then."""
 
 
 class BrokenOffError(Exception):
@@ -60,10 +63,12 @@ class Body:
     async def discard(self) -> bool:
         """Before an answer that does without it. False: not all of it has come, so the answer must say `connection: close`; else the
         server takes the rest for the next request. Raises BrokenOffError."""
-        if not self._waits_for_us and (self.size_bytes or 0) <= DISCARDED_BYTES_MAX:
+        if not self.is_read and not self._waits_for_us and (self.size_bytes or 0) <= DISCARDED_BYTES_MAX:
             left = DISCARDED_BYTES_MAX
-            async for piece in self.pieces():
-                left -= len(piece)
-                if left < 0:
-                    break
+            with suppress(TimeoutError):
+                async with asyncio.timeout(DISCARDING_SECONDS_MAX):
+                    async for piece in self.pieces():
+                        left -= len(piece)
+                        if left < 0:
+                            break
         return self.is_read

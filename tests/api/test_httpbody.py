@@ -62,3 +62,8 @@ async def test_a_large_body_is_not_waited_for() -> None:
 
 async def test_a_client_that_waits_for_us_is_not_told_to_send() -> None:
     assert not await body(content_length="3", expect="100-continue").discard()
+
+
+async def test_a_body_that_nobody_wants_is_not_waited_for_long(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ralnode.api.httpbody.DISCARDING_SECONDS_MAX", 0.01)
+    assert not await body(piece(b"a"), content_length="9999").discard()
