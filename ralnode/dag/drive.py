@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator, Sequence
 from typing import Any, Final, TypeAlias, TypeVar
 
-from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
+from ralnode.api.limits import BLOCK_BYTES_MAX, KIB
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError, MissingBlockError
 from ralnode.dag.filerange import Piece, Pieces, read_range
@@ -24,9 +24,8 @@ Get: TypeAlias = Callable[[Sequence[bytes]], Awaitable[Sequence[bytes | None]]]
 
 _INLINE_BYTES: Final = 4096
 """Blocks that are decoded on the event loop: a thread would take longer than the 0.1 ms that they need."""
-_WINDOW_BYTES: Final = 8 * MIB
 _PIECE_BYTES_MIN: Final = 64 * KIB
-"""What a small leaf counts for in a window, so that a window has at most 128 of them."""
+"""What a small leaf counts for in a window, so that one of 8 MiB has at most 128 of them."""
 
 
 async def drive(walk: Walk[T], get: Get) -> T:
@@ -54,7 +53,7 @@ async def stream(walk: Generator[Need | T, Blocks, None], get: Get) -> AsyncGene
 
 
 async def read_file(
-    found: Resolved, offset: int, length: int, get: Get, window_bytes: int = _WINDOW_BYTES
+    found: Resolved, offset: int, length: int, get: Get, window_bytes: int
 ) -> AsyncGenerator[bytes, None]:
     """The bytes of an opened file in order. One window is fetched while the one before it is handed out, so two are in
     memory. Close it (`aclosing`) to end a fetch that is under way. Raises DagError, and what `get` raises."""

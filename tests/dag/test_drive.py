@@ -68,4 +68,4 @@ async def test_a_missing_leaf_is_an_error() -> None:
     found = await drive(read_node(store.root), store.get)
     del store.blocks[next(key for key, block in store.blocks.items() if block == FILM[3000:4000])]
     with pytest.raises(MissingBlockError):
-        [each async for each in read_file(found, 0, len(FILM), store.get)]
+        [each async for each in read_file(found, 0, len(FILM), store.get, window_bytes=8 << 20)]

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import aclosing, contextmanager
 from functools import partial
 from typing import Final
 
 from ralnode.api import Facts, Instant, Listed, NotFoundError, Reading, Root, Source, UnavailableError, UsageError
+from ralnode.api.limits import MIB
 from ralnode.core.engine import Engine
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import Get, drive, read_file, stream
@@ -24,7 +25,26 @@ from ralnode.node.tree.keeper import Keeper
 from ralnode.node.tree.times import parse_time
 
 _PAGE: Final = 1000
+_FAR_READS_MAX: Final = 4
+_FAR_WINDOW_BYTES: Final = 8 * MIB
 _KINDS: Final = {NodeKind.DIRECTORY: "directory", NodeKind.SHARD: "directory", NodeKind.SYMLINK: "symlink"}
+
+
+class ReadAhead:
+    """How far reads fetch ahead: a few of them far, all others one block. Each holds two windows, also while its client takes nothing."""
+
+    def __init__(self) -> None:
+        self._far_count = 0
+
+    @contextmanager
+    def window_bytes(self) -> Iterator[int]:
+        """For as long as one read lasts."""
+        is_far = self._far_count < _FAR_READS_MAX
+        self._far_count += is_far
+        try:
+            yield _FAR_WINDOW_BYTES if is_far else MIB
+        finally:
+            self._far_count -= is_far
 
 
 class Reader:
@@ -36,6 +56,7 @@ class Reader:
         self._keeper = keeper
         self._clock = clock
         self._recent = RecentFiles()
+        self._ahead = ReadAhead()
 
     async def open(self, reference: str) -> Reading:
         """`NAME`, `NAME/path`, `NAME@TIME`, `CID`, `CID/path`; what exists as it is written goes first. Raises NotFoundError, UsageError,
@@ -133,7 +154,9 @@ class Reader:
             raise NotFoundError(f"{reference!r}: {error}") from error
         except DagError as error:
             raise NotFoundError(f"{reference!r} is not a file or folder that ralnode can read: {error}") from error
-        return DagReading(found, path[-1].decode("utf-8", "surrogateescape") if path else cids.to_text(root), get)
+        return DagReading(
+            found, path[-1].decode("utf-8", "surrogateescape") if path else cids.to_text(root), get, self._ahead
+        )
 
     def _source_of(self, root: Root) -> Source | None:
         """Whichever version of its CID it was added or asked for with."""
@@ -233,7 +256,7 @@ class LinkReading:
 class DagReading:
     """`Reading` of ralnode.api over one opened node of a DAG."""
 
-    def __init__(self, found: Resolved, name: str, get: Get) -> None:
+    def __init__(self, found: Resolved, name: str, get: Get, ahead: ReadAhead) -> None:
         node = found.node
         self.name = name
         self.cid = found.cid
@@ -244,6 +267,7 @@ class DagReading:
         self.is_executable = node.is_executable
         self._found = found
         self._get = get
+        self._ahead = ahead
 
     async def read(self, offset: int = 0, length: int | None = None) -> AsyncGenerator[bytes, None]:
         """See `Reading`. Raises UsageError for what is no file, or a negative range."""
@@ -253,9 +277,10 @@ class DagReading:
             raise UsageError("offset and length must not be negative")
         wanted = self.size_bytes if length is None else length
         try:
-            async with aclosing(read_file(self._found, offset, wanted, self._get)) as contents:
-                async for content in contents:
-                    yield content
+            with self._ahead.window_bytes() as window_bytes:
+                async with aclosing(read_file(self._found, offset, wanted, self._get, window_bytes)) as contents:
+                    async for content in contents:
+                        yield content
         except MissingBlockError as error:
             raise UnavailableError(f"the rest of {self.name!r} cannot be read: {error}") from error
         except DagError as error:
@@ -283,4 +308,4 @@ class DagReading:
             raise UnavailableError(f"{name!r} cannot be opened now: {error}") from error
         except DagError as error:
             raise NotFoundError(f"{name!r} is not a file or folder that ralnode can read: {error}") from error
-        return DagReading(found, name, self._get)
+        return DagReading(found, name, self._get, self._ahead)

@@ -161,9 +161,9 @@ async def test_of_small_files_that_do_not_fit_together_as_many_are_stored_as_fit
         staged = [await tree.stage(pieces(content)) for content in contents]
         putting = [tree.put(f"home/{number}", [each]) for number, each in enumerate(staged)]
         outcomes = await asyncio.gather(*putting, return_exceptions=True)
-        assert {type(each) for each in outcomes} == {Item, StorageFullError}
+        assert all(isinstance(each, Item | StorageFullError) for each in outcomes)
         stored = await tree.list("home")
-        assert len(stored) == sum(isinstance(each, Item) for each in outcomes) >= 28
+        assert 40 > len(stored) == sum(isinstance(each, Item) for each in outcomes) >= 28
         assert all([await read(tree, item) == contents[int(item.name)] for item in stored])
 
 
@@ -253,10 +253,10 @@ async def test_a_file_keeps_its_blocks_when_its_upload_is_cancelled_while_the_na
 ) -> None:
     put, begun, go_on = Writing.put, threading.Event(), threading.Event()
 
-    def slowly(*arguments: Any) -> Any:
+    def slowly(*arguments: Any, **options: Any) -> Any:
         begun.set()
         go_on.wait(60)
-        return put(*arguments)
+        return put(*arguments, **options)
 
     parts = [await node.api.tree.stage(pieces(Random(number).randbytes(1_500_000))) for number in range(2)]
     monkeypatch.setattr(Writing, "put", slowly)
@@ -302,6 +302,19 @@ async def test_many_uploads_at_once_take_little_memory(tmp_path: Path) -> None:
         finally:
             tracemalloc.stop()
     assert peak_bytes < 120 * MIB
+
+
+async def test_many_downloads_that_stall_take_little_memory(node: Node) -> None:
+    film = await node.api.tree.put("film", [await node.api.tree.stage(_film(20 * MIB))])
+    tracemalloc.start()
+    try:
+        stalled = [await node.api.tree.open(film) for _ in range(30)]
+        held_bytes = tracemalloc.get_traced_memory()[0]
+    finally:
+        tracemalloc.stop()
+    for each in stalled:
+        assert sum([len(piece) async for piece in each]) == 20 * MIB
+    assert held_bytes < 140 * MIB
 
 
 async def test_clients_that_stall_keep_no_other_upload_waiting(node: Node) -> None:
