@@ -80,7 +80,18 @@ class Reading:
             if not f"{call.key.folder}/".startswith(f"{call.path}/"):
                 raise
             item, page = Item(call.path, is_folder=True), []  # the program's own folder, before the first file is in it
+        if item.is_folder and call.depth == "1" and not call.key.allows(call.path):
+            page = [await self._towards_own_folder(call)]
         return Streamed(self._described(call, item, page, wanted), 207, media_type=XML)
+
+    async def _towards_own_folder(self, call: Call) -> Item:
+        """All that a program sees in a folder above its own, whether it is there yet or not."""
+        depth = len(call.path.split("/")) if call.path else 0
+        path = "/".join(call.key.folder.split("/")[: depth + 1])
+        try:
+            return await self._node.tree.stat(path)
+        except NotFoundError:
+            return Item(path, is_folder=True)
 
     async def _described(
         self, call: Call, item: Item, page: Sequence[Item], wanted: Wanted

@@ -83,3 +83,9 @@ def test_settings_that_cannot_work_are_refused(drive: Drive) -> None:
     for options in (WebdavOptions(port=70_000), WebdavOptions(connections_max=0)):
         with pytest.raises(ConfigError):
             type(drive)(drive.node, drive.gateway._context.settings.data_dir, options)
+
+
+async def test_the_way_to_the_folder_of_a_new_key_can_be_browsed(drive: Drive) -> None:
+    """GNOME mounts the top, whatever address it is given."""
+    for folder, inner in (("/", "/photos/"), ("/photos/", "/photos/camera/")):
+        assert (await drive.ask("PROPFIND", folder, user="camera", depth="1")).hrefs == [folder, inner]
