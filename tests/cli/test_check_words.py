@@ -13,6 +13,7 @@ from ralnode.api import CheckStatus, ClusterStatus, EntryStatus, Health, Livenes
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.render import files, status
 from ralnode.node.commands.answers import AddedAnswer, LogAnswer, VersionLine
+from ralnode.node.tree.times import parse_time
 
 HOUR_MS = 3_600_000
 STATUS = ClusterStatus("", Health.HEALTHY, "id", "g", "p", "", True, (), (), 0, 0, None, (), 100 * HOUR_MS, "1")
@@ -67,6 +68,19 @@ def test_the_log_shows_how_to_bring_back_the_version_before() -> None:
     old = VersionLine("a", HOUR_MS, 2 * HOUR_MS, 9 * HOUR_MS, "added", 1, "attic", "")
     console.print(files.log(LogAnswer("a", (replace(old, born_unix_ms=2 * HOUR_MS, ended_unix_ms=0), old))))
     assert f"undelete a@{files.when(HOUR_MS).replace(' ', 'T')}" in console.export_text()
+
+
+def test_the_log_leads_to_a_version_that_lasted_a_moment_and_to_the_former_name() -> None:
+    console = Console(width=300, file=io.StringIO(), record=True)
+    brief = VersionLine("b", HOUR_MS + 100, HOUR_MS + 700, 9 * HOUR_MS, "renamed", 1, "attic", "", "a")
+    console.print(files.log(LogAnswer("b", (brief,))))
+    text = console.export_text()
+    assert brief.born_unix_ms <= parse_time(text.split("undelete b@")[1].split()[0], 0) < brief.ended_unix_ms
+    assert "ralnode log a" in text
+
+
+def test_what_go_sends_for_no_date_can_be_shown() -> None:
+    assert files.when(-62_135_596_800_000) == ""
 
 
 def test_where_no_second_machine_is_on_the_status_promises_no_room() -> None:

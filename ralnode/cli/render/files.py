@@ -29,7 +29,10 @@ def natural(name: str) -> list[tuple[int, int, str]]:
 
 def when(unix_ms: int, timespec: str = "minutes") -> str:
     """By this machine's time zone; empty when nobody knows."""
-    return datetime.fromtimestamp(unix_ms / 1000).isoformat(" ", timespec) if unix_ms else ""
+    try:
+        return datetime.fromtimestamp(unix_ms / 1000).isoformat(" ", timespec) if unix_ms else ""
+    except (ValueError, OverflowError):  # Go and .NET send the first second of the year 1 for "no date"
+        return ""
 
 
 def table(entries: Sequence[EntryStatus]) -> RenderableType:
@@ -90,8 +93,11 @@ def log(answer: LogAnswer) -> RenderableType:
         made.add_row(f"and {left:,} earlier")
     name = quoted(answer.path)
     older = next((line for line in answer.versions if line.ended_unix_ms), answer.versions[0])
-    then = when(older.born_unix_ms, "seconds").replace(" ", "T")
+    is_brief = older.born_unix_ms // 1000 == older.ended_unix_ms // 1000  # a second means its end
+    then = when(older.born_unix_ms, "milliseconds" if is_brief else "seconds").replace(" ", "T")
     hint = f"To save what was there at a time: ralnode get {name}@{then} -o old\nTo bring it back: ralnode undelete {name}@{then}"
+    if former := next((line.other for line in answer.versions if line.other and line.machine), ""):
+        hint += f"\nVersions from before a renaming are under the old name: ralnode log {quoted(former)}"
     return Group(made, Text(), Text(hint, style="dim"))
 
 
