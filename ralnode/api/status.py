@@ -13,7 +13,7 @@ Readers: TypeAlias = Literal["members", "lan"]
 """Who may read files without a password: only machines of the cluster, or every machine on the LAN that knows a CID."""
 
 READERS_SHORT: Final[Mapping[str, str]] = {
-    "members": "Only your cluster can read files here.",
+    "members": "Only your cluster can read files here without a password.",
     "lan": "Every device on your network can read files here.",
 }
 READERS_SENTENCES: Final[Mapping[str, str]] = {

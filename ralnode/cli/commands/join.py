@@ -52,7 +52,9 @@ def command(
     run: Annotated[
         bool | None,
         typer.Option(
-            "--run/--no-run", help="Then run the node here in the foreground.", show_default="if there is no service"
+            "--run/--no-run",
+            help="Then run the node here in the foreground.",
+            show_default="in a terminal, if there is no service",
         ),
     ] = None,
     again: Annotated[

@@ -88,6 +88,7 @@ def _room(target: Target, place: Path) -> Finding:
         left = me.capacity_bytes - me.used_bytes
     if left > disk.free - node.disk_floor_bytes:
         remedy = "lower the capacity to what the disk has: ralnode capacity SIZE"
+        text += f", of which {format_size(node.disk_floor_bytes)} must stay free"
         return warning("room", f"{text}, but the capacity allows {format_size(left)} more", remedy)
     return ok("room", text)
 

@@ -224,7 +224,7 @@ class DataDir:
 def _cure(error: OSError) -> str:
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return "Make room on that disk and start again, or set [node] data_dir to a directory on another one"
-    return "Give the user that runs ralnode the right to write there, or set [node] data_dir"
+    return f"Give the user that runs ralnode (uid {os.geteuid()}) the right to write there, or set [node] data_dir"
 
 
 def _is_address(value: Any) -> bool:
