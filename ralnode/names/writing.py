@@ -98,9 +98,8 @@ class Writing:
             return before.id
         replaces_new = before is not None and before.content.root in self.touched.roots
         if is_separate and (replaces_new or content.root in self._ended_roots):
-            self.clock += (
-                1  # content that ends under one name and begins under another at the same time counts as moved
-            )
+            # Content that ends under one name and begins under another at the same time counts as moved.
+            self.clock += 1
         is_plain = count == 0 if before is None else count == 1 and before.path == path
         if before is not None:
             self._end([before] if is_plain else self._twins(before), deleted=keeps)

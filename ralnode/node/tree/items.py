@@ -142,7 +142,7 @@ class Items:
         try:
             return await self._put(new, parts)
         except OccupiedError:
-            if not await self._tree.opening.above(path):
+            if not await self._tree.opening.above(path):  # a folder that came by its CID takes no files before that
                 raise
             return await self._put(new, parts)
 
