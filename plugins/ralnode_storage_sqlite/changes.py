@@ -100,7 +100,8 @@ class PutBlocks(Change):
         if self._written is not None and not has_failed:
             self._written()
 
-    def apply(self, transaction: Transaction) -> None:
+    def apply(self, transaction: Transaction) -> bool:
+        """Whether it has replaced damaged blocks."""
         minute = transaction.minute
         linked = [self.linked[key] for key in self._keys if key in self.linked]
         bad = transaction.entries([key for key in self._keys if key in self.damaged])
@@ -112,6 +113,7 @@ class PutBlocks(Change):
         transaction.own(new, linked, minute + STAGED_MINUTES if self._is_staged else 0)
         if self._known:
             transaction.mark(self._known, lambda before: self.until(before, minute))
+        return bool(bad)
 
 
 class KeepBlocks(Change):

@@ -155,10 +155,11 @@ class SegmentWriter:
         """Makes these segments durable as far as they were written. Blocking. Raises OSError: the store must not write
         again."""
         for segment in ends:
-            self._disk.sync(self._descriptor(segment))
-            path = segment_path(self._folder, segment)
-            if self._disk.stamp_of_path(bytes(path)) is None:  # a file that was deleted takes writes without an error
-                raise OSError(errno.ENOENT, f"{path} has disappeared")
+            descriptor, path = self._descriptor(segment), segment_path(self._folder, segment)
+            self._disk.sync(descriptor)
+            there = self._disk.stamp_of_path(bytes(path))  # a file that was deleted takes writes without an error
+            if there is None or there.inode != self._disk.stamp(descriptor).inode:
+                raise OSError(errno.ENOENT, f"{path} was deleted or replaced")
         if has_new_file:
             self._disk.sync_folder(self._folder)
 

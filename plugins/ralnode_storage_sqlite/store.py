@@ -156,9 +156,12 @@ class SqliteStorage:
             await opened.losses.lift_bans(block.key for block in blocks)
             if staged:
                 opened.parts.ledger.cache.stages()
-            await opened.evictor.make_room_for(
+            has_replaced = await opened.evictor.make_room_for(
                 lambda: opened.writer.submit(PutBlocks(blocks, reservation, written, staged=staged))
             )
+            if has_replaced:
+                with contextlib.suppress(StorageError):  # the blocks are stored; the next delete or start tries again
+                    await opened.reclaimer.give_back()
 
     async def keep(self, keys: Sequence[BlockKey]) -> Sequence[BlockKey]:
         opened = self._open

@@ -214,11 +214,31 @@ async def test_a_put_replaces_a_damaged_block_that_nobody_has_noticed(
         store = await open_store()
 
 
-async def test_nothing_is_acknowledged_that_went_into_a_deleted_segment(open_store: Open, tmp_path: Path) -> None:
+async def test_the_room_of_a_damaged_block_is_given_back_when_a_put_replaces_it(
+    open_store: Open, tmp_path: Path
+) -> None:
+    store, block = await open_store(), make_block(1, 1_000_000)
+    await store.put([block])
+    before = store.usage().used_bytes
+    segment = next((tmp_path / "store/segments").glob("*.car"))
+    segment.write_bytes(segment.read_bytes()[:-8] + b"damaged!")
+    await store.put([block])
+    assert store.usage().used_bytes < before + 200_000
+    assert await store.get(block.key) == block.data
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_nothing_is_acknowledged_that_went_into_a_deleted_segment(
+    open_store: Open, tmp_path: Path, is_replaced: bool
+) -> None:
     store = await open_store()
     await store.put([make_block(1)])
-    next((tmp_path / "store/segments").glob("*.car")).unlink()
-    with pytest.raises(StorageError, match=r"000001\.car has disappeared.*restart the node"):
+    segment = next((tmp_path / "store/segments").glob("*.car"))
+    content = segment.read_bytes()
+    segment.unlink()
+    if is_replaced:  # as rsync does it
+        segment.write_bytes(content)
+    with pytest.raises(StorageError, match=r"000001\.car was deleted or replaced.*restart the node"):
         await store.put([make_block(2)])
 
 
