@@ -45,7 +45,7 @@ def test_the_folder_that_one_file_makes_runs_a_node(one_file: Path, tree: Path) 
     assert plugins[0] == plugins[1]
     assert '"refused": []' in plugins[0]
     again = run(program, "install", "--root", tree)
-    assert "done: " not in again.stdout, again
+    assert again.returncode == 0 and not re.search(r"^done: ", again.stdout, re.MULTILINE), again
     assert run(program, "uninstall", "--root", tree).returncode == 0
     assert not program.parent.exists()
     assert (tree / "etc/ralnode/ralnode.toml").exists()
@@ -67,7 +67,7 @@ def test_without_root_nothing_is_installed_and_the_remedy_is_told(executable: Pa
 def test_a_dry_run_tells_everything_to_anybody(executable: Path, tree: Path) -> None:
     done = run(executable, "install", "--dry-run", "--root", tree)
     assert done.returncode == 0, done
-    assert re.search(r"would put ralnode \S+ \S+ into .*/opt/ralnode", done.stdout)
+    assert re.search(r"would copy ralnode \S+ \S+ to .*/opt/ralnode", done.stdout)
     assert not (tree / "opt").exists()
 
 
