@@ -124,3 +124,10 @@ def test_the_core_names_no_plugin() -> None:
 
 def test_python_is_new_enough() -> None:
     assert sys.version_info >= (3, 11)
+
+
+def test_every_folder_of_code_is_a_package() -> None:
+    lacking = sorted(
+        {str(path.parent.relative_to(ROOT)) for path in SOURCES if not path.with_name("__init__.py").exists()}
+    )
+    assert not lacking, f"without __init__.py the executable lacks the modules that are loaded by name: {lacking}"

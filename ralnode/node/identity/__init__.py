@@ -1,0 +1,1 @@
+"""Keys, the join code, the data folder and its backup."""

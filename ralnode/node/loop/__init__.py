@@ -1,0 +1,1 @@
+"""The core loop, and what feeds it: saving, exchange of state, UDP, planning."""

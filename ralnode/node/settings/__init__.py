@@ -1,0 +1,1 @@
+"""Configuration, and finding and loading plugins."""
