@@ -65,14 +65,23 @@ async def test_a_member_that_is_busy_for_a_moment_is_asked_again(lab: Lab, monke
         assert await reader.fetch(key, attic.place) == b"in the cellar"
 
 
-async def test_many_blocks_come_from_several_peers_at_once(lab: Lab) -> None:
+async def test_many_blocks_come_from_several_peers_at_once(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     givers = [await lab.start(name) for name in ("attic", "cellar", "garage")]
     reader = await lab.start("reader", "members")
     blocks = [DICE.randbytes(100_000) for _ in range(120)]
     for giver in givers:
         keys = giver.node.put(*blocks)
     client = reader.client(keys[0], [str(giver.place) for giver in givers])
-    assert await client.block(keys[0]) == blocks[0]
+    key_of = fetching._key_of
+
+    async def when_all_have_answered(prefix: bytes, block: bytes) -> bytes:
+        """Or the quickest peer would be the only one known when all the rest is asked for."""
+        await until(lambda: len(client._fetching._wanted[keys[0]]._having) == len(givers))
+        return await key_of(prefix, block)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(fetching, "_key_of", when_all_have_answered)
+        assert await client.block(keys[0]) == blocks[0]
     assert await asyncio.gather(*map(client.block, keys)) == blocks
     await client.close()
     served = [giver.node.read_bytes for giver in givers]
