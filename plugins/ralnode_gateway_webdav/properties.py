@@ -7,11 +7,12 @@ import mimetypes
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
-from email.utils import formatdate, parsedate_to_datetime
+from email.utils import parsedate_to_datetime
 from typing import Final
 from xml.sax.saxutils import escape
 
 from ralnode.api import Facts, Item, Room
+from ralnode.api.httpconditions import http_date
 from ralnode_gateway_webdav.documents import DAV, OWNCLOUD, Update, Wanted, as_text, element
 
 OTHERS: Final = "dav properties"
@@ -31,10 +32,6 @@ def content_type(item: Item) -> str:
     return item.facts.content_type or _TYPES.guess_type(f"x/{item.name}")[0] or "application/octet-stream"
 
 
-def http_date(item: Item) -> str:
-    return formatdate(item.facts.mtime_ms // 1000, usegmt=True)
-
-
 def _checksum(item: Item) -> str | None:
     """An ETag without a dash is an MD5."""
     is_md5 = not item.is_folder and "-" not in item.facts.etag
@@ -49,7 +46,7 @@ def _created(item: Item) -> str | None:
 _KNOWN: Final[Mapping[str, Callable[[Item], str | None]]] = {
     f"{DAV}resourcetype": lambda item: "<D:collection/>" if item.is_folder else "",
     f"{DAV}displayname": lambda item: escape(item.name),
-    f"{DAV}getlastmodified": lambda item: http_date(item) if item.facts.mtime_ms else None,
+    f"{DAV}getlastmodified": lambda item: http_date(item.facts.mtime_ms // 1000) if item.facts.mtime_ms else None,
     f"{DAV}creationdate": lambda item: _created(item) if item.facts.mtime_ms else None,
     f"{DAV}getcontentlength": lambda item: None if item.is_folder else str(item.size_bytes),
     f"{DAV}getcontenttype": lambda item: None if item.is_folder else escape(content_type(item)),

@@ -10,7 +10,7 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.types import Send
 
 from ralnode.api import Item, NodeApi, NotFoundError
-from ralnode.api.httpconditions import status_of
+from ralnode.api.httpconditions import http_date, status_of
 from ralnode.api.httprange import Span, wanted_spans
 from ralnode_gateway_webdav.call import Call, href_of
 from ralnode_gateway_webdav.documents import (
@@ -22,7 +22,7 @@ from ralnode_gateway_webdav.documents import (
     response,
 )
 from ralnode_gateway_webdav.locks import Locks
-from ralnode_gateway_webdav.properties import QUOTA, content_type, described, http_date
+from ralnode_gateway_webdav.properties import QUOTA, content_type, described
 
 PAGE: Final = 250
 """Files that are described at once: the node does nothing else for 10 ms, and 50 on a slow machine."""
@@ -52,7 +52,7 @@ class Reading:
             return PlainTextResponse(_FOR_PEOPLE)
         size, etag = item.size_bytes, f'"{item.facts.etag}"'
         headers = {
-            "etag": etag, "last-modified": http_date(item), "accept-ranges": "bytes", "content-type": content_type(item),
+            "etag": etag, "last-modified": http_date(item.facts.mtime_ms // 1000), "accept-ranges": "bytes", "content-type": content_type(item),
             "x-content-type-options": "nosniff",
             "content-security-policy": "sandbox",  # a page in the pool must not use the password that the browser knows
         }  # fmt: skip

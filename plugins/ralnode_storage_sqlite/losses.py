@@ -41,7 +41,7 @@ class Losses:
         return key in self._banned
 
     async def lift_bans(self, keys: Iterable[BlockKey]) -> None:
-        """Before these are stored again, or the bad ones would be taken for them. Raises StorageError while they cannot be forgotten."""
+        """Takes the banned blocks among these out of the index, so that they can be stored again. Raises StorageError."""
         if not (banned := self.banned_of(keys)):
             return
         async with self._lifting:  # a second caller must not take what the first one stores for the bad block

@@ -18,7 +18,7 @@ PIECE_SECONDS_MAX: Final = 60.0
 DISCARDED_BYTES_MAX: Final = 64 * 1024 * 1024
 """Of a body that nobody wants; what backup programs send at a time is smaller. Beyond it the connection is closed, and some clients then miss the answer."""
 DISCARDING_SECONDS_MAX: Final = 10.0
-"""Likewise. Whoever has no key must not hold a connection by sending a byte now and then."""
+"""For all of a body that nobody wants. Whoever has no key must not hold a connection by sending a byte now and then."""
 
 
 class BrokenOffError(Exception):

@@ -64,14 +64,14 @@ class Content:
     interior_bytes: int = 0
 
 
-def with_date(unix_ms: int) -> int:
+def clamp_time(unix_ms: int) -> int:
     """The nearest time in the years 1 to 9999: programs are told dates, and there are no others."""
     return min(max(unix_ms, -62_135_596_800_000), 253_402_300_799_000)
 
 
 def encode_facts(facts: Facts) -> bytes:
     """Raises ValueError when it is too much."""
-    mtime_ms, meta = with_date(facts.mtime_ms), [[name, value] for name, value in sorted(facts.meta.items())]
+    mtime_ms, meta = clamp_time(facts.mtime_ms), [[name, value] for name, value in sorted(facts.meta.items())]
     values = [mtime_ms, facts.is_executable, facts.target, facts.content_type, facts.etag, meta]
     if not any(values[1:]):
         return dagcbor.encode([mtime_ms]) if mtime_ms else b""
@@ -88,7 +88,7 @@ def decode_facts(data: bytes) -> Facts:
 
 
 def _facts_of(values: list[Any]) -> Facts:
-    mtime_ms = with_date(fields.integer(values[0], "the time of change", NEVER, -NEVER))
+    mtime_ms = clamp_time(fields.integer(values[0], "the time of change", NEVER, -NEVER))
     if len(values) == 1:
         return Facts(mtime_ms)
     _, is_executable, target, content_type, etag, meta = fields.array(values, "the facts", 6)[:6]

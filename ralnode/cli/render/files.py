@@ -93,7 +93,7 @@ def log(answer: LogAnswer) -> RenderableType:
         made.add_row(f"and {left:,} earlier")
     name = quoted(answer.path)
     older = next((line for line in answer.versions if line.ended_unix_ms), answer.versions[0])
-    is_brief = older.born_unix_ms // 1000 == older.ended_unix_ms // 1000  # a second means its end
+    is_brief = older.born_unix_ms // 1000 == older.ended_unix_ms // 1000  # NAME@SECOND means the end of that second
     then = when(older.born_unix_ms, "milliseconds" if is_brief else "seconds").replace(" ", "T")
     hint = f"To save what was there at a time: ralnode get {name}@{then} -o old\nTo bring it back: ralnode undelete {name}@{then}"
     if former := next((line.other for line in answer.versions if line.other and line.machine), ""):

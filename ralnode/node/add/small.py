@@ -17,12 +17,12 @@ from ralnode.core.events import Listed
 from ralnode.dag import cid as cids
 from ralnode.names.writing import Writing
 from ralnode.node.blocks.publishing import Publishing
-from ralnode.node.tree.keeper import Keeper
+from ralnode.node.tree.keeper import Keeper, resolve_all
 
 _GROUP_FILES_MAX: Final = 64
 """Less than 64 MiB, which the store takes at once. The content is in memory anyway: each file has a request that waits."""
 _WAIT_SECONDS_MAX: Final = 0.005
-"""So long at most a group waits for the next files of the clients that were just answered."""
+"""The longest that a group waits for the next files of the clients that were just answered."""
 
 
 class _File(NamedTuple):
@@ -78,13 +78,7 @@ class SmallFiles:
             results = await self._write(group)
         except Exception as error:
             results = [error for _ in group]
-        for file, result in zip(group, results, strict=True):
-            if file.done.cancelled():
-                continue
-            if isinstance(result, Exception):
-                file.done.set_exception(result)
-            else:
-                file.done.set_result(result)
+        resolve_all([file.done for file in group], results)
 
     async def _write(self, group: Sequence[_File]) -> list[Item | Exception]:
         blocks = [file.block for file in group]

@@ -35,7 +35,7 @@ from ralnode.api.limits import MIB
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
 from ralnode.names.looking import Looking, Seen
-from ralnode.names.rows import Content, Id, Kind, Row, decode_facts, encode_facts, entry_of, joined, with_date
+from ralnode.names.rows import Content, Id, Kind, Row, clamp_time, decode_facts, encode_facts, entry_of, joined
 from ralnode.names.writing import Writing
 from ralnode.node.add.publishing import Publisher, content_of
 from ralnode.node.add.small import SmallFiles
@@ -261,7 +261,7 @@ class Items:
 
     def _completed(self, facts: Facts, etag: str = "") -> Facts:
         """Always with a time."""
-        return replace(facts, mtime_ms=with_date(facts.mtime_ms or self._now().unix_ms), etag=facts.etag or etag)
+        return replace(facts, mtime_ms=clamp_time(facts.mtime_ms or self._now().unix_ms), etag=facts.etag or etag)
 
 
 def _encode(facts: Facts) -> bytes:

@@ -81,13 +81,7 @@ class Keeper:
                 self._tell(replace(changed, blocks=tuple(listed for work in good for listed in work.blocks)))
         except RalnodeError as error:
             results = [error for _ in works]
-        for work, result in zip(works, results, strict=True):
-            if work.done.done():
-                continue
-            if isinstance(result, Exception):
-                work.done.set_exception(result)
-            else:
-                work.done.set_result(result)
+        resolve_all([work.done for work in works], results)
 
     async def change(self, work: Callable[[Writing], T], blocks: Sequence[Listed] = ()) -> T:
         """One change, durable on return, and known to the engine. `blocks`: of contents that have come with it. Raises what `work`
@@ -151,6 +145,17 @@ class Keeper:
             raise UnavailableError("this node is stopping")
         with _explained():
             return await thread.run(work)
+
+
+def resolve_all(futures: Sequence[asyncio.Future[T]], results: Sequence[T | Exception]) -> None:
+    """Gives each future its result or its error, unless it was cancelled."""
+    for future, result in zip(futures, results, strict=True):
+        if future.done():
+            continue
+        if isinstance(result, Exception):
+            future.set_exception(result)
+        else:
+            future.set_result(result)
 
 
 @contextmanager
