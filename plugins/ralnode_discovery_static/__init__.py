@@ -1,4 +1,4 @@
-"""Peers that the owner has named: `[node] known_peers`. Works where multicast does not.
+"""Peers that the owner has named: `[node] known_peers` and `[discovery.static] peers`. Needs no multicast.
 
 Reports them again and again: a peer that was off may be on by now. Names are not resolved here: the transport does that when it dials.
 """
@@ -10,18 +10,18 @@ from collections.abc import Callable
 from typing import Final
 
 from ralnode.api import Context, Discovery, Hint, Provider, hookimpl
+from ralnode_discovery_static.options import StaticOptions
 
 ORIGIN: Final = "static"
-INTERVAL_SECONDS: Final = 30.0
-_JITTER: Final = 0.2
-"""Share of the interval by which it varies, so that nodes started together do not dial together."""
 
 
 class StaticDiscovery:
     """The `Discovery` role. With no peers configured it idles."""
 
-    def __init__(self, context: Context, _options: object) -> None:
-        self._hints = [Hint(address, ORIGIN) for address in dict.fromkeys(context.settings.known_peers)]
+    def __init__(self, context: Context, options: StaticOptions) -> None:
+        self._options = options
+        addresses = (*context.settings.known_peers, *options.addresses())
+        self._hints = [Hint(address, ORIGIN) for address in dict.fromkeys(addresses)]
         self._random = context.random
         self._task: asyncio.Task[None] | None = None
 
@@ -39,12 +39,13 @@ class StaticDiscovery:
             await asyncio.wait([task])
 
     async def _report_again_and_again(self, report: Callable[[Hint], None]) -> None:
+        jitter = self._options.jitter_share
         while True:
             for hint in self._hints:
                 report(hint)
-            await asyncio.sleep(INTERVAL_SECONDS * self._random.uniform(1 - _JITTER, 1 + _JITTER))
+            await asyncio.sleep(self._options.interval_seconds * self._random.uniform(1 - jitter, 1 + jitter))
 
 
 @hookimpl
 def provide_discovery() -> Provider[Discovery]:
-    return Provider("static", StaticDiscovery, summary="addresses from the configuration")
+    return Provider("static", StaticDiscovery, StaticOptions, "addresses from the configuration")

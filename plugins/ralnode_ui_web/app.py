@@ -57,7 +57,7 @@ class Site:
             Uploading(node, self._replies),  # before the pattern /actions/{action}
             Changing(Actions(node), self._replies),
             Contents(node),
-            Files(node, self._looking, self._replies),
+            Files(node, self._looking, self._replies, options.files_shown),
             Facts(node),
         )
         routes = [

@@ -11,7 +11,7 @@ from starlette.routing import Route
 
 from ralnode.api import Condition, NodeApi, NotFoundError, RalnodeError, UnavailableError, UsageError
 from ralnode_ui_web import blockmap
-from ralnode_ui_web.bounds import FOLDER_PAGE, FOLDER_SORTED_MAX, FOUND_MAX, INDEX_DIGITS_MAX, TEXT_BYTES_MAX
+from ralnode_ui_web.bounds import FOLDER_SORTED_MAX, FOUND_MAX, INDEX_DIGITS_MAX, TEXT_BYTES_MAX
 from ralnode_ui_web.filelist import ORDER_NAMES, Query, is_listed, page_of, row_of, state
 from ralnode_ui_web.fragments import View
 from ralnode_ui_web.looking import Looking
@@ -23,7 +23,8 @@ from ralnode_ui_web.words import address, listed, natural, sentence
 class Files:
     """Routes /files, /trash and /why."""
 
-    def __init__(self, node: NodeApi, looking: Looking, replies: Replies) -> None:
+    def __init__(self, node: NodeApi, looking: Looking, replies: Replies, files_shown: int) -> None:
+        self._files_shown = files_shown
         self._node = node
         self._looking = looking
         self._replies = replies
@@ -53,7 +54,7 @@ class Files:
         rows = (row_of(path, line, tops.get(line["path"])) for line in found["entries"] if is_listed(line))
         return self._looking.tab(
             request, "folder.html", View("files", path.partition("/")[0]), path=path, above=above(path),
-            listed=page_of(rows, query, FOLDER_PAGE), next=found["next"], orders=ORDER_NAMES,
+            listed=page_of(rows, query, self._files_shown), next=found["next"], orders=ORDER_NAMES,
             may_write=request.state.who.may_change and not found["is_fixed"],
         )  # fmt: skip
 

@@ -27,7 +27,7 @@ class WebOptions:
     tls_key: Path | None = None
     viewers_max: int = 32
     """How many browsers can have the page open at a time."""
-    files_shown: int = 100
+    files_shown: int = 200
     """Files and folders on one page."""
 
     def __post_init__(self) -> None:

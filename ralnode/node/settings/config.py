@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final, get_type_hints
 
 from ralnode.api import ConfigError
+from ralnode.compat.node.settings import translate_settings
 from ralnode.node.settings.node_options import NodeOptions, UseOptions
 from ralnode.node.settings.options import convert, convert_text, field_of, parse, suggest
 from ralnode.node.settings.roles import ROLES
@@ -93,7 +94,7 @@ def load(
     node = _fill_in(
         _node_options(layers.values["node"]), environ, hostname or socket.gethostname(), is_root, layers.provenance
     )
-    return Config(node, use, tables, layers.provenance, found, tuple(layers.warnings))
+    return translate_settings(Config(node, use, tables, layers.provenance, found, tuple(layers.warnings)))
 
 
 def _node_options(values: Mapping[str, Any]) -> NodeOptions:

@@ -12,12 +12,13 @@ from ralnode.api import Address, Hint
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.gossip_lab import make_context
 from ralnode_discovery_static import StaticDiscovery, provide_discovery
+from ralnode_discovery_static.options import StaticOptions
 
 
-def build(known=(), seed=1):
+def build(known=(), seed=1, **options):
     context = make_context(FakeIdentity("me"), 1, random.Random(seed))
     settings = dataclasses.replace(context.settings, known_peers=tuple(known))
-    return StaticDiscovery(dataclasses.replace(context, settings=settings), None)
+    return StaticDiscovery(dataclasses.replace(context, settings=settings), StaticOptions(**options))
 
 
 async def reports_of(discovery, count):
@@ -36,10 +37,9 @@ async def reports_of(discovery, count):
     return heard
 
 
-async def test_known_peers_are_reported_once_each_and_again(monkeypatch):
-    monkeypatch.setattr("ralnode_discovery_static.INTERVAL_SECONDS", 0.001)
+async def test_known_peers_are_reported_once_each_and_again():
     names = [Address("10.0.0.1", 1), Address("nas.lan", 2)]
-    heard = await reports_of(build([*names, names[0]]), 4)
+    heard = await reports_of(build([names[0]] * 2, peers=("nas.lan:2", "10.0.0.1:1"), interval_seconds=0.001), 4)
     assert heard[:4] == [Hint(address, "static") for address in names] * 2
 
 

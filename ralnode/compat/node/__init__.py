@@ -1,0 +1,1 @@
+"""Adapters for the settings, control commands and metrics of earlier releases."""
