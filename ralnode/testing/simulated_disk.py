@@ -6,6 +6,7 @@ sources.
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
@@ -36,7 +37,7 @@ class SimulatedDisk:
         """What others have put on the same disk."""
         self.read_only_reason = ""
         self.documents: dict[bytes, bytes] = {}
-        self.table = Table(MEMORY)
+        self.table = _memory_table()
         self._size_of = size_of
         self._blocks: dict[BlockKey, bytes] = {}
         self._cached: dict[BlockKey, None] = {}
@@ -216,7 +217,7 @@ class SimulatedDisk:
         self._rotten.clear()
         self.documents.clear()
         self.table.close()
-        self.table = Table(MEMORY)
+        self.table = _memory_table()
         self.used_bytes = self.reserved_bytes = 0
 
     def rot(self, key: BlockKey) -> None:
@@ -227,7 +228,14 @@ class SimulatedDisk:
         self._blocks[key] = bytes(data)
 
 
+def _memory_table() -> Table:
+    """Open a table that is closed with its last reference: disks and their saved states have no `close`."""
+    table = Table(MEMORY)
+    weakref.finalize(table, table.db.close)
+    return table
+
+
 def _copied(table: Table) -> Table:
-    copy = Table(MEMORY)
+    copy = _memory_table()
     table.db.backup(copy.db)
     return copy
