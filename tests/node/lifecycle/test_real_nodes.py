@@ -145,4 +145,6 @@ async def test_a_new_machine_takes_over_from_an_old_one(home: Home, tmp_path: Pa
             assert (await dispatch(c, "replace", {"node": "b"}, None))["was_live"]
             await until(lambda: b.engine.is_drained)
             assert states(a, film) == states(c, film) == {COPY}
-            assert a.engine.made is not None and b.engine.me.id not in a.engine.made.holders
+            # Draining needs a's word that it has the blocks, not its plan: each node plans by its own timer.
+            await until(lambda: set(a.engine.made.holders) == {a.engine.me.id, c.engine.me.id})
+            assert states(a, film) == {COPY}
