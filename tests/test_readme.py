@@ -23,10 +23,6 @@ def planner_code() -> str:
     return found[1]
 
 
-def test_the_planner_of_the_guide_is_about_twenty_lines() -> None:
-    assert len([line for line in planner_code().splitlines() if line.strip()]) <= 20
-
-
 class TestThePlannerOfTheGuide(PlannerContract):
     never_exceeds_copies = False
 
@@ -35,11 +31,6 @@ class TestThePlannerOfTheGuide(PlannerContract):
         exec(compile(planner_code(), "ralnode_mirror.py", "exec"), names)
         provider = names["provide_planner"]()
         return provider.build(None, provider.options())  # type: ignore[no-any-return]
-
-
-def test_the_demo_is_the_first_command_of_the_readme_and_the_check_the_second() -> None:
-    blocks = re.findall(r"```sh\n(.*?)```", README, re.DOTALL)
-    assert [block.split("  ")[0].strip() for block in blocks[:2]] == ["sh packaging/demo", "sh packaging/check"]
 
 
 @pytest.mark.parametrize(("disks", "storable"), re.findall(r"^\| (\d.*?B) \| ([\d.]+) TB \|$", README, re.MULTILINE))

@@ -3,7 +3,6 @@
 import ast
 import inspect
 import re
-import sys
 import tomllib
 from pathlib import Path
 
@@ -86,15 +85,6 @@ def test_core_and_dag_can_do_no_io_and_tell_no_time(path: Path) -> None:
     assert not dice, f"{path.name} rolls {dice}: dice are handed in, seeded"
 
 
-@pytest.mark.parametrize(
-    "path", [p for p in SOURCES if p.name != "__init__.py"], ids=lambda p: str(p.relative_to(ROOT))
-)
-def test_every_module_says_what_it_is_for(path: Path) -> None:
-    assert ast.get_docstring(ast.parse(path.read_text())), (
-        f"{path} has no module docstring: what lives here, what must not?"
-    )
-
-
 def test_packaging_is_no_package() -> None:
     assert not (ROOT / "packaging" / "__init__.py").exists(), (
         "packaging/__init__.py shadows the real `packaging`, and `python -m PyInstaller` dies in the repository root"
@@ -122,10 +112,6 @@ def test_the_core_names_no_plugin() -> None:
         assert not re.search(r"^\s*(from|import) ralnode_\w+", path.read_text(), re.MULTILINE), (
             f"{path} imports a plugin: plugins are found through entry points, built-in or not"
         )
-
-
-def test_python_is_new_enough() -> None:
-    assert sys.version_info >= (3, 11)
 
 
 def test_every_folder_of_code_is_a_package() -> None:

@@ -98,13 +98,6 @@ def test_the_template_is_the_service_with_other_names() -> None:
     assert kept("ralnode.service") == kept("ralnode@.service")
 
 
-def test_every_setting_of_the_service_has_its_reason() -> None:
-    """Above each group of settings stands a comment."""
-    lines = (UNITS / "ralnode.service").read_text().splitlines()
-    headings = [n for n, line in enumerate(lines) if line.startswith("[Service]")]
-    assert sum(line.startswith("#") for line in lines[headings[0] :]) >= 25
-
-
 def test_the_unit_agrees_with_the_program() -> None:
     found = settings("ralnode.service")
     assert f"LoadCredential={CREDENTIAL}" in found

@@ -51,9 +51,14 @@ def test_ready_status_and_stopping_are_told(systemd: tuple[Systemd, dict[str, st
     ]
 
 
-def test_without_systemd_nothing_is_sent_and_nothing_fails(tmp_path: Path) -> None:
+def test_without_systemd_nothing_is_sent_and_nothing_fails(
+    systemd: tuple[Systemd, dict[str, str]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listener, environ = systemd
+    monkeypatch.setenv("NOTIFY_SOCKET", environ["NOTIFY_SOCKET"])  # only the environment that is handed in counts
     Notifier({}).ready()
     Notifier({"NOTIFY_SOCKET": str(tmp_path / "gone")}).ready()
+    assert listener.heard() == []
 
 
 def test_a_full_queue_does_not_block_the_node(systemd: tuple[Systemd, dict[str, str]]) -> None:

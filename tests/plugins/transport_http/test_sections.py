@@ -48,11 +48,9 @@ def test_identity_blocks_are_left_out() -> None:
     assert read(HEADER + car.encode_section(IDENTITY, b"abc") + SECTION) == [BLOCK]
 
 
-@pytest.mark.parametrize("length", range(1, len(HEADER + SECTION)))
-def test_a_stream_that_is_cut_off_anywhere_but_between_sections_is_refused(length: int) -> None:
-    if length == len(HEADER):
-        assert read(HEADER) == []
-    else:
+def test_a_stream_that_is_cut_off_anywhere_but_between_sections_is_refused() -> None:
+    assert read(HEADER) == []
+    for length in set(range(1, len(HEADER + SECTION))) - {len(HEADER)}:
         with pytest.raises(DagError):
             read((HEADER + SECTION)[:length])
 
