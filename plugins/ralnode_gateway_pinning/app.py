@@ -141,6 +141,15 @@ class PinningApp:
         if not await self._book.others_of(pin):
             with suppress(NotFoundError):  # it has not come yet, or somebody has removed it
                 await self._node.command("rm", {"path": pin.wish.path})
+            if path := await self._book.former_path(pin):
+                await self._remove_if_unchanged(path, pin)
+                await self._book.forget_former_path(pin)
+
+    async def _remove_if_unchanged(self, path: str, pin: Pin) -> None:
+        """Remove a top-level name, unless it has other content than the pin by now."""
+        roots = {entry.name: entry.root for entry in self._node.status().entries}
+        if roots.get(path) and cids.to_key(cids.parse(roots[path])) == cids.to_key(pin.wish.root):
+            await self._node.command("rm", {"path": path})
 
     def _told(self, pin: Pin, request: Request) -> dict[str, Any]:
         """`delegates` must not be empty, and must be addresses of a peer; this one is asked over HTTP, not dialled."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,20 +11,10 @@ from typing import Any, Final
 import aiosqlite
 
 from ralnode.dag import cid as cids
+from ralnode_gateway_pinning import schema
 from ralnode_gateway_pinning.model import Pin, State, Wish
 from ralnode_gateway_pinning.query import Query
 
-_SCHEMA: Final = """
-PRAGMA journal_mode = WAL;
-PRAGMA synchronous = FULL;
-CREATE TABLE IF NOT EXISTS pins (
-    request_id TEXT PRIMARY KEY, cid TEXT NOT NULL, key BLOB NOT NULL, name TEXT NOT NULL, folded TEXT NOT NULL,
-    origins TEXT NOT NULL, meta TEXT NOT NULL, state TEXT NOT NULL, created_ms INTEGER NOT NULL, client TEXT NOT NULL,
-    details TEXT NOT NULL
-) WITHOUT ROWID;
-CREATE INDEX IF NOT EXISTS pins_by_time ON pins (created_ms);
-CREATE INDEX IF NOT EXISTS pins_by_key ON pins (key);
-"""
 _COLUMNS: Final = "request_id, cid, name, origins, meta, state, created_ms, client, details"
 
 
@@ -35,9 +26,9 @@ class Book:
         self._db: aiosqlite.Connection
 
     async def open(self) -> None:
+        await asyncio.to_thread(schema.prepare, self._path)
         self._db = await aiosqlite.connect(self._path)
-        self._path.chmod(0o600)
-        await self._db.executescript(_SCHEMA)
+        await self._db.executescript("PRAGMA synchronous = FULL")
 
     async def close(self) -> None:
         await self._db.close()
@@ -84,6 +75,15 @@ class Book:
             "SELECT count(*) FROM pins WHERE key = ? AND request_id != ?", cids.to_key(pin.wish.root), pin.request_id
         )
         return int(rows[0][0])
+
+    async def former_path(self, pin: Pin) -> str:
+        """Return the name that a pin of data format 1 gave this content in the pool; empty if none did."""
+        rows = await self._rows("SELECT path FROM former_paths WHERE key = ?", cids.to_key(pin.wish.root))
+        return str(rows[0][0]) if rows else ""
+
+    async def forget_former_path(self, pin: Pin) -> None:
+        await self._db.execute("DELETE FROM former_paths WHERE key = ?", (cids.to_key(pin.wish.root),))
+        await self._db.commit()
 
     async def note(self, request_id: str, state: State, details: str) -> None:
         await self._db.execute(

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import StorageError
+from ralnode.api.migrations import check_version
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.home import Home, unused
@@ -43,6 +44,8 @@ class Rebuild:
 
     def run(self) -> int:
         """Returns the count of blocks. Raises StorageError or OSError; then the old index is as it was."""
+        for path in (self._home.index, self._home.old_index):
+            check_version(path, schema.SCHEMA)
         segments = segment_ids(self._home.segments)
         total_bytes = sum(self._disk.size(segment_path(self._home.segments, segment)) for segment in segments)
         scan = Scan(
@@ -83,8 +86,6 @@ class Rebuild:
             return
         try:
             with contextlib.closing(schema.connect(path)) as old:
-                if schema.version(old) > schema.SCHEMA_VERSION:
-                    schema.prepare(old, path)  # says why not
                 if schema.version(old) and schema.owner(old) in ("", self._home.owner):
                     self._keep(new, old)
                 elif schema.version(old):

@@ -17,6 +17,7 @@ from typing import Final
 
 from ralnode.api import BlockKey
 from ralnode.api.limits import MIB
+from ralnode.api.migrations import check_version
 from ralnode_storage_sqlite import carfile, schema
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.home import Home
@@ -33,6 +34,7 @@ def recover(home: Home, disk: Disk, log: Logger, say: Say) -> list[BlockKey]:
     """Blocking. Returns the blocks that are gone with their segment, or with its end. Raises StorageError, OSError and
     sqlite3.Error; no block was deleted then. May be interrupted: the next start goes on. `say` is told what takes long."""
     home.check_owner()
+    check_version(home.index, schema.SCHEMA)
     doubt = _doubt(home, disk, say)
     if doubt:
         log.warning("%s: all segments are read again, every block that verifies is kept", doubt)
@@ -74,6 +76,8 @@ def _doubt(home: Home, disk: Disk, say: Say) -> str:
     try:
         with closing(schema.connect(home.index)) as index:
             schema.prepare(index, home.index, say=say)
+            if sizes and schema.has_first_generation(index) and home.generation() is None:
+                home.note(schema.generation(index))  # or an upgrade would hash every block again
             if sizes:
                 return _disagreement(home, index, sizes)
             home.check_disk_is_there(_live_count(index))
@@ -152,6 +156,7 @@ class _Mending:
             lost = [key for segment in short for key in self._forget(index, segment, sizes.get(segment, 0))]
             self._enter_tails(index, sizes)
             self._home.note(schema.generation(index))
+            schema.end_first_generation(index)
             return [key for key in lost if not index.execute("SELECT 1 FROM blocks WHERE key = ?", (key,)).fetchall()]
 
     def _forget(self, index: sqlite3.Connection, segment: int, size_bytes: int) -> list[BlockKey]:

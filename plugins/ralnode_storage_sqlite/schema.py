@@ -10,13 +10,11 @@ from __future__ import annotations
 import os
 import secrets
 import sqlite3
-import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from ralnode.api import StorageError
+from ralnode.api.migrations import Migration, Schema, migrate
 
 SCHEMA_VERSION: Final = 2
 
@@ -61,33 +59,34 @@ class Generation(NamedTuple):
         return cls(meta.get("lineage", ""), meta.get("removals", 0))
 
 
-_SAY_SECONDS: Final = 10.0
-_INSTRUCTIONS: Final = 1_000_000
-"""Of SQLite's machine between two looks at the clock: some milliseconds."""
-
 Say: TypeAlias = Callable[[str], None]
-Upgrade: TypeAlias = Callable[[sqlite3.Connection], None]
-UPGRADES: Final[Mapping[int, Upgrade]] = {}
-"""From version n to n + 1, by n. Each runs in one transaction with its new version number, so a crash loses no step."""
 
 
-def create(connection: sqlite3.Connection) -> None:
-    """Makes the tables of a new index in one transaction."""
-    connection.execute("BEGIN IMMEDIATE")
+def _create(connection: sqlite3.Connection) -> None:
     for statement in CREATE:
         connection.execute(statement)
-    connection.executemany(
-        "INSERT INTO meta VALUES(?, ?)",
-        [
-            ("schema", SCHEMA_VERSION),
-            ("linked_count", 0),
-            ("linked_bytes", 0),
-            ("lineage", secrets.token_hex(8)),
-            ("removals", 0),
-            ("minutes", 0),
-        ],
-    )
-    connection.execute("COMMIT")
+    _set_meta(connection, linked_count=0, linked_bytes=0, lineage=secrets.token_hex(8), removals=0, minutes=0)
+
+
+def _add_cache_and_generation(connection: sqlite3.Connection) -> None:
+    """Upgrade schema 1, where every block was a copy. No row is rewritten."""
+    connection.execute("ALTER TABLE blocks ADD COLUMN until INTEGER NOT NULL DEFAULT 0")
+    connection.execute("CREATE INDEX cache ON blocks(until, length) WHERE until > 0")
+    _set_meta(connection, lineage=secrets.token_hex(8), removals=0, minutes=0, first_generation=1)
+
+
+def _set_meta(connection: sqlite3.Connection, **values: int | str) -> None:
+    connection.executemany("INSERT OR REPLACE INTO meta VALUES(?, ?)", values.items())
+
+
+def has_first_generation(connection: sqlite3.Connection) -> bool:
+    """Tell whether the index comes fresh from schema 1, so that its segments cannot have noted a generation yet."""
+    return bool(connection.execute("SELECT 1 FROM meta WHERE name = 'first_generation'").fetchall())
+
+
+def end_first_generation(connection: sqlite3.Connection) -> None:
+    """Record that the segments have noted this index's generation."""
+    connection.execute("DELETE FROM meta WHERE name = 'first_generation'")
 
 
 def generation(connection: sqlite3.Connection) -> Generation:
@@ -118,63 +117,19 @@ def version(connection: sqlite3.Connection) -> int:
     return int(rows[0][0]) if rows else 0
 
 
-def prepare(
-    connection: sqlite3.Connection,
-    path: Path,
-    known: int = SCHEMA_VERSION,
-    upgrades: Mapping[int, Upgrade] = UPGRADES,
-    say: Say = lambda _line: None,
-) -> None:
-    """Creates the tables, or brings them to version `known` step by step. Raises StorageError if they are newer. `say` is
-    told how an upgrade goes, at least every ten seconds."""
-    found = version(connection)
-    if found == 0:
-        create(connection)
-    elif found > known:
-        raise StorageError(
-            f"cannot open storage {path}: made by a newer ralnode (schema {found}, this one knows {known}). "
-            "Nothing was changed. Upgrade ralnode, or point [node] data_dir elsewhere."
-        )
-    for step in range(found or known, known):
-        with _spoken(connection, f"upgrading {path.name} from schema {step} to {step + 1} (of {known})", say):
-            _upgrade(connection, path, step, upgrades)
+SCHEMA: Final = Schema(
+    "storage",
+    SCHEMA_VERSION,
+    _create,
+    {1: Migration(_add_cache_and_generation)},
+    read_version=version,
+    write_version=lambda connection, number: _set_meta(connection, schema=number),
+)
 
 
-@contextmanager
-def _spoken(connection: sqlite3.Connection, what: str, say: Say) -> Iterator[None]:
-    """Says that it begins, from time to time how long it has taken, and that it is done."""
-    begin = said_at = time.monotonic()
-
-    def look_round() -> int:
-        nonlocal said_at
-        if time.monotonic() - said_at >= _SAY_SECONDS:
-            said_at = time.monotonic()
-            say(f"{what}: {said_at - begin:.0f} s so far")
-        return 0
-
-    say(f"{what}; it may be interrupted, and goes on at the next start")
-    connection.set_progress_handler(look_round, _INSTRUCTIONS)
-    try:
-        yield
-    finally:
-        connection.set_progress_handler(None, 0)
-    say(f"{what}: done in {time.monotonic() - begin:.1f} s")
-
-
-def _upgrade(connection: sqlite3.Connection, path: Path, step: int, upgrades: Mapping[int, Upgrade]) -> None:
-    if step not in upgrades:
-        raise StorageError(
-            f"cannot open storage {path}: schema {step} is too old for this ralnode. Nothing was changed. "
-            "Install the release before this one first, or run `ralnode rebuild-index`."
-        )
-    connection.execute("BEGIN IMMEDIATE")
-    try:
-        upgrades[step](connection)
-        connection.execute("UPDATE meta SET value = ? WHERE name = 'schema'", (step + 1,))
-        connection.execute("COMMIT")
-    except BaseException:
-        connection.execute("ROLLBACK")
-        raise
+def prepare(connection: sqlite3.Connection, path: Path, say: Say = lambda _line: None) -> None:
+    """Create or upgrade the tables. Raises StorageError if they are newer, or the disk is too full to upgrade them."""
+    migrate(connection, path, SCHEMA, say)
 
 
 def make_file(path: Path) -> None:

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import LocalError
+from ralnode.api.migrations import Schema, migrate, run_script
 from ralnode.names.rows import NEVER, Content, Id, Kind, Row, Writer, joined, split
 
 FILE: Final = "names.db"
 VERSION: Final = 1
 MEMORY: Final = ":memory:"
-_SCHEMA: Final = f"""
+_TABLES: Final = f"""
 CREATE TABLE meta(key TEXT PRIMARY KEY, value ANY) WITHOUT ROWID;
 CREATE TABLE writers(id INTEGER PRIMARY KEY, writer BLOB UNIQUE NOT NULL, machine TEXT NOT NULL, seen INTEGER NOT NULL, gone INTEGER NOT NULL);
 CREATE TABLE entries(
@@ -49,8 +51,8 @@ WHEN new.kind != 3 AND (old.shown IS NOT new.shown OR old.size != new.size) BEGI
         file_count = file_count + (new.shown IS NOT NULL) - (old.shown IS NOT NULL),
         size_bytes = size_bytes + iif(new.shown IS NULL, 0, new.size) - iif(old.shown IS NULL, 0, old.size)
     WHERE id = new.entry; END;
-PRAGMA user_version = {VERSION};
 """
+SCHEMA: Final = Schema("the table of names", VERSION, partial(run_script, script=_TABLES))
 COLUMNS: Final = (
     "r.writer, r.number, r.parent, r.name, r.kind, r.root, r.size, r.dag, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, "
     "r.facts, r.born, r.ended, r.until, r.beside"
@@ -86,7 +88,7 @@ class Table:
             raise LocalError(f"cannot open the table of names {place}: {error}") from error
         try:
             if not is_reader:
-                self._prepare()
+                self._prepare(Path(place))
             self.db.execute(f"PRAGMA cache_size = -{4096 if is_reader else 16384}")
         except sqlite3.Error as error:
             self.db.close()
@@ -98,20 +100,13 @@ class Table:
         self._writers: dict[Writer, int] = {}
         self._writer_of: dict[int, Writer] = {}
 
-    def _prepare(self) -> None:
+    def _prepare(self, path: Path) -> None:
         self.db.execute("PRAGMA journal_mode = WAL")
         self.db.execute("PRAGMA synchronous = FULL")
         (found,) = self.db.execute("PRAGMA quick_check(1)").fetchone()
         if found != "ok":
             raise DamagedError(f"the table of names is damaged: {found.splitlines()[-1]}")
-        (version,) = self.db.execute("PRAGMA user_version").fetchone()
-        if version > VERSION:
-            raise LocalError(
-                f"the table of names has format {version}, made by a newer ralnode; this one knows {VERSION}. Nothing was changed. "
-                "Upgrade ralnode"
-            )
-        if version == 0:
-            self.db.executescript(f"BEGIN; {_SCHEMA} COMMIT;")
+        migrate(self.db, path, SCHEMA)
 
     def close(self) -> None:
         self.db.close()

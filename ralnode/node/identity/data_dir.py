@@ -18,8 +18,12 @@ from typing import Any, Final
 from ralnode.api import Address, ConfigError, LocalError, NodeId, UnavailableError
 from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.limits import CAPACITY_BYTES_MIN
+from ralnode.api.migrations import check_version
 from ralnode.core.fields import INT_MAX
+from ralnode.names import table
 
+FORMAT: Final = 2
+"""The data format of the folder as a whole. A release that changes anything in it raises `format` in node.json first."""
 LOCK_FILE: Final = "lock"
 NODE_FILE: Final = "node.json"
 BOOT_FILE: Final = "boot.json"
@@ -36,6 +40,7 @@ _FILE_BYTES_MAX: Final = 64 * 1024
 _IS_SOUND: Final[Mapping[str, Callable[[Any], bool]]] = {
     "capacity_bytes": lambda value: type(value) is int and CAPACITY_BYTES_MIN <= value <= INT_MAX,
     "configured_bytes": lambda value: value is None or type(value) is int,
+    "boot_nonce": lambda value: type(value) is int and 0 <= value < INT_MAX,  # data format 1 had no boot.json
     "draining": lambda value: type(value) is bool,
     "one_copy": lambda value: type(value) is bool,
     "replaces": lambda value: type(value) is str and len(value) in (0, 64) and set(value) <= set("0123456789abcdef"),
@@ -59,9 +64,10 @@ class DataDir:
     def __enter__(self) -> DataDir:
         """Raises LocalError when it cannot be used, UnavailableError when another process uses it."""
         try:
+            self._check_format()
             self._acquire()
-            self.is_first_start = not (self.path / BOOT_FILE).exists()
             self._facts = self._read()
+            self.is_first_start = not (self.path / BOOT_FILE).exists() and "boot_nonce" not in self._facts
         except BaseException:
             self._release()
             raise
@@ -76,6 +82,18 @@ class DataDir:
         if self._lock is not None:
             os.close(self._lock)
             self._lock = None
+
+    def _check_format(self) -> None:
+        """Raise LocalError for a folder of a newer release, before anything in it is touched."""
+        with suppress(OSError, ValueError, AttributeError):  # `_acquire` and `_read` explain these
+            found = json.loads((self.path / NODE_FILE).read_bytes()[:_FILE_BYTES_MAX]).get("format")
+            if type(found) is int and found > FORMAT:
+                raise LocalError(
+                    f"cannot use the data directory {self.path}: made by a newer ralnode (data format {found}, this one "
+                    f"knows {FORMAT}). Nothing was changed. Upgrade ralnode, or point [node] data_dir elsewhere"
+                )
+        with suppress(OSError):
+            check_version(self.path / table.FILE, table.SCHEMA)
 
     def _acquire(self) -> None:
         try:
@@ -113,7 +131,7 @@ class DataDir:
             try:
                 found = os.pread(descriptor, _NONCE_DIGITS, 0).strip()
                 last = int(found) if found.isdigit() and int(found) < INT_MAX else 0
-                nonce = max(last + 1, time.time_ns() // 1_000_000)
+                nonce = max(last + 1, int(self._facts.get("boot_nonce", 0)) + 1, time.time_ns() // 1_000_000)
                 os.pwrite(descriptor, b"%-*d" % (_NONCE_DIGITS, nonce), 0)
                 os.fsync(descriptor)
             finally:

@@ -9,12 +9,13 @@ import asyncio
 import socket
 import sqlite3
 import time
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from ralnode.api import migrations
 from ralnode.node.api import new_node
 from ralnode.node.process import notify
 from ralnode.node.settings.config import load as load_config
@@ -90,11 +91,8 @@ async def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     await start(tmp_path, made)
     assert "READY=1" in made.said
     made.said.clear()
-    monkeypatch.setattr(
-        schema,
-        "prepare",
-        partial(schema.prepare, known=schema.SCHEMA_VERSION + 1, upgrades={schema.SCHEMA_VERSION: slowly}),
-    )
+    steps = {schema.SCHEMA_VERSION: migrations.Migration(slowly)}
+    monkeypatch.setattr(schema, "SCHEMA", replace(schema.SCHEMA, version=schema.SCHEMA_VERSION + 1, migrations=steps))
     yield made
     made.close()
 
@@ -104,8 +102,8 @@ async def test_progress_keeps_systemd_waiting_beyond_the_hour(
 ) -> None:
     monkeypatch.setattr(notify, "START_SECONDS_MAX", 0)
     monkeypatch.setattr(notify, "PROGRESS_SECONDS_MAX", START_SECONDS)
-    monkeypatch.setattr(schema, "_SAY_SECONDS", START_SECONDS / 10)
-    monkeypatch.setattr(schema, "_INSTRUCTIONS", 10_000)
+    monkeypatch.setattr(migrations, "_REPORT_SECONDS", START_SECONDS / 10)
+    monkeypatch.setattr(migrations, "_INSTRUCTIONS", 10_000)
     await start(tmp_path, manager)
     assert not manager.killed
     assert any("so far" in line for line in manager.said if line.startswith("STATUS=upgrading index.db"))

@@ -15,7 +15,6 @@ import pytest
 
 from ralnode.api import Held, StorageError
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks
-from ralnode_storage_sqlite import schema
 
 Open = Callable[..., Awaitable[Any]]
 
@@ -162,55 +161,3 @@ async def test_a_segment_cut_short_loses_just_the_blocks_behind_its_end(open_sto
     again = await open_store(lost=lost)
     assert await again.get_many(keys_of(blocks)) == [block.data for block in blocks]
     assert len(lost) == 8
-
-
-# --- schema steps
-
-
-def old_index(path: Path, version: int) -> sqlite3.Connection:
-    connection = schema.connect(path)
-    schema.create(connection)
-    connection.execute("UPDATE meta SET value = ? WHERE name = 'schema'", (version,))
-    return connection
-
-
-def add_column(name: str) -> schema.Upgrade:
-    return lambda connection: connection.execute(f"ALTER TABLE state ADD COLUMN {name}") and None
-
-
-def fail_half_way(connection: sqlite3.Connection) -> None:
-    connection.execute("ALTER TABLE state ADD COLUMN half")
-    raise OSError("power cut")
-
-
-def test_an_older_schema_is_brought_up_step_by_step(tmp_path: Path) -> None:
-    connection = old_index(tmp_path / "index.db", 1)
-    said: list[str] = []
-    steps = {1: add_column("one"), 2: add_column("two")}
-    schema.prepare(connection, tmp_path / "index.db", known=3, upgrades=steps, say=said.append)
-    assert schema.version(connection) == 3
-    assert [line.partition(" in ")[0] for line in said] == [
-        "upgrading index.db from schema 1 to 2 (of 3); it may be interrupted, and goes on at the next start",
-        "upgrading index.db from schema 1 to 2 (of 3): done",
-        "upgrading index.db from schema 2 to 3 (of 3); it may be interrupted, and goes on at the next start",
-        "upgrading index.db from schema 2 to 3 (of 3): done",
-    ]
-    connection.execute("SELECT one, two FROM state")
-    connection.close()
-
-
-def test_an_upgrade_cut_short_keeps_its_finished_steps_and_goes_on_next_time(tmp_path: Path) -> None:
-    connection = old_index(tmp_path / "index.db", 1)
-    with pytest.raises(OSError, match="power cut"):
-        schema.prepare(connection, tmp_path, known=3, upgrades={1: add_column("one"), 2: fail_half_way})
-    assert schema.version(connection) == 2
-    schema.prepare(connection, tmp_path, known=3, upgrades={2: add_column("half")})
-    assert schema.version(connection) == 3
-    connection.close()
-
-
-def test_a_schema_too_old_to_upgrade_is_refused(tmp_path: Path) -> None:
-    connection = old_index(tmp_path / "index.db", 1)
-    with pytest.raises(StorageError, match="schema 1 is too old"):
-        schema.prepare(connection, tmp_path, known=2, upgrades={})
-    connection.close()
