@@ -450,6 +450,9 @@ def totals_of(blocks: Blocks, node_count: int, plan: Plan) -> Totals:
     """For whoever runs a planner, in the same thread: with millions of blocks this takes a while."""
     keys, ranks = blocks.keys, plan.mine
     most = int(ranks.max(initial=0))
+    if most != UNRANKED:  # copies beyond those asked for do not have to add up
+        ranks = ranks * (ranks <= blocks.copies)
+        most = int(ranks.max(initial=0))
     sums = () if most == UNRANKED else tuple(_sum(keys[ranks == rank]) for rank in range(1, most + 1))
     copies = np.minimum(blocks.copies, node_count)
     whole = tuple(_sum(keys[copies >= rank]) for rank in range(1, int(copies.max(initial=0)) + 1))
