@@ -102,6 +102,7 @@ from ralnode.api.status import (
     PlanChange,
     Readers,
 )
+from ralnode.compat.api import restore
 
 __all__ = [
     "ANY",
@@ -204,3 +205,6 @@ __all__ = [
     "numbered_paths",
     "with_remark",
 ]
+
+
+restore(__name__)

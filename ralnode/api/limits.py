@@ -1,7 +1,9 @@
-"""Every bound of the node in one place: value, unit in the name, and the reason. Every module may import this; it imports nothing."""
+"""Every bound of the node in one place: value, unit in the name, and the reason. Every module may import this."""
 
 import re
 from typing import Final
+
+from ralnode.compat.api import restore
 
 KIB: Final = 1024
 MIB: Final = 1024 * KIB
@@ -76,3 +78,6 @@ EVENT_LOG_MAX: Final = 1000
 
 STOP_SECONDS: Final = 8.0
 """To close everything after SIGTERM; then the process exits regardless."""
+
+
+restore(__name__)

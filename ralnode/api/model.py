@@ -9,6 +9,8 @@ from typing import NamedTuple, TypeAlias
 import numpy as np
 import numpy.typing as npt
 
+from ralnode.compat.api import restore
+
 NodeId: TypeAlias = bytes
 """32 bytes: the node's Ed25519 public key."""
 
@@ -238,6 +240,8 @@ class View:
     me: NodeId
     nodes: tuple[PlanNode, ...]
     blocks: Blocks
+    files: tuple[tuple[Source, Keys], ...] = ()
+    """Each content with the ascending keys of its blocks. A node fills it for a planner that sets `needs_files`."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -286,3 +290,6 @@ class Usage:
     """0 when it is not known; then the free bytes are not, either."""
     read_only_reason: str = ""
     """Not empty when the store refuses writes (an fsync failed); it still serves."""
+
+
+restore(__name__)

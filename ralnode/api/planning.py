@@ -10,6 +10,7 @@ import numpy.typing as npt
 
 from ralnode.api.mixing import draws, node_salt
 from ralnode.api.model import View
+from ralnode.compat.api import restore
 
 BATCH_BLOCKS: Final = 1 << 16
 """Blocks handled at once: 0.5 MiB per array of 64-bit numbers, which stays in the processor's cache."""
@@ -46,3 +47,6 @@ def lowest(drawn: npt.NDArray[np.uint64], sizes: npt.NDArray[np.uint32], room_by
     filled = np.cumsum(sizes[around], dtype=np.int64) + (int(full[last - 1]) if last else 0)
     chosen[around[filled <= room_bytes]] = True
     return chosen
+
+
+restore(__name__)

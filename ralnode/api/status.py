@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Final, Literal, TypeAlias
 
 from ralnode.api.model import Liveness
+from ralnode.compat.api import restore
 
 Readers: TypeAlias = Literal["members", "lan"]
 """Who may read files without a password: only machines of the cluster, or every machine on the LAN that knows a CID."""
@@ -138,6 +139,8 @@ class GatewayStatus:
     """The address that it has bound: 0.0.0.0 or :: is all of this machine's. In a `ClusterStatus` it is one that clients can use."""
     port: int = 0
     tls_port: int = 0
+    fingerprint: str = ""
+    """SHA-256 of its TLS certificate, if the gateway reports it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,3 +219,6 @@ class ClusterStatus:
     """Names of the machines without whose answer it is not known how many copies there are."""
     readers: str = "members"
     """In force on this node; see `Readers`."""
+
+
+restore(__name__)

@@ -136,6 +136,7 @@ class Engine:
             self._placement,
             self._membership,
             Idlers(self._membership, options.repair_grace_last_copy_seconds),
+            self._files,
         )
         self._fetcher = Fetcher(self._table, rng)
         self._letting_go = LettingGo(me.id, self._table, rng)
@@ -767,6 +768,8 @@ class Engine:
             self._fetch_again = True
             self._letting_go.soon(now.seconds)
             self._planning.soon(now)
+        elif self.options.plan.needs_files:
+            self._planning.again(now)
         return self._list(source for source in taken.new if source.root not in known)
 
     def _say_what_changed(self, before: Mapping[str, Entry], event: ev.NamesChanged, now: Instant) -> None:

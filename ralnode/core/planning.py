@@ -12,6 +12,7 @@ import numpy as np
 from ralnode.api import Instant, Liveness, NodeId, NodeInfo, PlanNode, View
 from ralnode.core.blocktable import BlockTable
 from ralnode.core.events import ComputePlan, PlanComputed
+from ralnode.core.files import Files
 from ralnode.core.idlers import Idlers
 from ralnode.core.membership import Membership
 from ralnode.core.placement import Placement
@@ -30,6 +31,8 @@ class PlanOptions:
     debounce_seconds: float = 1.0
     urgent_seconds: float = 0.1
     """Instead, for a file that has come or gone, when none was planned for in the last `debounce_seconds`."""
+    needs_files: bool = False
+    """Whether the planner reads `View.files`, which takes time to fill."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -54,6 +57,7 @@ class Planning:
         placement: Placement,
         membership: Membership,
         idlers: Idlers,
+        files: Files,
     ) -> None:
         self.made: Made | None = None
         """In force."""
@@ -65,6 +69,7 @@ class Planning:
         self._placement = placement
         self._membership = membership
         self._idlers = idlers
+        self._files = files
         self._making: Made | None = None
         self._given: frozenset[NodeId] = frozenset()
         """To whom the plan in force gives blocks."""
@@ -132,14 +137,21 @@ class Planning:
         self._due_at = _NEVER
         nodes, holders = self.nodes(infos(), now)
         made, blocks = self.made, self._table.blocks
-        if made is not None and (made.view.nodes, made.holders) == (nodes, holders) and made.view.blocks is blocks:
+        sources = [each for each in self._files.all() if each.root in self._table] if self._options.needs_files else []
+        if (
+            made is not None
+            and (made.view.nodes, made.holders) == (nodes, holders)
+            and made.view.blocks is blocks
+            and [source for source, _ in made.view.files] == sources
+        ):
             return []
         self.epoch += 1
         if self._is_for_files:
             self._is_for_files, self._files_at = False, now.seconds
         self.is_busy = True
         planned_as = dict(zip(holders, (node.id for node in nodes), strict=True))
-        view = View(planned_as.get(me.id, _NOT_PLANNED), nodes, self._table.begin_plan())
+        files = tuple((source, self._table.leaves_of(source.root)) for source in sources)
+        view = View(planned_as.get(me.id, _NOT_PLANNED), nodes, self._table.begin_plan(), files)
         self._making = Made(view, holders, self._digest(nodes, holders))
         return [ComputePlan(self.epoch, view)]
 

@@ -110,8 +110,12 @@ class Api:
         files = self._node.engine.files
         return next((found for form in _forms(root) if (found := files.get(form)) is not None), None)
 
+    def sources(self) -> Sequence[Source]:
+        """List the contents that have a name now."""
+        return [source for source in self._node.engine.files.all() if source.entries]
+
     async def roots(self) -> Sequence[Root]:
-        files = [source.root for source in self._node.engine.files.all() if source.entries]
+        files = [source.root for source in self.sources()]
         return [*files, *await self._node.folders.roots()]
 
     def nodes(self) -> Sequence[NodeInfo]:

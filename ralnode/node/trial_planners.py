@@ -25,7 +25,7 @@ from ralnode.node.settings.settings import settings_of
 def build_planners(plugins: PluginSet, config: Config, names: Sequence[str], seed: int) -> dict[str, Planner]:
     """By name, in the order asked for; all that there are when `names` is empty. Raises NotFoundError for a name that no
     plugin provides, PluginError and ConfigError when one cannot be built."""
-    offers = {offer.provider.name: offer for offer in plugins.of_role("planner")}
+    offers = {offer.provider.name: offer for offer in plugins.of_role("planner", names)}
     for name in names:
         if name not in offers:
             why = [each.reason for each in plugins.refused if each.name.removeprefix("ralnode_") == name]

@@ -25,6 +25,8 @@ import numpy as np
 
 from ralnode.api import ExplainingPlanner, Plan, Planner, View
 from ralnode.api.planning import my_room_bytes
+from ralnode.compat.api.plugins import adapt
+from ralnode.compat.testing.planner_contract import check_source_plans
 from ralnode.core.whatif.measures import copies_of, kept_bytes, planned, shares_of
 from ralnode.testing.planner_probe import described, fingerprint
 from ralnode.testing.planner_views import all_views, ample_view, large_view, node_id
@@ -37,13 +39,16 @@ class PlannerContract:
     """No block is kept by more nodes than it asks copies of. Set it to False for mirrors and for planners whose nodes decide
     without regard to each other."""
 
+    covers_at_once: ClassVar[bool] = True
+    """Given ample room, one plan has every copy. Only a planner with `needs_holdings` may set it to False."""
+
     seconds_max: ClassVar[float] = 5.0
 
     def build(self) -> Planner:
         raise NotImplementedError("return a new planner")
 
     def test_it_says_who_it_is(self) -> None:
-        planner = self.build()
+        planner = self._planner()
         assert isinstance(planner.name, str), "name is a word for the configuration"
         assert planner.name, "name is empty"
         assert isinstance(planner.version, int), "version is a whole number"
@@ -51,6 +56,8 @@ class PlannerContract:
 
     def test_every_view_gets_a_plan(self) -> None:
         """It neither raises nor writes into the view, which is read-only, and says something about each block."""
+        if check_source_plans(self._planner()):
+            return
         for name, view, plan in self._plans():
             ranks = plan.mine[plan.mine != 255]
             assert ranks.max(initial=0) <= view.blocks.copies.max(initial=0), f"{name}: a copy that nobody asked for"
@@ -58,16 +65,16 @@ class PlannerContract:
     def test_the_same_view_gives_the_same_plan(self) -> None:
         """Twice in a row, from a new planner, and after other views in another order."""
         views = all_views()
-        planner = self.build()
+        planner = self._planner()
         first = [described(planner.plan(named.view)) for named in views]
         again = [described(planner.plan(named.view)) for named in reversed(views)][::-1]
-        fresh = [described(self.build().plan(named.view)) for named in views]
+        fresh = [described(self._planner().plan(named.view)) for named in views]
         for named, one, two, three in zip(views, first, again, fresh, strict=True):
             assert one == two == three, f"{named.name}: the plan depends on more than the view"
 
     def test_another_hash_seed_gives_the_same_plan(self) -> None:
         """Nodes are different processes: the order of a set of bytes must not decide anything."""
-        expected = fingerprint(self.build())
+        expected = fingerprint(self._planner())
         for seed in ("1", "2"):
             assert self._fingerprint_elsewhere(seed) == expected, f"PYTHONHASHSEED={seed} gives another plan"
 
@@ -81,13 +88,15 @@ class PlannerContract:
         if not self.never_exceeds_copies:
             return
         for name, view in all_views():
-            surplus = copies_of(view.blocks, shares_of(self.build(), view)) > view.blocks.copies
+            surplus = copies_of(view.blocks, shares_of(self._planner(), view)) > view.blocks.copies
             assert not surplus.any(), f"{name}: {surplus.sum()} blocks with more copies than asked for"
 
     def test_with_ample_room_every_block_gets_its_copies(self) -> None:
         """Each on another node: what is counted is how many nodes keep it."""
+        if not self.covers_at_once and hasattr(self.build(), "needs_holdings"):
+            return
         view = ample_view()
-        lacking = copies_of(view.blocks, shares_of(self.build(), view)) < view.blocks.copies
+        lacking = copies_of(view.blocks, shares_of(self._planner(), view)) < view.blocks.copies
         assert not lacking.any(), f"{lacking.sum()} blocks with fewer copies than asked for"
 
     def test_owners_are_those_who_keep_the_block(self) -> None:
@@ -107,7 +116,7 @@ class PlannerContract:
         assert took <= self.seconds_max, f"{took:.1f} s for a million blocks on six nodes, at most {self.seconds_max} s"
 
     def test_explanations_are_lines(self) -> None:
-        planner = self.build()
+        planner = self._planner()
         if not isinstance(planner, ExplainingPlanner):
             return
         for name, view in all_views():
@@ -116,9 +125,13 @@ class PlannerContract:
                 assert lines, f"{name}: no explanation of block {block}"
                 assert all(isinstance(line, str) and "\n" not in line for line in lines), "one string per line"
 
+    def _planner(self) -> Planner:
+        planner: Planner = adapt("planner", self.build())
+        return planner
+
     def _plans(self) -> Iterator[tuple[str, View, Plan]]:
         """Every view from every one of its nodes (of many: a few), and from a stranger."""
-        planner = self.build()
+        planner = self._planner()
         for name, view in all_views():
             for me in [*[node.id for node in view.nodes][:8], view.me, node_id(4711)]:
                 seen = replace(view, me=me)

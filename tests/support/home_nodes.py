@@ -22,8 +22,9 @@ from ralnode.node.settings.plugins import load
 class Home:
     """Each machine has its own folder; the second and later ones join the first."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, plugin_dirs: tuple[Path, ...] = ()) -> None:
         self.path = path
+        self.plugin_dirs = plugin_dirs
         self.code = ""
 
     @asynccontextmanager
@@ -47,7 +48,7 @@ class Home:
             **flags,
         }
         config = load_config({"HOME": str(self.path)}, given)
-        node = new_node(config, load(Where({"HOME": str(self.path)})), {}, extras)
+        node = new_node(config, load(Where({"HOME": str(self.path)}, self.plugin_dirs)), {}, extras)
         task = asyncio.create_task(node.run())
         await asyncio.wait([task, opened], timeout=100, return_when=asyncio.FIRST_COMPLETED)
         if task.done():

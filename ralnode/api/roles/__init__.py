@@ -46,6 +46,7 @@ from ralnode.api.roles.tree import (
     numbered_paths,
     with_remark,
 )
+from ralnode.compat.api import restore
 
 __all__ = [
     "ANY",
@@ -94,3 +95,6 @@ __all__ = [
     "numbered_paths",
     "with_remark",
 ]
+
+
+restore(__name__)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeAlias, runtime_checkable
 
 from ralnode.api.model import Address, Instant, Liveness, NodeId
+from ralnode.compat.api import restore
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,3 +98,6 @@ class GaugingGossip(Protocol):
     def gauges(self) -> Mapping[str, int]:
         """For /metrics: local health, rumours waiting. A name that is also in `counters` counts as a gauge."""
         ...
+
+
+restore(__name__)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from ralnode.api.model import Block, BlockKey, FileSlice, Held, Keys, Usage
+from ralnode.compat.api import restore
 
 
 class Reservation(Protocol):
@@ -139,3 +140,6 @@ class Storage(Protocol):
     async def rebuild_index(self, progress: Callable[[int, int], None]) -> int:
         """Rebuilds the index from the segments; `progress(done_bytes, total_bytes)`; returns the count of blocks."""
         ...
+
+
+restore(__name__)

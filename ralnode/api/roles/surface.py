@@ -9,6 +9,7 @@ from ralnode.api.model import BlockKey, NodeInfo, Root, Source
 from ralnode.api.roles.doors import ProgramKey
 from ralnode.api.roles.tree import Tree
 from ralnode.api.status import ClusterStatus, GatewayStatus, Readers
+from ralnode.compat.api import restore
 
 
 class Listed(NamedTuple):
@@ -250,3 +251,6 @@ class ManagedUi(Protocol):
         password), remove_password (role), add_token (name, scopes, days), remove_token (name). Answers with what it has of
         link, link_seconds, token, accounts, tokens (of id, name, scopes, expires_unix_ms). Raises RalnodeError."""
         ...
+
+
+restore(__name__)

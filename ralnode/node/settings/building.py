@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
@@ -20,6 +21,7 @@ from ralnode.api import (
     Ui,
     UnavailableError,
 )
+from ralnode.compat.api.plugins import adapt, adapt_context, check_supported
 from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import Offer, PluginSet
 
@@ -69,6 +71,9 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
     provider = offer.provider
     options = config.provider_options(offer.role, provider.name, provider.options)
     build: Callable[[Context, Any], Any] = provider.build
+    if offer.module:
+        with _naming(offer):
+            context = adapt_context(context, offer.module)
     try:
         made = build(context, options)
     except RalnodeError:
@@ -78,6 +83,8 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
             f"cannot build the {offer.role} {provider.name!r} of plugin {offer.plugin} ({offer.origin}): "
             f"{type(error).__name__}: {error}. Nothing was started"
         ) from error
+    with _naming(offer):
+        check_supported(offer.role, made)
     # Statically: a property such as `port` may raise before the start.
     lacking = [each for each in _members(_PROTOCOLS[offer.role]) if inspect.getattr_static(made, each, None) is None]
     if lacking:
@@ -85,7 +92,19 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
             f"the {offer.role} {provider.name!r} of plugin {offer.plugin} ({offer.origin}) lacks "
             f"{', '.join(lacking)}. Nothing was started"
         )
-    return made
+    return adapt(offer.role, made)
+
+
+@contextmanager
+def _naming(offer: Offer) -> Iterator[None]:
+    """Add to a PluginError which plugin is refused."""
+    try:
+        yield
+    except PluginError as error:
+        raise PluginError(
+            f"cannot use the {offer.role} {offer.provider.name!r} of plugin {offer.plugin} ({offer.origin}): {error}. "
+            "Nothing was started"
+        ) from None
 
 
 def _members(protocol: type) -> list[str]:

@@ -66,7 +66,7 @@ def check_tables(plugins: PluginSet, config: Config) -> list[str]:
     `RALNODE_PLUGINS` has left plugins out on purpose."""
     warnings = []
     for role, tables in config.tables.items():
-        known = [offer.provider.name for offer in plugins.of_role(role)]
+        known = [offer.provider.name for offer in plugins.of_role(role, tables)]
         for name in tables:
             if name not in known:
                 message = f"[{role}.{name}] in {config.path}: there is no {role} {name!r}{suggest(name, known)}"
@@ -77,8 +77,8 @@ def check_tables(plugins: PluginSet, config: Config) -> list[str]:
 
 
 def _of_role(role: str, plugins: PluginSet, config: Config) -> tuple[Offer, ...]:
-    offers = plugins.of_role(role)
     names = config.use.names(role)
+    offers = plugins.of_role(role, names or ())
     if names is not None:
         return tuple(_named(role, name, offers, config) for name in names)
     preferred = tuple(each for name in DEFAULTS[role] for each in offers if each.provider.name == name)

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
 import pluggy
 
 from ralnode.api import PluginError, Provider, hooks
+from ralnode.compat.api import rarest
 from ralnode.node.settings.options import suggest
 from ralnode.node.settings.plugin_find import Candidate, Refused, Where, find
 from ralnode.node.settings.roles import ROLES
@@ -31,6 +32,8 @@ class Offer:
     provider: Provider[Any]
     plugin: str
     origin: str
+    module: str = ""
+    """Of a plugin that is not built in."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,9 +70,14 @@ class PluginSet:
         self._manager = pluggy.PluginManager(hooks.PROJECT)
         self._manager.add_hookspecs(hooks)
 
-    def of_role(self, role: str) -> list[Offer]:
-        """In a fixed order: built-in ones first, then by name."""
-        return [each for each in self.offers if each.role == role]
+    def of_role(self, role: str, named: Collection[str] = ()) -> list[Offer]:
+        """List the offers for a role, built-in ones first, then by name. A retired one is listed only if `named`."""
+        offers = {each.provider.name: each for each in self.offers if each.role == role}
+        if role == "planner" and rarest.NAME in named and (successor := offers.get(rarest.SUCCESSOR)):
+            offers.setdefault(
+                rarest.NAME, dataclasses.replace(successor, provider=rarest.substitute(successor.provider))
+            )
+        return list(offers.values())
 
     def rows(self, active: frozenset[tuple[str, str]] = frozenset()) -> list[Loaded]:
         """One row per plugin and role; `active` has the (role, provider name) pairs that the node uses."""
@@ -141,7 +149,8 @@ class PluginSet:
                     provider = _call(implementation, {})
                     if provider is not None:
                         _check_provider(hook, provider)
-                        yield Offer(role, provider, candidate.name, candidate.origin)
+                        module = "" if candidate.is_builtin else candidate.module
+                        yield Offer(role, provider, candidate.name, candidate.origin, module)
 
     def _check_new(self, offers: list[Offer]) -> None:
         for offer in offers:
@@ -172,6 +181,10 @@ def load(where: Where, *, builtin: bool = True) -> PluginSet:
     found = PluginSet()
     found.refused += refused
     found.only = where.only()
+    if found.only and not any(each.is_called(word) for each in candidates for word in rarest.PLUGIN_NAMES):
+        found.only = tuple(
+            f"planner_{rarest.SUCCESSOR}" if word in rarest.PLUGIN_NAMES else word for word in found.only
+        )
     for candidate in candidates:
         wanted = found.only is None or any(map(candidate.is_called, found.only))
         if wanted and (builtin or not candidate.is_builtin):

@@ -8,6 +8,7 @@ from pathlib import Path
 from ralnode import __version__
 from ralnode.api import Address, NodeId, NodeInfo, Planner, Settings
 from ralnode.core.engine_options import EngineOptions
+from ralnode.core.planning import PlanOptions
 from ralnode.dag import cid
 from ralnode.node.settings.node_options import NodeOptions
 
@@ -48,6 +49,7 @@ def engine_options(node: NodeOptions, planner: Planner) -> EngineOptions:
         group=node.group,
         version=__version__,
         planner=f"{planner.name}/{planner.version}",
+        plan=PlanOptions(needs_files=getattr(planner, "needs_files", False)),
         repair_grace_seconds=node.repair_grace_seconds,
         repair_grace_last_copy_seconds=node.repair_grace_last_copy_seconds,
         default_copies=node.copies,

@@ -1,0 +1,74 @@
+"""Values and limits that `ralnode.api` had in release 5bd0c8b. The node applies none of these limits."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, field
+from typing import Final, Protocol, runtime_checkable
+
+from ralnode.api.model import BlockKey
+from ralnode.api.status import EntryStatus, Health
+from ralnode.compat.api import removed
+from ralnode.compat.api.blockset import BlockSet
+
+RECORDS_PER_AUTHOR_MAX: Final = 200_000
+SYNC_RECORDS_BYTES: Final = 64 * 1024
+TOMBSTONE_DAYS: Final = 30
+
+
+@dataclass(frozen=True, slots=True)
+class Holding:
+    """What one node has of one source, as copies and by reference."""
+
+    has_interior: bool = False
+    owned: BlockSet = field(default_factory=BlockSet)
+    linked: BlockSet = field(default_factory=BlockSet)
+
+    @property
+    def servable(self) -> BlockSet:
+        return self.owned | self.linked
+
+
+@runtime_checkable
+class ListingStorage(Protocol):
+    """A storage that lists its copies. The node calls `Storage.copies` instead."""
+
+    def owned_blocks(self) -> AsyncIterator[Sequence[tuple[BlockKey, int]]]:
+        """Yield the key and size of every copy, in groups."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class SourceStatus:
+    """The predecessor of `EntryStatus`."""
+
+    root: str
+    name: str
+    size_bytes: int
+    leaf_count: int
+    copies: int
+    health: Health
+    histogram: tuple[int, ...]
+    unreachable_count: int
+    is_directory: bool
+    added_unix_ms: int
+    stored: dict[str, str]
+    wanted: dict[str, str]
+
+
+class EntryAsSource:
+    """An `EntryStatus` under the field names of `SourceStatus`."""
+
+    def __init__(self, entry: EntryStatus) -> None:
+        self.root, self.name, self.size_bytes = entry.root, entry.name, entry.size_bytes
+        self.copies, self.health = entry.copies, entry.health
+        self.is_directory, self.added_unix_ms = entry.is_folder, entry.changed_unix_ms
+
+    leaf_count = removed("SourceStatus.leaf_count", "NodeApi.find(root).leaf_count")
+    histogram = removed("SourceStatus.histogram", "EntryStatus.health")
+    unreachable_count = removed("SourceStatus.unreachable_count", "EntryStatus.health")
+    stored = removed("SourceStatus.stored", "NodeStatus.missing_count")
+    wanted = removed("SourceStatus.wanted", "NodeStatus.planned_count")
+
+
+sources = property(lambda status: tuple(map(EntryAsSource, status.entries)))
