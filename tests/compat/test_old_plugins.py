@@ -15,6 +15,7 @@ from home_nodes import Home, add, know_each_other, until, whole
 from ralnode import api
 from ralnode.api import BlockSet, Health, Plan, PluginError
 from ralnode.api.planning import take
+from ralnode.compat.api.node import NodeAdapter
 from ralnode.compat.api.plugins import adapt
 from ralnode.compat.api.usage import PluginCode
 from ralnode.core.blocktable import add_sums, totals_of
@@ -83,9 +84,10 @@ async def test_an_old_planner_sees_the_real_files_and_follows_a_rename(home: Hom
         nodes = sorted((a, b, c), key=lambda node: node.engine.me.id)
         await until(lambda: know_each_other(*nodes))
         await add(a, home.path / "not-0", 2_500_000)
-        await until(lambda: [node.engine.table.figures().copy_bytes for node in nodes] == [0, 2_500_000, 2_500_000])
+        await until(lambda: [node.engine.table.figures().planned_bytes for node in nodes] == [0, 2_500_000, 2_500_000])
         await a.api.tree.move("not-0", "not-2")
-        await until(lambda: [node.engine.table.figures().copy_bytes for node in nodes] == [2_500_000, 2_500_000, 0])
+        await until(lambda: [node.engine.table.figures().planned_bytes for node in nodes] == [2_500_000, 2_500_000, 0])
+        await until(lambda: nodes[0].engine.table.figures().copy_bytes == 2_500_000)
         await until(lambda: a.status().health is Health.HEALTHY)
         assert await whole(nodes[2], "not-2") == (home.path / "not-0").read_bytes()
 
@@ -147,6 +149,15 @@ def test_rarest_is_substituted_and_that_is_said(tmp_path: Path) -> None:
     assert "rendezvous runs in its place" in said[0]
 
 
+async def test_pull_takes_the_arguments_of_both_releases() -> None:
+    async def pull(places: Any, cid: bytes, path: str) -> Any:
+        return places, cid, path
+
+    node, expected = NodeAdapter(SimpleNamespace(pull=pull), PluginCode([])), (["url"], b"cid", "film")
+    assert await node.pull("url", b"cid", "film") == await node.pull(url="url", cid=b"cid", name="film") == expected
+    assert await node.pull(places=["url"], cid=b"cid", path="film") == expected
+
+
 def test_an_old_gossip_gets_and_gives_pairs_of_versions() -> None:
     class Echo:
         def announce(self, author: bytes, versions: Any, now: Any) -> list[Any]:
@@ -178,6 +189,7 @@ async def test_an_old_gateway_gets_the_node_that_it_knew(home: Home) -> None:
     [
         ("storage", "def put(self): ...", "Implement copies, find, keep"),
         ("transport", "def fetch_blocks(self, peer, root, keys): ...", "Implement fetch_blocks"),
+        ("gateway", "def show(self): return self.node.status().sources[0].stored", "use NodeStatus.missing_count"),
         ("ui", "def show(self): return self.node.status().histogram", "use ClusterStatus.health"),
     ],
 )

@@ -39,11 +39,11 @@ class RemovedError(AttributeError):
     """A member that cannot be computed any more was read. The message names its replacement."""
 
 
-def removed(name: str, replacement: str) -> property:
+def removed(name: str) -> property:
     """Make a property that refuses to be read."""
 
     def refuse(_self: object) -> NoReturn:
-        raise RemovedError(f"{name} is no longer available; use {replacement}")
+        raise RemovedError(f"{name} is no longer available; use {REMOVED_MEMBERS[name]}")
 
     return property(refuse)
 
@@ -68,6 +68,11 @@ REMOVED_MEMBERS: Final = {
     "PlanChange.gained_bytes": "PlanChange.missing_bytes",
     "PlanChange.gained_count": "PlanChange.missing_count",
     "PlanChange.released_count": "PlanChange.planned_count",
+    "SourceStatus.histogram": "EntryStatus.health",
+    "SourceStatus.leaf_count": "Source.leaf_count",
+    "SourceStatus.stored": "NodeStatus.missing_count",
+    "SourceStatus.unreachable_count": "EntryStatus.health",
+    "SourceStatus.wanted": "NodeStatus.planned_count",
     "Plan.digest": "ClusterStatus.plan_digest",
     "Plan.urgent": "Plan.mine",
     "Plan.want": "Plan.mine",
@@ -92,7 +97,7 @@ _MEMBERS: Final[dict[str, object]] = {
     "PlanNode.capacity_bytes": property(lambda node: node.room_bytes),
     "View.holdings": property(lambda _view: {}),
     "View.sources": _Lazy("api.views", "sources"),
-    **{name: removed(name, replacement) for name, replacement in REMOVED_MEMBERS.items()},
+    **{name: removed(name) for name in REMOVED_MEMBERS},
 }
 
 _ARGUMENTS: Final = {

@@ -39,6 +39,8 @@ class PlannerAdapter:
     """Implements `Planner` with a planner that has `needs_holdings`."""
 
     needs_files = True
+    reuses_plans = True
+    """Of the plans for one cluster, only the first costs what a real node pays."""
 
     def __init__(self, planner: Any) -> None:
         self.planner = planner

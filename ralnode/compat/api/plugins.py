@@ -46,17 +46,20 @@ def adapt(role: str, made: Any) -> Any:
     return made
 
 
-def adapt_context(context: Context, module: str) -> Context:
+def adapt_context(role: str, context: Context, module: str) -> Context:
     """Give the plugin in `module` the node that it expects. Raises PluginError if it reads a status field that is gone."""
+    if role in ("gossip", "planner"):  # pure: they never ask the node
+        return context
     from ralnode.compat.api.node import NodeAdapter  # noqa: PLC0415
     from ralnode.compat.api.usage import PluginCode  # noqa: PLC0415
 
     code = PluginCode(_modules_of(module))
     fields = code.foreign_fields() if code.mentions("node") and code.mentions("status") else set()
+    classes = (*_STATUS_CLASSES, "SourceStatus") if code.reads_status_sources() else _STATUS_CLASSES
     gone = [
         f"{name} (use {replacement})"
         for name, replacement in REMOVED_MEMBERS.items()
-        if name.partition(".")[0] in _STATUS_CLASSES and name.partition(".")[2] in fields
+        if name.partition(".")[0] in classes and name.partition(".")[2] in fields
     ]
     if gone:
         raise PluginError(f"it reads what the status no longer has: {', '.join(gone)}")

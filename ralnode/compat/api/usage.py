@@ -37,6 +37,11 @@ class PluginCode:
         called = {node.func for node in self._nodes if isinstance(node, ast.Call)}
         return {node.attr for node in self._nodes if isinstance(node, ast.Attribute) and node not in called} - self._own
 
+    def reads_status_sources(self) -> bool:
+        """Tell whether it reads `sources` of something that it calls a status."""
+        read = (node.value for node in self._nodes if isinstance(node, ast.Attribute) and node.attr == "sources")
+        return "sources" not in self._own and any("status" in ast.unparse(value) for value in read)
+
     def expects_plain_holders(self) -> bool:
         """Tell whether it uses the result of `holders` without awaiting it."""
         if any(isinstance(node, ast.Await) and self._is_call(node.value, "holders") for node in self._nodes):

@@ -64,11 +64,11 @@ class EntryAsSource:
         self.copies, self.health = entry.copies, entry.health
         self.is_directory, self.added_unix_ms = entry.is_folder, entry.changed_unix_ms
 
-    leaf_count = removed("SourceStatus.leaf_count", "NodeApi.find(root).leaf_count")
-    histogram = removed("SourceStatus.histogram", "EntryStatus.health")
-    unreachable_count = removed("SourceStatus.unreachable_count", "EntryStatus.health")
-    stored = removed("SourceStatus.stored", "NodeStatus.missing_count")
-    wanted = removed("SourceStatus.wanted", "NodeStatus.planned_count")
+    leaf_count = removed("SourceStatus.leaf_count")
+    histogram = removed("SourceStatus.histogram")
+    unreachable_count = removed("SourceStatus.unreachable_count")
+    stored = removed("SourceStatus.stored")
+    wanted = removed("SourceStatus.wanted")
 
 
 sources = property(lambda status: tuple(map(EntryAsSource, status.entries)))

@@ -104,4 +104,4 @@ def _planned_everywhere(planner: Planner, scene: Scene, clock: Callable[[], floa
             raise PluginError(
                 f"planner {planner.name!r} gives a node {kept:,} bytes that has room for {node.room_bytes:,}"
             )
-    return shares, statistics.median(seconds)
+    return shares, seconds[0] if getattr(planner, "reuses_plans", False) else statistics.median(seconds)

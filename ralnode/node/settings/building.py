@@ -73,7 +73,7 @@ def build_one(offer: Offer, config: Config, context: Context) -> Any:
     build: Callable[[Context, Any], Any] = provider.build
     if offer.module:
         with _naming(offer):
-            context = adapt_context(context, offer.module)
+            context = adapt_context(offer.role, context, offer.module)
     try:
         made = build(context, options)
     except RalnodeError:
