@@ -33,7 +33,9 @@ TEXTS: Final = {
     "etc/group": f"root:x:0:\nralnode:x:{USER}:\n",
     "etc/nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n",
 }
-LICENCES: Final = [Path(f"/usr/share/doc/{name}/copyright") for name in ("libc6", "libcrypt1", "zlib1g")]
+LICENCES: Final = [
+    Path(f"/usr/share/doc/{name}/copyright") for name in ("libc6", "libcrypt1", "libexpat1", "libstdc++6", "zlib1g")
+]
 """Of the libraries, where Debian has them."""
 
 FOLDERS: Final = ("data", "tmp")

@@ -8,7 +8,7 @@ from PyInstaller.utils.hooks import collect_data_files, collect_entry_point, col
 
 ROOT = os.path.dirname(SPECPATH)
 sys.path.insert(0, SPECPATH)
-from glibc_floor import floor  # noqa: E402
+from glibc_floor import checked_floor  # noqa: E402
 WANT = os.environ.get("RALNODE_WANT", "both")
 
 # Built-in plugins are found through their entry points, which live in the distribution's metadata.
@@ -93,6 +93,9 @@ analysis.datas = [
     for entry in analysis.datas
     if not (".dist-info/" in entry[0] and entry[0].endswith(UNWANTED))
 ]
+# These come from the host: every distribution has them, and Debian 12's own need glibc 2.36.
+FROM_HOST = ("libstdc++.so.6", "libgcc_s.so.1", "libexpat.so.1")
+analysis.binaries = [entry for entry in analysis.binaries if entry[0] not in FROM_HOST]
 # strip halves the size of the rest, but breaks NumPy's bundled libraries ("load command address/offset not page-aligned"):
 # as data they are left alone. It would save 1 MB of OpenBLAS's 25, which is machine code for each kind of CPU; NumPy without
 # OpenBLAS is no wheel, it would need a C compiler, and a planner that multiplies matrices would be slow.
@@ -102,7 +105,8 @@ analysis.datas += [(name, path, "DATA") for name, path, _kind in unstripped]
 # The oldest glibc that this runs with; `ralnode --version` tells it.
 oldest = os.path.join(ROOT, "build", "glibc")
 with open(oldest, "w", encoding="ascii") as paper:
-    paper.write(floor(Path(path) for _name, path, _kind in [*analysis.binaries, *unstripped]))
+    libraries = [Path(path) for _name, path, kind in [*analysis.binaries, *unstripped] if kind != "SYMLINK"]
+    paper.write(checked_floor(libraries, os.confstr("CS_GNU_LIBC_VERSION")))
 analysis.datas.append(("share/glibc", oldest, "DATA"))
 archive = PYZ(analysis.pure)
 HOW = {"name": "ralnode", "strip": True, "upx": False}  # upx would break under MemoryDenyWriteExecute=
