@@ -1,10 +1,13 @@
 """Where the frozen executable begins. `multiprocessing` of a plugin's must not run the command line again."""
 
 import multiprocessing
+import os
 import sys
 
 from ralnode.cli.main import main
+from ralnode.cli.system import use_host_certificates
 
 if __name__ == "__main__":
+    use_host_certificates(os.environ)
     multiprocessing.freeze_support()
     sys.exit(main())

@@ -22,6 +22,7 @@ from urllib.parse import urlsplit
 
 from ralnode.api import LocalError, RefusedError, UnavailableError
 from ralnode.api.files import atomic_write
+from ralnode.cli import system
 
 T = TypeVar("T")
 
@@ -79,7 +80,11 @@ class PoolMount:
     def start(self, url: str, user: str, password: str) -> None:
         """Returns when files can be used. Raises LocalError, UnavailableError."""
         obscured = subprocess.run(
-            [self._rclone, "obscure", "-"], input=password.encode(), capture_output=True, check=True
+            [self._rclone, "obscure", "-"],
+            input=password.encode(),
+            capture_output=True,
+            check=True,
+            env=system.environment(),
         )
         self._cache.mkdir(parents=True, exist_ok=True, mode=0o700)
         config, self._log_read_bytes = self._cache / "rclone.conf", 0
@@ -91,7 +96,9 @@ class PoolMount:
         if os.geteuid() == 0:  # for services, which have users of their own; others than root may only read
             command += ["--allow-other", "--default-permissions"]
         with self._log.open("wb") as output:  # in a session of its own: Ctrl-C is for us, who wait for its uploads
-            self._process = subprocess.Popen(command, stdout=output, stderr=output, start_new_session=True)
+            self._process = subprocess.Popen(
+                command, stdout=output, stderr=output, start_new_session=True, env=system.environment()
+            )
         _wait(lambda: os.path.ismount(self._folder) or not self.is_running, START_SECONDS_MAX)
         if not os.path.ismount(self._folder):
             self.stop()
@@ -131,7 +138,7 @@ class PoolMount:
 
     def _detach(self) -> None:
         """Also while programs have files open there."""
-        subprocess.run([*self._unmount, self._folder], capture_output=True, check=False)
+        system.run([*self._unmount, self._folder])
 
 
 def _programs() -> tuple[str, list[str]]:

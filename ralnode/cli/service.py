@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError
+from ralnode.cli import system
 
 UNIT: Final = "ralnode.service"
 _OVERRIDES: Final = ("RALNODE_CONFIG", "RALNODE_DATA_DIR", "RALNODE_SOCKET", "STATE_DIRECTORY")
@@ -47,6 +48,4 @@ def hand_over(folder: Path) -> None:
 
 
 def _systemctl(*words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        ["systemctl", *words], capture_output=True, text=True, check=False, timeout=_START_SECONDS_MAX
-    )
+    return system.run(["systemctl", *words], timeout=_START_SECONDS_MAX)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import subprocess
 from collections.abc import Iterator
 from time import time
 from typing import Final
@@ -11,6 +10,7 @@ from typing import Final
 from ralnode.api import Liveness, RalnodeError
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.api.quantities import format_duration
+from ralnode.cli import system
 from ralnode.cli.doctor.finding import Finding, Target, bad, ok, warning
 from ralnode.cli.text import clean
 
@@ -22,7 +22,7 @@ _REMEDY: Final = "set the clock, best with a time server: timedatectl set-ntp tr
 def look(target: Target) -> Iterator[Finding]:
     if shutil.which("timedatectl"):
         asked = ["timedatectl", "show", "--property=NTPSynchronized", "--value"]
-        if subprocess.run(asked, capture_output=True, text=True, check=False).stdout.strip() == "no":
+        if system.run(asked).stdout.strip() == "no":
             yield warning("clock", "not synchronised with a time server", _REMEDY)
     nodes = target.status.nodes if target.status else ()
     others = [node for node in nodes if not node.is_me and node.liveness is Liveness.ALIVE]

@@ -1,0 +1,41 @@
+"""Uses the host's programs and CA certificates, also from an executable that was built on another distribution."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import MutableMapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+CA_BUNDLES: Final = (
+    Path("/etc/ssl/certs/ca-certificates.crt"),  # Debian, Ubuntu, Arch
+    Path("/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem"),  # Fedora, RHEL
+    Path("/etc/ssl/ca-bundle.pem"),  # openSUSE
+    Path("/etc/ssl/cert.pem"),
+)
+
+
+def run(command: Sequence[str | Path], **options: Any) -> subprocess.CompletedProcess[str]:
+    """Run a program of the host and capture its output as text. `options` are those of `subprocess.run`."""
+    return subprocess.run(
+        command, env=environment(), capture_output=True, text=True, errors="replace", check=False, **options
+    )
+
+
+def environment() -> dict[str, str]:
+    """Return the environment for a program of the host, which must not load the executable's bundled libraries."""
+    environ = dict(os.environ)
+    if getattr(sys, "frozen", False):
+        environ.pop("LD_LIBRARY_PATH", None)
+        if original := environ.pop("LD_LIBRARY_PATH_ORIG", ""):  # saved by PyInstaller's boot loader
+            environ["LD_LIBRARY_PATH"] = original
+    return environ
+
+
+def use_host_certificates(environ: MutableMapping[str, str], bundles: Sequence[Path] = CA_BUNDLES) -> None:
+    """Point the bundled OpenSSL, which knows only the build machine's paths, at this host's CA certificates."""
+    found = next((bundle for bundle in bundles if os.access(bundle, os.R_OK)), None)
+    if found is not None:
+        environ.setdefault("SSL_CERT_FILE", str(found))
