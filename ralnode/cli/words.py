@@ -60,6 +60,7 @@ CLI_COMMANDS: Final = (
     CliCommand("capacity", "Show or change how much space this machine shares.", NODE),
     CliCommand("verify", "Check every block on disk against its hash.", NODE),
     CliCommand("rebuild-index", "Rebuild the block index; stop the node first.", NODE),
+    CliCommand("move-data", "Move a stopped node to another data folder.", NODE),
     CliCommand("backup", "Back up this node's identity and settings.", NODE),
     CliCommand("restore", "Restore a node from its backup.", NODE),
     CliCommand("plugins", "List plugins, and why any were refused.", NODE),

@@ -76,6 +76,7 @@ from ralnode.node.identity.data_dir import NODE_FILE, DataDir
 from ralnode.node.identity.data_dir_record import DataDirRecord
 from ralnode.node.identity.identity import NodeIdentity, open_identity
 from ralnode.node.identity.joining import find_join_code
+from ralnode.node.identity.last_start import check_data_dir, record_start
 from ralnode.node.identity.rotation import Rotation
 from ralnode.node.lists.lists import Lists
 from ralnode.node.loop.core_loop import CoreLoop
@@ -325,12 +326,12 @@ class Node:
     def _open_data_folder(self, stack: AsyncExitStack) -> None:
         node = self.config.node
         assert node.data_dir is not None, "config.load fills it in"
-        record = DataDirRecord.of(node.data_dir, self._environ)
-        record.check()
+        check_data_dir(self.config, self._environ)
         self.data = stack.enter_context(DataDir(node.data_dir))
         code = find_join_code(node, self._environ)
         self.identity = open_identity(self.data.path, code.secret if code else None)
-        record.note(self.identity.id)
+        DataDirRecord.of(node.data_dir, self._environ).note(self.identity.id)
+        record_start(self.config, self._environ)
         wanted_bytes = self.data.wanted_capacity(node.capacity_bytes)
         for note in self.data.notes:
             self.say("warning", note)

@@ -86,6 +86,7 @@ def command(
     assert config.node.data_dir is not None, "config.load fills it in"
     if join:  # kept, so that the next `ralnode run` needs no code
         code: JoinCode = load("ralnode.node.identity.join_code", "JoinCode").decode(taken(join))
+        load("ralnode.node.identity.last_start", "check_data_dir")(config, os.environ)
         current = load("ralnode.node.identity.identity", "successor")(config.node.data_dir, code.secret)
         load("ralnode.cli.commands.join", "store")(config.node.data_dir, replace(code, secret=current))
     raise typer.Exit(_run(ctx, config, tuple(plugins_dir or ()), "" if no_sources else _absolute(sources)))

@@ -14,8 +14,8 @@ from ralnode.api.quantities import format_size
 from ralnode.cli.doctor.finding import Finding, Target, bad, ok, warning
 from ralnode.node.identity import secret_file
 from ralnode.node.identity.data_dir import NODE_FILE
-from ralnode.node.identity.data_dir_record import DataDirRecord
 from ralnode.node.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
+from ralnode.node.identity.last_start import check_data_dir
 
 _UNSAFE: Final = {
     **dict.fromkeys(("tmpfs", "ramfs"), "in memory: all blocks and this node's key are gone after a restart"),
@@ -27,7 +27,7 @@ def look(target: Target) -> Iterator[Finding]:
     node = target.config.node
     assert node.data_dir is not None, "config.load fills it in"
     try:
-        DataDirRecord.of(node.data_dir, os.environ).check()
+        check_data_dir(target.config, os.environ)
     except RalnodeError as error:
         yield bad("data folder", str(error), "fix this first; no node starts until then")
     yield writable(node.data_dir)

@@ -21,6 +21,7 @@ from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.migrations import check_version
 from ralnode.core.fields import INT_MAX
 from ralnode.names import table
+from ralnode.node.identity.move_marker import refuse_if_moved
 
 FORMAT: Final = 2
 """The data format of the folder as a whole. A release that changes anything in it raises `format` in node.json first."""
@@ -66,6 +67,7 @@ class DataDir:
         try:
             self._check_format()
             self._acquire()
+            refuse_if_moved(self.path)
             self._facts = self._read()
             self.is_first_start = not (self.path / BOOT_FILE).exists() and "boot_nonce" not in self._facts
         except BaseException:

@@ -20,6 +20,7 @@ from ralnode.api import LocalError, NodeId
 from ralnode.api.files import atomic_write
 from ralnode.dag import cid
 from ralnode.node.identity.identity import stored_id
+from ralnode.node.identity.move_marker import refuse_if_moved
 from ralnode.node.settings.config import SYSTEM_DATA_DIR, user_dir
 
 FOLDER: Final = "data-folders"
@@ -43,10 +44,12 @@ class DataDirRecord:
 
     @classmethod
     def of(cls, data_dir: Path, environ: Mapping[str, str]) -> DataDirRecord:
-        return cls(data_dir, _place(environ), (SYSTEM_DATA_DIR,))
+        return cls(data_dir, state_folder(environ), (SYSTEM_DATA_DIR,))
 
     def check(self) -> None:
-        """Before anything is made. Raises LocalError when another node was here, and its disk may come back."""
+        """Before anything is made. Raises LocalError when another node was here, and its disk may come back; ConfigError
+        when the node has moved."""
+        refuse_if_moved(self._data_dir)
         for place in dict.fromkeys(self._places):
             record = self._read(place)
             if record is None:
@@ -62,7 +65,7 @@ class DataDirRecord:
         record = self._place / FOLDER / self._name
         with suppress(OSError):
             if self._needs_record(self._place):
-                _write(record, {"data_dir": str(self._data_dir), "node": cid.peer_id(node), "disk": self._disk()})
+                write_record(record, {"data_dir": str(self._data_dir), "node": cid.peer_id(node), "disk": self._disk()})
             else:
                 record.unlink(missing_ok=True)
 
@@ -93,7 +96,8 @@ class DataDirRecord:
         )
 
 
-def _place(environ: Mapping[str, str]) -> Path | None:
+def state_folder(environ: Mapping[str, str]) -> Path | None:
+    """Return the state folder of the service or the user; None without a home."""
     given = environ.get("STATE_DIRECTORY", "").split(":")[0]
     if given:
         return Path(given)
@@ -106,10 +110,10 @@ def _device(path: Path) -> int:
     return next(each.stat().st_dev for each in (path, *path.parents) if each.exists())
 
 
-def _write(file: Path, record: Mapping[str, Any]) -> None:
-    """Only when it says something new."""
+def write_record(file: Path, record: Mapping[str, Any]) -> None:
+    """Write a record durably, unless the file already says the same."""
     text = json.dumps(record, indent=1) + "\n"
-    if file.exists() and file.read_text(encoding="utf-8") == text:
+    if file.exists() and file.read_bytes() == text.encode():
         return
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     atomic_write(file, text.encode(), 0o644)

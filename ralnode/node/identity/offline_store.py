@@ -13,6 +13,8 @@ from ralnode.core.fields import INT_MAX
 from ralnode.node.identity.data_dir import DataDir
 from ralnode.node.identity.identity import NodeIdentity, open_identity
 from ralnode.node.identity.joining import find_join_code
+from ralnode.node.identity.last_start import check_data_dir
+from ralnode.node.identity.move_marker import is_occupied
 from ralnode.node.process.logs import logger
 from ralnode.node.settings.building import NoNode, build_one
 from ralnode.node.settings.choose import choose
@@ -40,6 +42,8 @@ def build_store(
 ) -> Iterator[tuple[NodeIdentity, Storage]]:
     """Not opened. The lock of the data folder keeps a node from starting meanwhile. Raises UnavailableError when one runs."""
     assert config.node.data_dir is not None, "config.load fills it in"
+    if not is_occupied(config.node.data_dir):
+        check_data_dir(config, environ)
     with DataDir(config.node.data_dir) as data:
         code = find_join_code(config.node, environ)
         identity = open_identity(data.path, code.secret if code else None, joins=False)

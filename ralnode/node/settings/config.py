@@ -183,7 +183,7 @@ def _read_file(
     environ: Mapping[str, str], path: Path | None, is_root: bool, warnings: list[str]
 ) -> tuple[Path | None, Mapping[str, Any]]:
     explicit = path or (Path(environ["RALNODE_CONFIG"]) if environ.get("RALNODE_CONFIG") else None)
-    for each in [explicit] if explicit else _usual_files(environ, is_root):
+    for each in [explicit] if explicit else usual_files(environ, is_root):
         try:
             text = each.read_text(encoding="utf-8")
         except FileNotFoundError:
@@ -206,7 +206,7 @@ def _parse_toml(path: Path, text: str) -> Mapping[str, Any]:
         raise ConfigError(f"cannot read the configuration {path}: {error}") from error
 
 
-def _usual_files(environ: Mapping[str, str], is_root: bool) -> list[Path]:
+def usual_files(environ: Mapping[str, str], is_root: bool) -> list[Path]:
     """A user's own file wins over the machine's, except for root, who is the machine."""
     mine = user_dir(environ, "XDG_CONFIG_HOME", ".config") / "ralnode.toml"
     return [SYSTEM_FILE, mine] if is_root else [mine, SYSTEM_FILE]
@@ -226,13 +226,13 @@ def _fill_in(
         node = replace(node, name=hostname)
         provenance["node.name"] = "default: this machine's host name"
     if node.data_dir is None:
-        data_dir, why = _default_data_dir(environ, is_root)
+        data_dir, why = default_data_dir(environ, is_root)
         node = replace(node, data_dir=data_dir)
         provenance["node.data_dir"] = f"default: {why}"
     return node
 
 
-def _default_data_dir(environ: Mapping[str, str], is_root: bool) -> tuple[Path, str]:
+def default_data_dir(environ: Mapping[str, str], is_root: bool) -> tuple[Path, str]:
     given = environ.get("STATE_DIRECTORY", "").split(":")[0]
     if given:
         return Path(given), "STATE_DIRECTORY from systemd"

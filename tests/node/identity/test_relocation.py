@@ -1,0 +1,164 @@
+"""A node moves whole or not at all, and at no moment can two copies of it run."""
+
+from __future__ import annotations
+
+import errno
+import itertools
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from ralnode.api import ConfigError, NotFoundError, RefusedError, UnavailableError
+from ralnode.api.limits import MIB
+from ralnode.node.identity.data_dir import DataDir
+from ralnode.node.identity.identity import open_identity, store_secret, stored_id
+from ralnode.node.identity.relocation import move_node
+
+FILES = {"segments/000001.car": b"blocks", "index.db-wal": b"log", "of-a-plugin": b""}
+
+
+class Killed(BaseException):
+    pass
+
+
+def make_node(folder: Path) -> bytes:
+    (folder / "segments").mkdir(parents=True)
+    for name, data in FILES.items():
+        (folder / name).write_bytes(data)
+    return open_identity(folder).id
+
+
+def contents(folder: Path) -> dict[str, bytes]:
+    return {name: (folder / name).read_bytes() for name in FILES if (folder / name).exists()}
+
+
+def can_run(folder: Path) -> bool:
+    """Judge by the key alone, as earlier releases do."""
+    try:
+        return stored_id(folder) is not None
+    except ConfigError:
+        return False
+
+
+@pytest.fixture
+def two_disks(monkeypatch: pytest.MonkeyPatch) -> None:
+    link = os.link
+
+    def within_a_folder(source: Path, target: Path, **options: Any) -> None:
+        if source.parent != target.parent:
+            raise OSError(errno.EXDEV, "another disk")
+        link(source, target, **options)
+
+    monkeypatch.setattr(os, "link", within_a_folder)
+
+
+def is_killed_at(call_index: int, source: Path, target: Path) -> bool:
+    """Move with every change to the disk failing from the given one on, so that no cleanup runs either."""
+    calls = itertools.count()
+
+    def mortal(function: Callable[..., Any]) -> Callable[..., Any]:
+        def call(*arguments: Any, **options: Any) -> Any:
+            if next(calls) >= call_index:
+                raise Killed
+            return function(*arguments, **options)
+
+        return call
+
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("mkdir", "link", "replace", "unlink", "rmdir", "fsync", "pread"):
+            patch.setattr(os, name, mortal(getattr(os, name)))
+        try:
+            move_node(source, target)
+        except Killed:
+            return True
+    return False
+
+
+@pytest.mark.parametrize("then", ["new", "old", "third"])
+@pytest.mark.parametrize("disks", [1, 2])
+def test_a_move_killed_at_any_point_can_be_finished_undone_or_redirected(
+    tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, disks: int, then: str
+) -> None:
+    monkeypatch.setattr(os, "fsync", lambda descriptor: None)
+    if disks == 2:
+        request.getfixturevalue("two_disks")
+    runnable = set()
+    for call_index in itertools.count():
+        old, new, final = (tmp_path / str(call_index) / name for name in ("old", "new", then))
+        me, expected = make_node(old), dict(FILES)
+        if not is_killed_at(call_index, old, new):
+            break
+        runnable.add((can_run(old), can_run(new)))
+        if can_run(old):  # and it does run before the next attempt
+            assert contents(old) == FILES
+            (old / "index.db-wal").unlink()
+            del expected["index.db-wal"]
+        move_node(old, final)
+        assert (stored_id(final), contents(final)) == (me, expected)
+        assert not any(map(can_run, {old, new} - {final}))
+    assert runnable == {(True, False), (False, False), (False, True)}
+
+
+def test_the_old_folder_is_emptied_and_says_where_the_node_went(tmp_path: Path) -> None:
+    make_node(tmp_path / "old")
+    move_node(tmp_path / "old", tmp_path / "new")
+    assert {path.name for path in (tmp_path / "old").iterdir()} == {"identity.key", "lock"}
+    with pytest.raises(ConfigError, match=f"has moved to {tmp_path}/new"), DataDir(tmp_path / "old"):
+        pass
+
+
+@pytest.mark.usefixtures("two_disks")
+def test_holes_stay_holes_and_need_no_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    make_node(tmp_path / "old")
+    with (tmp_path / "old/segments/000001.car").open("r+b") as file:
+        file.seek(8 * MIB)
+        file.write(os.urandom(MIB + 5))
+        file.truncate(24 * MIB)
+    before = contents(tmp_path / "old")
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=MIB))
+    with pytest.raises(RefusedError, match="larger disk"):
+        move_node(tmp_path / "old", tmp_path / "new")
+    assert can_run(tmp_path / "old") and not contents(tmp_path / "new")
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: SimpleNamespace(free=20 * MIB))
+    move_node(tmp_path / "old", tmp_path / "new")
+    assert contents(tmp_path / "new") == before
+    assert (tmp_path / "new/segments/000001.car").stat().st_blocks * 512 < 2 * MIB
+
+
+def test_a_running_node_is_not_moved(tmp_path: Path) -> None:
+    make_node(tmp_path / "old")
+    with DataDir(tmp_path / "old"), pytest.raises(UnavailableError, match=f"process {os.getpid()}"):
+        move_node(tmp_path / "old", tmp_path / "new")
+    assert not (tmp_path / "new").exists()
+
+
+@pytest.mark.parametrize(
+    ("target", "reason"),
+    [("other", "another node"), ("other/segments", "not empty"), ("old/below", "inside"), (".", "inside")],
+)
+def test_nothing_is_overwritten(tmp_path: Path, target: str, reason: str) -> None:
+    nodes = {name: make_node(tmp_path / name) for name in ("old", "other")}
+    with pytest.raises(RefusedError, match=reason):
+        move_node(tmp_path / "old", tmp_path / target)
+    for name, node in nodes.items():
+        assert (stored_id(tmp_path / name), contents(tmp_path / name)) == (node, FILES)
+
+
+def test_a_link_in_the_folder_is_named_and_not_followed(tmp_path: Path) -> None:
+    make_node(tmp_path / "old")
+    (tmp_path / "old/segments/more").symlink_to(tmp_path)
+    with pytest.raises(RefusedError, match="segments/more"):
+        move_node(tmp_path / "old", tmp_path / "new")
+
+
+def test_a_node_that_has_only_joined_keeps_its_cluster(tmp_path: Path) -> None:
+    with pytest.raises(NotFoundError):
+        move_node(tmp_path / "old", tmp_path / "new")
+    store_secret(tmp_path / "old", b"s" * 32)
+    move_node(tmp_path / "old", tmp_path / "new")
+    assert open_identity(tmp_path / "new").cluster_secret == b"s" * 32
