@@ -119,6 +119,9 @@ class NodeClient:
             try:
                 connection.connect()
             except PermissionError:
+                connection.close()
+                if path != self._sockets[-1] and self._sockets[-1].parent.exists():
+                    continue  # the service has taken this data folder over
                 raise RefusedError(
                     f"this user may not talk to the node at {path}; try sudo, or join the group that owns the socket"
                 ) from None

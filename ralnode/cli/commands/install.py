@@ -9,13 +9,17 @@ from typing import Annotated
 
 import typer
 
-from ralnode.api import RefusedError
+from ralnode.api import LocalError, RefusedError, UsageError
 from ralnode.cli.context import global_options
+from ralnode.cli.install import account
+from ralnode.cli.install.access import unreadable_notes
+from ralnode.cli.install.carrying import Choice, hold_service, plan_nodes
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.placing import beside_package, check, placing
 from ralnode.cli.install.program import Program, build_of, this_program
-from ralnode.cli.install.step import Report, carry_out
+from ralnode.cli.install.step import Plan, Report, carry_out
 from ralnode.cli.output import show_json
+from ralnode.cli.text import clean
 
 IN_WORDS = {"done": "done: ", "kept": "already done: ", "would": "would "}
 
@@ -24,6 +28,7 @@ IN_WORDS = {"done": "done: ", "kept": "already done: ", "would": "would "}
 class Installed:
     build: str
     steps: list[Report]
+    notes: list[str]
 
 
 def command(
@@ -33,39 +38,67 @@ def command(
     root: Annotated[
         Path, typer.Option(metavar="FOLDER", help="Install into this folder, to build a disk image.")
     ] = Path("/"),
+    source: Annotated[
+        Path | None,
+        typer.Option("--from", metavar="FOLDER", help="Carry over the node in this folder.", show_default="yours"),
+    ] = None,
+    new_node: Annotated[bool, typer.Option("--new-node", help="Carry no node over; start an empty one.")] = False,
+    postinst: Annotated[bool, typer.Option("--postinst", hidden=True, help="For the Debian package.")] = False,
 ) -> None:
     """Install this executable as a system service.
 
     Copies it to /opt/ralnode and creates the user ralnode, systemd units, the command in /usr/local/bin, a commented
-    configuration file, a man page and shell completions. Run it from a newer executable to upgrade: nodes restart,
-    configuration and data are kept. To undo: ralnode uninstall. With the Debian package you need this only after moving
-    data_dir out of /var/lib.
+    configuration file, a man page and shell completions. The node that you have run so far becomes the service; stop it
+    first. Run this again after changing data_dir, to move the node, or sources_dir. With the Debian package it does only
+    that. Run it from a newer executable to upgrade: nodes restart, configuration and data are kept. To undo: ralnode
+    uninstall.
 
     \b
     Examples:
       sudo ./ralnode install --now
       ./ralnode install --dry-run
     """
-    layout, program = Layout(root.absolute()), this_program()
-    if is_packaged := _is_the_packages(layout, program):
-        steps = beside_package(layout)
-        if not steps:
-            typer.echo(f"ralnode {program.version} is already installed by its Debian package; there is nothing to do")
-            return
-    else:
+    layout, program, is_json = Layout(root.absolute()), this_program(), global_options(ctx).json
+    if source and (new_node or layout != Layout()):
+        raise UsageError("--from cannot be combined with --new-node or --root. Nothing was changed")
+    if not (is_packaged := _is_the_packages(layout, program)):
         check(layout, program)
-        steps = placing(layout, program, start=now)
     if not dry_run:
         refuse_without_root("installing", "install")
+    if postinst and not dry_run:
+        if folder := hold_service(layout):
+            typer.echo(f"ralnode: found a node in {clean(str(folder))}; the service waits for it to be carried over")
+        return
+    nodes = _plan(layout, Choice(account.invoker(), source, is_new=new_node))
+    steps = beside_package(layout, nodes, start=now) if is_packaged else placing(layout, program, nodes, start=now)
     reports = []
     for report in carry_out(steps, dry_run=dry_run):
         reports.append(report)
-        if not global_options(ctx).json:
-            typer.echo(IN_WORDS[report.state] + report.what)
-    if global_options(ctx).json:
-        show_json(Installed(program.build, reports))
+        if not is_json:
+            typer.echo(IN_WORDS[report.state] + clean(report.what))
+    if layout == Layout() and os.geteuid() == 0 and account.exists(layout):
+        nodes.notes += unreadable_notes(layout)
+    if is_json:
+        show_json(Installed(program.build, reports, nodes.notes))
+        return
+    if not (reports or nodes.notes):
+        typer.echo(f"ralnode {program.version} is already installed by its Debian package; there is nothing to do")
     elif not (dry_run or now or is_packaged):
         typer.echo("to start it now and at every boot: systemctl enable --now ralnode")
+    for note in nodes.notes:
+        typer.echo(f"! {clean(note)}")
+
+
+def _plan(layout: Layout, choice: Choice) -> Plan:
+    """Plan what happens to this machine's nodes. A disk image gets none of them."""
+    if layout != Layout():
+        return Plan()
+    if os.geteuid() != 0 and account.exists(layout):
+        return Plan(notes=["only root can see whether a node must be moved: sudo ralnode install --dry-run"])
+    try:
+        return plan_nodes(layout, choice)
+    except OSError as error:
+        raise LocalError(f"cannot look for this machine's nodes: {error}. Nothing was changed") from error
 
 
 def _is_the_packages(layout: Layout, program: Program) -> bool:

@@ -1,13 +1,53 @@
-"""The system user `ralnode`: who it is in the tree that is installed into, and making it."""
+"""Reads the users of the tree that is installed into, and creates the system user `ralnode`."""
 
 from __future__ import annotations
 
+import os
+import pwd
 import shutil
-import subprocess
+from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from ralnode.api import LocalError
+from ralnode.cli import system
 from ralnode.cli.install.layout import USER, Layout
+from ralnode.node.identity.relocation import Owner
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    name: str
+    uid: int
+    gid: int
+    home: Path
+
+    def expand(self, path: str) -> Path:
+        """Make a path from this user's configuration absolute."""
+        return self.home / path.removeprefix("~/")
+
+
+def users(layout: Layout) -> list[User]:
+    """List the users in /etc/passwd, and the one who called sudo, who may come from a directory service."""
+    rows = [line.split(":") for line in _lines(layout.at("/etc/passwd"))]
+    if layout == Layout():
+        with suppress(KeyError):
+            rows.append([str(each) for each in pwd.getpwnam(invoker())])
+    return [
+        User(row[0], int(row[2]), int(row[3]), layout.at(row[5]))
+        for row in rows
+        if len(row) == 7 and row[2].isdigit() and row[3].isdigit()
+    ]
+
+
+def invoker() -> str:
+    """Name the user on whose behalf this command runs."""
+    return os.environ.get("SUDO_USER") or os.environ.get("DOAS_USER") or os.environ.get("USER") or "root"
+
+
+def owner(layout: Layout) -> Owner:
+    """Return the ids of the user ralnode, who must exist."""
+    return next(Owner(user.uid, user.gid) for user in users(layout) if user.name == USER)
 
 
 def exists(layout: Layout) -> bool:
@@ -24,7 +64,7 @@ def group_id(layout: Layout) -> int | None:
 
 
 def _has_user(layout: Layout) -> bool:
-    return any(line.startswith(f"{USER}:") for line in _lines(layout.at("/etc/passwd")))
+    return any(user.name == USER for user in users(layout))
 
 
 def _lines(file: Path) -> list[str]:
@@ -42,7 +82,7 @@ def make(layout: Layout, sysusers: Path) -> None:
         raise LocalError(
             f"cannot make the user {USER}: neither systemd-sysusers nor useradd is here. Make it, run this again"
         )
-    done = subprocess.run(line, capture_output=True, text=True, check=False)
+    done = system.run(line)
     if not exists(layout):
         raise LocalError(
             f"cannot make the user {USER}: {' '.join(line)} said: {done.stderr.strip() or done.returncode}"

@@ -1,45 +1,42 @@
-"""Data folders outside of /var/lib: the units must be allowed to write there, and must wait for the disk that it is on.
-
-One drop-in per configuration in /etc/ralnode that names such a folder. Without `RequiresMountsFor=` a node would be started
-before, or without, its disk.
-"""
+"""The drop-in that opens a unit's sandbox for its data folder and its watched folder, and makes it wait for the disk."""
 
 from __future__ import annotations
 
-import tomllib
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from ralnode.cli.install.access import configured_path, is_hidden, watched_paths
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.step import Step, writing
 
 DROP_IN: Final = "50-data-folder.conf"
-_HEAD: Final = "# Made by `ralnode install` from data_dir in {config}; running that writes it again.\n"
+_HEAD: Final = "# Made by `ralnode install` for the folders of /{config}; running that writes it again."
 
 
-def drop_ins(layout: Layout) -> Iterator[tuple[Path, str]]:
-    """(file, its text) for each unit whose configuration names a folder elsewhere."""
-    for config in sorted(layout.config_dir.glob("*.toml")):
-        folder = _data_dir(config)
-        if folder is not None and not folder.is_relative_to("/var/lib"):
-            yield _place(layout, config), _text(config.relative_to(layout.root), folder)
-
-
-def stale(layout: Layout) -> list[Path]:
-    """Those that are there although no configuration asks for them any more."""
-    wanted = {place for place, _text in drop_ins(layout)}
-    return [place for place in made(layout) if place not in wanted]
+def steps(layout: Layout) -> Iterator[tuple[str, Step]]:
+    """Yield units with the step that writes or removes their drop-in. The owner's own drop-ins are left alone."""
+    stale = made(layout)
+    for config in layout.configs:
+        unit = layout.unit_of(config)
+        if lines := _lines(layout, config):
+            place, head = layout.drop_in_dir(unit) / DROP_IN, _HEAD.format(config=config.relative_to(layout.root))
+            stale = [each for each in stale if each != place]
+            yield unit, writing(place, "\n".join([head, *lines, ""]))
+    for place in stale:
+        yield place.parent.name.removesuffix(".service.d"), removing(place)
 
 
 def made(layout: Layout) -> list[Path]:
     return sorted(layout.at("/etc/systemd/system").glob(f"ralnode*.service.d/{DROP_IN}"))
 
 
-def steps(layout: Layout) -> list[Step]:
-    """A file is written whole; what the owner has put beside it is left alone."""
-    writes = [writing(place, text) for place, text in drop_ins(layout)]
-    return writes + [removing(place) for place in stale(layout)]
+def allowed_folders(layout: Layout, unit: str) -> list[Path]:
+    """Read from a unit's drop-in the data folder that it was last installed with."""
+    file = layout.drop_in_dir(unit) / DROP_IN
+    found = re.findall(r'^RequiresMountsFor="(.*)"$', file.read_text(encoding="utf-8") if file.exists() else "", re.M)
+    return [Path(re.sub(r"[\\%](.)", r"\1", each)) for each in found]
 
 
 def removing(place: Path) -> Step:
@@ -51,22 +48,19 @@ def removing(place: Path) -> Step:
     return Step(f"remove {place}", lambda: not place.exists(), do)
 
 
-def _data_dir(config: Path) -> Path | None:
-    """What cannot be read, or not be written into a unit, is left to the node to complain of."""
-    try:
-        found = tomllib.loads(config.read_text(encoding="utf-8")).get("node", {}).get("data_dir")
-    except (OSError, ValueError, AttributeError):
-        return None
-    is_plain = isinstance(found, str) and found.startswith("/") and found.isprintable()
-    return Path(found) if is_plain else None
+def _lines(layout: Layout, config: Path) -> list[str]:
+    """List a drop-in's lines. With `-` before a path, the node itself reports a missing folder, in better words."""
+    unit, service = [], []
+    binds = [f'BindReadOnlyPaths="-{_escape(path)}"' for path in watched_paths(layout, config) if is_hidden(path)]
+    folder = configured_path(config, "data_dir")
+    if folder is not None and not folder.is_relative_to(Layout().state_dir(layout.unit_of(config))):
+        unit = ["[Unit]", f'RequiresMountsFor="{_escape(folder)}"', ""]
+        service = [f'ReadWritePaths="-{_escape(folder)}"']
+        binds += [f'BindPaths="-{_escape(path)}"' for path in sorted({folder, folder.resolve()}) if is_hidden(path)]
+    if binds:
+        service += ["ProtectHome=tmpfs", *binds]  # home folders are empty, except for these
+    return [*unit, "[Service]", *service] if service else []
 
 
-def _place(layout: Layout, config: Path) -> Path:
-    unit = "ralnode" if config.stem == "ralnode" else f"ralnode@{config.stem}"
-    return layout.at(f"/etc/systemd/system/{unit}.service.d/{DROP_IN}")
-
-
-def _text(config: Path, folder: Path) -> str:
-    """`-`: a folder that is not there is the node's to complain of, in better words."""
-    quoted = str(folder).replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")
-    return f'{_HEAD.format(config=f"/{config}")}[Unit]\nRequiresMountsFor="{quoted}"\n\n[Service]\nReadWritePaths="-{quoted}"\n'
+def _escape(path: Path) -> str:
+    return str(path).replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")

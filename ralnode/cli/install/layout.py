@@ -47,6 +47,20 @@ class Layout:
         return self.config_dir / "ralnode.toml"
 
     @property
+    def configs(self) -> list[Path]:
+        """List the service's configuration, which may not exist yet, and those of the template's instances."""
+        return sorted({self.config, *self.config_dir.glob("*.toml")})
+
+    def unit_of(self, config: Path) -> str:
+        return "ralnode" if config == self.config else f"ralnode@{config.stem}"
+
+    def state_dir(self, unit: str) -> Path:
+        return self.at("/var/lib") / unit.replace("@", "-", 1)
+
+    def drop_in_dir(self, unit: str) -> Path:
+        return self.at(f"/etc/systemd/system/{unit}.service.d")
+
+    @property
     def plugins_dir(self) -> Path:
         return self.config_dir / "plugins"
 

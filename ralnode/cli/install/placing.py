@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 from ralnode.api import RefusedError
@@ -11,7 +13,7 @@ from ralnode.api.files import atomic_write
 from ralnode.cli.install import account, datafolder, units
 from ralnode.cli.install.layout import USER, Layout
 from ralnode.cli.install.program import Program, build_of
-from ralnode.cli.install.step import Step, never, writing
+from ralnode.cli.install.step import Plan, Step, never, writing
 
 PACKAGED_PROGRAM = "/usr/bin/ralnode"
 PROGRAM = "/opt/ralnode/ralnode"
@@ -35,44 +37,56 @@ def _is_ours(link: Path) -> bool:
     return link.is_symlink() and str(link.readlink()) == PROGRAM
 
 
-def placing(layout: Layout, program: Program, *, start: bool) -> list[Step]:
+def placing(layout: Layout, program: Program, nodes: Plan, *, start: bool) -> Iterator[Step]:
+    """Yield the steps of an installation; each is made after the one before it was carried out."""
     papers = program.papers
     is_same = build_of(layout.installed_papers) == program.build and layout.program.exists()
-    steps = [
+    running = units.running() if layout.is_running_system else []
+    yield from [
         Step(f"create the system user {USER}", lambda: account.exists(layout),
              lambda: account.make(layout, papers / "ralnode.sysusers")),
         Step(f"create {layout.plugins_dir} for plugins, writable by root only",
              layout.plugins_dir.is_dir, lambda: _make_folder(layout.plugins_dir)),
         _configuration(layout, papers / "ralnode.toml"),
+        *nodes.steps,  # before there is a unit that could start without its node
         Step(f"copy ralnode {program.build} to {layout.program_dir}", lambda: is_same,
              lambda: _put_program(layout, program)),
         Step(f"create the command {layout.link}", lambda: _is_ours(layout.link), lambda: _put_link(layout.link)),
     ]  # fmt: skip
-    steps += [_text(papers / name, place) for name, place in layout.texts().items()]
-    steps += datafolder.steps(layout)
-    if layout.is_running_system:
-        steps += _told_to_systemd(is_same=is_same, start=start)
-    return steps
+    yield from (_text(papers / name, place) for name, place in layout.texts().items())
+    yield from _unit_steps(layout, nodes, running, is_upgrade=not is_same, start=start)
 
 
-def beside_package(layout: Layout) -> list[Step]:
-    """What the Debian package cannot know: which data folders its units need. Empty when the usual one is all."""
-    steps = datafolder.steps(layout)
-    if steps and layout.is_running_system:
-        steps.append(Step("reload systemd", never, units.reload_units))
-    return steps
+def beside_package(layout: Layout, nodes: Plan, *, start: bool) -> Iterator[Step]:
+    """Yield the steps that the Debian package leaves to `install`: moving nodes and opening their folders."""
+    if nodes.steps or start or any(datafolder.steps(layout)):
+        running = units.running() if layout.is_running_system else []
+        yield from nodes.steps
+        yield from _unit_steps(layout, nodes, running, is_upgrade=False, start=start)
 
 
-def _told_to_systemd(*, is_same: bool, start: bool) -> list[Step]:
-    steps = [Step("reload systemd", never, units.reload_units)]
-    if not is_same:
-        nodes = units.running()
-        steps.append(
-            Step(f"restart running nodes ({', '.join(nodes) or 'none'})", lambda: not nodes, units.restart_running)
-        )
+def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: bool, start: bool) -> Iterator[Step]:
+    """Write the drop-ins, and restart the units that were `running` if their program or folders have changed."""
+    changed = set(nodes.moved)
+    for unit, step in datafolder.steps(layout):
+        if not step.is_done():
+            changed.add(unit)
+        yield step
+    if not layout.is_running_system:
+        if start:
+            nodes.notes.append("systemd does not run here, so nothing was started: systemctl enable --now ralnode")
+        return
+    yield Step("reload systemd", never, units.reload_units)
+    if is_upgrade:
+        what = f"restart running nodes ({', '.join(running) or 'none'})"
+        yield Step(what, lambda: not running, units.restart_running)
+    for unit in sorted(changed):
+        was_interrupted = unit in nodes.moved and units.show(unit, "UnitFileState") == "enabled"
+        has_restarted = is_upgrade and units.show(unit, "ActiveState") == "active"
+        if (f"{unit}.service" in running or was_interrupted) and not has_restarted:
+            yield Step(f"restart {unit} with its new folders", never, partial(units.restart, unit))
     if start:
-        steps.append(Step("start ralnode.service, now and at every boot", never, units.start_now_and_at_boot))
-    return steps
+        yield Step("start ralnode.service, now and at every boot", never, units.start_now_and_at_boot)
 
 
 def _put_program(layout: Layout, program: Program) -> None:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
+
+import typer
 
 from ralnode.api.files import atomic_write
 
@@ -15,6 +17,18 @@ class Step:
     """Completes "would …" and "done: …"."""
     is_done: Callable[[], bool]
     do: Callable[[], None]
+    is_slow: bool = False
+
+
+@dataclass(slots=True)
+class Plan:
+    """What must happen to existing nodes."""
+
+    steps: list[Step] = field(default_factory=list)
+    moved: list[str] = field(default_factory=list)
+    """Units whose node the steps move."""
+    notes: list[str] = field(default_factory=list)
+    """For the user, at the end."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +46,8 @@ def carry_out(steps: Iterable[Step], *, dry_run: bool) -> Iterator[Report]:
         elif dry_run:
             yield Report(step.what, "would")
         else:
+            if step.is_slow:
+                typer.echo(f"next: {step.what}; between disks that takes a while", err=True)
             step.do()
             yield Report(step.what, "done")
 

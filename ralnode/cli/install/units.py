@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import subprocess
+from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError
+from ralnode.cli import system
 
 NODES: Final = ("ralnode.service", "ralnode@*.service")
 
@@ -28,7 +29,27 @@ def restart_running() -> None:
         systemctl("try-restart", unit, may_fail=True)
 
 
+def restart(unit: str) -> None:
+    """Start a unit afresh, also one that has failed too often. Raises LocalError."""
+    systemctl("reset-failed", unit, may_fail=True)
+    systemctl("restart", unit)
+
+
+def show(unit: str, name: str) -> str:
+    """Read one property of a unit."""
+    return systemctl("show", "--value", f"--property={name}", unit, may_fail=True).strip()
+
+
+def missing_mount(folder: Path) -> Path | None:
+    """Find a mount point at or above `folder` that fstab or a mount unit names, and where nothing is mounted."""
+    for point in (folder, *folder.parents[:-1]):
+        if not point.is_mount() and show(str(point), "What") and show(str(point), "ActiveState") != "active":
+            return point
+    return None
+
+
 def start_now_and_at_boot() -> None:
+    systemctl("reset-failed", "ralnode.service", may_fail=True)
     systemctl("enable", "--now", "ralnode.service")
 
 
@@ -46,7 +67,7 @@ def enabled() -> list[str]:
 
 def systemctl(*words: str, may_fail: bool = False) -> str:
     """Its output. Raises LocalError with what it said."""
-    done = subprocess.run(["systemctl", *words], capture_output=True, text=True, check=False)
+    done = system.run(["systemctl", *words])
     if done.returncode and not may_fail:
         said = " ".join(done.stderr.split())
         raise LocalError(f"systemctl {' '.join(words)} failed: {said}. See: journalctl -u ralnode -n 20")

@@ -18,7 +18,7 @@ from ralnode.cli.install.account import make
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.placing import beside_package, check, placing
 from ralnode.cli.install.program import Program
-from ralnode.cli.install.step import Report, carry_out
+from ralnode.cli.install.step import Plan, Report, carry_out
 
 Make = Callable[..., Program]
 
@@ -35,7 +35,7 @@ def another(tmp_path: Path) -> Make:
 
 def install(layout: Layout, program: Program, *, dry_run: bool = False) -> list[Report]:
     check(layout, program)
-    return list(carry_out(placing(layout, program, start=False), dry_run=dry_run))
+    return list(carry_out(placing(layout, program, Plan(), start=False), dry_run=dry_run))
 
 
 def uninstall(layout: Layout, *, purge_data: bool = False) -> list[Report]:
@@ -102,7 +102,7 @@ def test_a_dry_run_writes_nothing_and_names_everything(layout: Layout, program: 
 
 
 def test_an_interrupted_installation_is_completed(layout: Layout, program: Program) -> None:
-    for _ in zip(range(3), carry_out(placing(layout, program, start=False), dry_run=False), strict=False):
+    for _ in zip(range(3), carry_out(placing(layout, program, Plan(), start=False), dry_run=False), strict=False):
         pass
     (layout.program_dir.parent / ".ralnode-new").mkdir(parents=True, exist_ok=True)
     install(layout, program)
@@ -215,7 +215,7 @@ def test_a_data_folder_elsewhere_may_be_written_and_its_disk_is_waited_for(layou
     assert not drop_in(layout, "ralnode").exists()
     install(layout, program)
     lines = drop_in(layout, "ralnode").read_text().splitlines()
-    assert lines[0].startswith("# Made by `ralnode install` from data_dir in /etc/ralnode/ralnode.toml")
+    assert lines[0].startswith("# Made by `ralnode install` for the folders of /etc/ralnode/ralnode.toml")
     assert lines[1:] == [
         "[Unit]", 'RequiresMountsFor="/mnt/disk1/ralnode"', "", "[Service]", 'ReadWritePaths="-/mnt/disk1/ralnode"',
     ]  # fmt: skip
@@ -253,11 +253,11 @@ def test_beside_the_debian_package_only_the_data_folder_is_left_to_do(layout: La
     layout.config_dir.mkdir(parents=True)
     layout.config.write_text("[node]\n")
     before = set(files(layout))
-    assert beside_package(layout) == [], "nothing to do"
+    assert list(beside_package(layout, Plan(), start=False)) == [], "nothing to do"
     layout.config.write_text('[node]\ndata_dir = "/mnt/disk1/ralnode"\n')
     for state in ("done", "kept"):
-        assert states(list(carry_out(beside_package(layout), dry_run=False))) == {state}
+        assert states(list(carry_out(beside_package(layout, Plan(), start=False), dry_run=False))) == {state}
     assert set(files(layout)) == before | {str(drop_in(layout, "ralnode"))}
     layout.config.write_text("[node]\n")
-    list(carry_out(beside_package(layout), dry_run=False))
+    list(carry_out(beside_package(layout, Plan(), start=False), dry_run=False))
     assert set(files(layout)) == before

@@ -1,0 +1,93 @@
+"""Finds what a service must read outside its data folder, and tests as the service's user whether it can."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import ConfigError
+from ralnode.cli import system
+from ralnode.cli.install import account
+from ralnode.cli.install.configfile import read_settings
+from ralnode.cli.install.layout import USER, Layout
+from ralnode.node.identity.data_dir import NODE_FILE
+
+_HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
+"""By the units' ProtectHome= and PrivateTmp=."""
+
+
+def is_hidden(path: Path) -> bool:
+    """Tell whether the service sees this path only through a bind mount."""
+    return any(path.is_relative_to(each) for each in _HIDDEN)
+
+
+def configured_path(config: Path, name: str) -> Path | None:
+    """Read a path from `[node]`. One that cannot be read, or written into a unit, is left for the node to report."""
+    try:
+        return _plain_path(read_settings(config).get(("node", name)))
+    except (OSError, ConfigError):
+        return None
+
+
+def _plain_path(value: object) -> Path | None:
+    return Path(value) if isinstance(value, str) and value.startswith("/") and value.isprintable() else None
+
+
+def watched_paths(layout: Layout, config: Path) -> list[Path]:
+    """List a unit's watched folder and the targets of the links at its top, which the node follows."""
+    folder = configured_path(config, "sources_dir")
+    if folder is None:
+        data_dir = configured_path(config, "data_dir") or layout.state_dir(layout.unit_of(config))
+        with suppress(OSError, ValueError, AttributeError):
+            folder = _plain_path(json.loads((data_dir / NODE_FILE).read_bytes()).get("sources"))
+    if folder is None:
+        return []
+    paths = [folder]
+    with suppress(OSError):
+        paths.append(folder.resolve())
+        paths += sorted(path.resolve() for path in folder.glob("[!.]*") if path.is_symlink() and path.exists())
+    return [path for path in dict.fromkeys(paths) if str(path).isprintable()]
+
+
+def unreadable_notes(layout: Layout) -> Iterator[str]:
+    """Name each watched folder that the service cannot read whole, with the command that lets it. Needs root."""
+    for config in layout.configs:
+        for path in watched_paths(layout, config):
+            if not path.exists():
+                yield f"the watched folder {path} does not exist. Once it does, restart {layout.unit_of(config)}"
+            elif commands := [*entry_commands(layout, path), *_read_commands(layout, path)]:
+                yield (
+                    f"the service cannot read all of {path}, and stores only what it can read. To let it (setfacl is "
+                    f"in the package acl): {' && '.join(commands)} && sudo systemctl restart {layout.unit_of(config)}"
+                )
+
+
+def entry_commands(layout: Layout, path: Path) -> list[str]:
+    """List the commands that let the service pass the folders above `path`; none if it can."""
+    above = [] if is_hidden(path) else [each for each in reversed(path.parents) if each.is_dir()]
+    closed = [each for each in above if not _passes(layout, each, ["test", "-x", "."])]
+    return [f"sudo setfacl -m u:{USER}:x {shlex.quote(str(each))}" for each in closed]
+
+
+def _read_commands(layout: Layout, path: Path) -> list[str]:
+    if path.is_dir():
+        find = ["find", ".", "-name", ".?*", "-prune", "-o", "!", "-type", "l", "!", "-readable", "-print", "-quit"]
+        is_readable, rights = _passes(layout, path, find), f"-R -m u:{USER}:rX,d:u:{USER}:rX"
+    else:
+        is_readable, rights = _passes(layout, path.parent, ["test", "-r", f"./{path.name}"]), f"-m u:{USER}:r"
+    return [] if is_readable else [f"sudo setfacl {rights} {shlex.quote(str(path))}"]
+
+
+def _passes(layout: Layout, folder: Path, command: list[str]) -> bool:
+    """Tell whether a command succeeds silently as the service's user. Root enters `folder`, as for a bind mount."""
+    uid, gid = account.owner(layout)
+    try:
+        done = system.run(command, cwd=folder, user=uid, group=gid, extra_groups=os.getgrouplist(USER, gid))
+    except PermissionError:
+        return False
+    return done.returncode == 0 and not done.stdout

@@ -1,0 +1,186 @@
+"""Plans how `ralnode install` brings each service's node to its data folder: from a user, or from an old `data_dir`.
+
+Planning changes nothing, and refuses whatever can be known beforehand. relocation.py does the moving.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import ConfigError, LocalError, RefusedError
+from ralnode.cli.install import access, account, datafolder, units, usernodes
+from ralnode.cli.install.layout import USER, Layout
+from ralnode.cli.install.step import Plan, Step, never
+from ralnode.cli.install.usernodes import UserNode
+from ralnode.cli.install.usersettings import carry_settings
+from ralnode.node.identity.data_dir_record import write_record
+from ralnode.node.identity.identity import KEY_FILE
+from ralnode.node.identity.last_start import (
+    DEFAULT_SLOT,
+    WAITING_SLOT,
+    LastStart,
+    find_node,
+    record_path,
+    service_folders,
+)
+from ralnode.node.identity.move_marker import is_occupied, locate, read_marker
+from ralnode.node.identity.relocation import check_move, check_stopped, make_data_folder, move_node
+from ralnode.node.settings.config import load as load_config
+
+_OVERRIDE: Final = re.compile(
+    r"^\s*(User=|StateDirectory=|ExecStart=|EnvironmentFile=|\w.*RALNODE_(DATA|CONFIG))", re.M
+)
+"""Lines of a drop-in after which the configuration file may not tell where the node is, or whose."""
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """Which node becomes the service, if that has none."""
+
+    invoker: str = "root"
+    folder: Path | None = None
+    is_new: bool = False
+
+
+def plan_nodes(layout: Layout, choice: Choice) -> Plan:
+    """Plan the moves for all units. Raises RalnodeError before anything is changed."""
+    plan = Plan()
+    for config in layout.configs:
+        unit = layout.unit_of(config)
+        try:
+            target, found = _find_service_node(layout, config)
+        except (ConfigError, LocalError) as error:
+            if config == layout.config and (choice.folder or not layout.state_dir(unit).exists()):
+                raise
+            plan.notes.append(f"the data folder of {unit} was left as it is: {error}")  # and an upgrade goes on
+            continue
+        if config == layout.config and (node := _choose_user_node(layout, found, choice, plan)):
+            found = node.folder
+            if access.configured_path(config, "data_dir") is None and not _is_in_home(node):
+                target = found  # the user has chosen that disk
+            carry_settings(layout, node, target, plan)
+        if found is None:
+            _plan_new_folder(layout, unit, target, plan)
+        elif found != target or not _is_services(layout, found):
+            _plan_move(layout, unit, found, target, plan)
+    waiting = record_path(layout.state_dir("ralnode"), WAITING_SLOT)
+    if waiting.exists() and (plan.moved or choice.is_new or not usernodes.find_all(layout)):
+        plan.steps.append(Step("allow the service to start", never, waiting.unlink))
+    return plan
+
+
+def hold_service(layout: Layout) -> Path | None:
+    """Keep a new service from founding a pool until `install` has run, if a user has a node. Returns its folder."""
+    nodes, state = usernodes.find_all(layout), layout.state_dir("ralnode")
+    if not nodes or _find_service_node(layout, layout.config)[1]:
+        return None
+    _record(layout, state, WAITING_SLOT, nodes[0].folder)
+    return nodes[0].folder
+
+
+def _record(layout: Layout, state: Path, slot: str, data_dir: Path) -> None:
+    """Tell a service, before its next start, in which folder there is a node."""
+    file = record_path(state, slot)
+    for folder in (state, file.parent):
+        make_data_folder(folder, account.owner(layout))
+    write_record(file, asdict(LastStart(str(data_dir))))
+
+
+def _find_service_node(layout: Layout, config: Path) -> tuple[Path, Path | None]:
+    """Return the folder where a unit's node should be, and the one where it is."""
+    unit = layout.unit_of(config)
+    state = layout.state_dir(unit)
+    for file in layout.drop_in_dir(unit).glob("*.conf"):
+        if _OVERRIDE.search(file.read_text(errors="replace")):
+            raise ConfigError(f"{file} changes how the node is started. To move it, use ralnode move-data")
+    target = state
+    if config.exists():  # checked whole: a misspelt data_dir must not move the node back to /var/lib
+        target = load_config({"STATE_DIRECTORY": str(state)}, path=config).node.data_dir or state
+    if target not in (state, access.configured_path(config, "data_dir")):
+        raise ConfigError(f"data_dir in {config} must be an absolute path")
+    if layout.is_running_system and (point := units.missing_mount(target)):
+        raise LocalError(f"{point} is not mounted. Mount it, then run this again")
+    if is_occupied(target) and read_marker(target) is None:
+        return target.resolve(), target.resolve()
+    earlier = service_folders(state, [target, *datafolder.allowed_folders(layout, unit)])
+    return target.resolve(), find_node(earlier, state) or locate(target)
+
+
+def _choose_user_node(layout: Layout, found: Path | None, choice: Choice, plan: Plan) -> UserNode | None:
+    """Choose the user's node that the service takes over; `found` is where the service already has one."""
+    nodes = [node for node in usernodes.find_all(layout) if not _is_services(layout, node.folder)]
+    named = usernodes.in_folder(choice.folder, nodes) if choice.folder else None
+    if found is None:
+        chosen = None if choice.is_new else named or usernodes.choose(nodes, choice.invoker)
+    elif choice.is_new or (named and named.folder != found):
+        raise RefusedError(
+            f"the service already has a node, in {found}. Nothing was changed. To set it aside: "
+            f"sudo systemctl stop ralnode && sudo mv {shlex.quote(str(found))} {shlex.quote(f'{found}.old')}"
+        )
+    else:
+        chosen = None if _is_services(layout, found) or read_marker(found) else usernodes.in_folder(found, nodes)
+    if chosen and chosen.fault:
+        raise RefusedError(f"{chosen.fault}. To install with an empty node instead, add --new-node")
+    plan.notes += [
+        f"the node of {node.user.name} in {node.folder} stays where it is; the service is another node"
+        for node in nodes
+        if node.folder != (chosen.folder if chosen else found)
+    ]
+    return chosen
+
+
+def _is_in_home(node: UserNode) -> bool:
+    return access.is_hidden(node.folder) or node.user.home.resolve() in node.folder.parents
+
+
+def _is_services(layout: Layout, folder: Path) -> bool:
+    """Tell whether the folder holds a node that the service's user can run."""
+    if not account.exists(layout) or not folder.exists() or read_marker(folder):
+        return False
+    key = folder / KEY_FILE
+    return (key if key.exists() else folder).stat().st_uid == account.owner(layout).uid
+
+
+def _plan_new_folder(layout: Layout, unit: str, target: Path, plan: Plan) -> None:
+    def create() -> None:
+        _check_reachable(layout, target)
+        make_data_folder(target, account.owner(layout))
+
+    if target == layout.state_dir(unit).resolve() or _is_services(layout, target):
+        return
+    if target.exists() and any(path.name != "lost+found" for path in target.iterdir()):
+        plan.notes.append(f"{target} has other files, so it was not given to {unit}. Set data_dir to a folder in it")
+    else:
+        plan.steps.append(Step(f"create the data folder {target}", never, create))
+
+
+def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan) -> None:
+    is_running = layout.is_running_system and f"{unit}.service" in units.running()
+    if not (is_running and _is_services(layout, source)):
+        check_stopped(source)
+    check_move(source, target)
+
+    def move() -> None:
+        _check_reachable(layout, target)
+        if is_running:
+            units.systemctl("stop", unit)
+        move_node(source, target, account.owner(layout))
+        _record(layout, layout.state_dir(unit), DEFAULT_SLOT, target)
+
+    what = f"move the node from {source} to {target}"
+    if source == target:
+        what = f"give the node in {target} to the user {USER}"
+    plan.steps.append(Step(what, never, move, is_slow=source != target))
+    plan.moved.append(unit)
+
+
+def _check_reachable(layout: Layout, folder: Path) -> None:
+    if commands := access.entry_commands(layout, folder):
+        raise RefusedError(
+            f"the service could not reach {folder}. No node was moved. Let it, then run this again: "
+            + " && ".join(commands)
+        )
