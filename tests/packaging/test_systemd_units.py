@@ -86,7 +86,10 @@ def test_every_hardening_that_is_left_out_is_known() -> None:
     assert left_out <= {
         "PrivateNetwork", "RestrictAddressFamilies_AF_INET_INET6", "RestrictAddressFamilies_AF_UNIX",
         "RestrictAddressFamilies_AF_NETLINK", "IPAddressDeny", "RootDirectoryOrRootImage", "DeviceAllow",
+        "SystemCallFilter_resources",
     }  # fmt: skip
+    calls = [line.partition("=")[2] for line in settings("ralnode.service") if line.startswith("SystemCallFilter=")]
+    assert calls == ["@system-service", "~@privileged @resources", "ioprio_set"], "of @resources only the scrub's call"
 
 
 def test_the_template_is_the_service_with_other_names() -> None:

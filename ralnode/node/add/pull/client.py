@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import os
 import socket
 import ssl
 import threading
@@ -23,6 +24,7 @@ from ralnode.api import BadBlockError, NotFoundError, PeerError, RefusedError, U
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB
 from ralnode.dag import cid as cids
 from ralnode.node.add.pull.address import GatewayAddress
+from ralnode.node.process.address_filter import connect_hint
 
 RAW_TYPE: Final = "application/vnd.ipld.raw"
 CAR_TYPE: Final = "application/vnd.ipld.car"
@@ -200,6 +202,8 @@ class BlockingClient:
             ) from None
         except (OSError, http.client.HTTPException) as error:
             hint = self._dialect.refused if isinstance(error, ConnectionRefusedError) else ""
+            if connection.sock is None and not hint and not isinstance(error, socket.gaierror | ssl.SSLError):
+                hint = connect_hint(self._dialled or address.host, os.environ)
             raise _LaterError(f"{address} does not answer: {_reason(error)}{hint}", 0.2) from None
 
     def _dial(self, address: GatewayAddress) -> socket.socket:
