@@ -32,7 +32,9 @@ _ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 def command(
     ctx: typer.Context,
     nodes: Annotated[int, typer.Option(min=NODES_MIN, max=NODES_MAX, help="How many nodes to start.")] = 6,
-    data_size: Annotated[str, typer.Option("--size", metavar="SIZE", help="How much test data to generate.")] = "300MB",
+    data_size: Annotated[
+        str, typer.Option("--size", metavar="SIZE", help="How much test data to generate; without a unit, MB.")
+    ] = "300MB",
     keep: Annotated[bool, typer.Option("--keep", help="Keep it running until Ctrl-C.")] = False,
     folder: Annotated[Path | None, typer.Option(metavar="FOLDER", help="Where to create the temporary folder.")] = None,
 ) -> None:
@@ -48,7 +50,7 @@ def command(
       ralnode demo --keep            keeps running, so that you can look at the status page
     """
     try:
-        size_bytes = parse_size(data_size)
+        size_bytes = parse_size(f"{data_size}MB" if data_size.replace(".", "", 1).isdecimal() else data_size)
     except ValueError as error:
         raise UsageError(f"--size: {error}") from error
     for each in _ENDING:

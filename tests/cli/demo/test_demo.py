@@ -108,3 +108,9 @@ def test_a_disk_that_is_too_small_is_told_before_anything_is_written(cli: Cli, p
     result = cli("demo", "--size", "900TB", "--folder", place)
     assert result.code == 74
     assert "--size" in result.err and result.err.count("\n") == 1
+
+
+def test_a_size_without_a_unit_is_megabytes(cli: Cli, place: Path) -> None:
+    bare, explicit = (cli("demo", "--size", size, "--folder", place) for size in ("900000000", "900TB"))
+    assert bare.code == 74
+    assert bare.err.partition(" in ")[0] == explicit.err.partition(" in ")[0]
