@@ -34,6 +34,8 @@ _FAILURE: Final = re.compile(r"ERROR : (.+?): Failed to copy: (.*)")
 _FLAGS: Final = (
     "--vfs-cache-mode=writes",  # programs may write in any order, and read meanwhile
     "--vfs-write-back=1s",
+    "--vfs-cache-max-size=1G",  # rclone never evicts what is open, or not in the pool yet
+    "--vfs-cache-poll-interval=10s",
     "--dir-cache-time=10s",  # so late does it show what other machines have changed
 )
 _CONFIG: Final = """\

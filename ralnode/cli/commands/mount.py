@@ -54,6 +54,7 @@ def command(
     """Show the pool as a folder of this machine, for any program.
 
     Runs until Ctrl-C. Needs rclone and fuse3. Only you can use the folder; if root mounts it, all users can read it.
+    Written files pass through ~/.cache/ralnode, which keeps up to 1 GiB of those that the pool already has.
 
     \b
     Examples:
