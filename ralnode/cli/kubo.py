@@ -18,6 +18,13 @@ from ralnode.api import RefusedError, UnavailableError, UsageError
 from ralnode.dag import cid as cids
 from ralnode.names.rows import check_path
 from ralnode.node.add.pull.address import GatewayAddress
+from ralnode.node.add.pull.credentials import (
+    DENIED,
+    access_denied,
+    authorization_headers,
+    redacted,
+    without_credentials,
+)
 
 ANSWER_SECONDS: Final = 60.0
 """Without a word. Kubo reads its whole list of pins before the first one with a name."""
@@ -53,11 +60,14 @@ class OddAnswerError(RefusedError):
 
 
 class Kubo:
-    """`url`: of the RPC."""
+    """`url`: of the RPC, with credentials if that needs them."""
 
     def __init__(self, url: str) -> None:
-        self.url = url
-        self._address = address = GatewayAddress.parse(url)
+        self.url = without_credentials(url)
+        self.place = f"kubo+{url}"
+        """For the node's pulls. It has the credentials: never show it."""
+        self._headers = {"User-Agent": "ralnode", **authorization_headers(url)}
+        self._address = address = GatewayAddress.parse(self.url)
         kind = http.client.HTTPSConnection if address.scheme == "https" else http.client.HTTPConnection
         self._connection = kind(address.host, address.port, timeout=ANSWER_SECONDS)
 
@@ -69,7 +79,7 @@ class Kubo:
         repository = Path(where).expanduser()
         if not (repository / "config").is_file():
             raise UsageError(
-                f"{where} is neither the URL of a Kubo's RPC (http://127.0.0.1:5001) nor its repository (~/.ipfs)"
+                f"{redacted(where)} is neither the URL of a Kubo's RPC (http://127.0.0.1:5001) nor its repository (~/.ipfs)"
             )
         try:
             parts = (repository / "api").read_text().strip().split("/")
@@ -144,7 +154,7 @@ class Kubo:
         connection = self._connection
         try:
             connection.request(
-                "POST", f"{self._address.path}/api/v0/{command}?{urlencode(params)}", headers={"User-Agent": "ralnode"}
+                "POST", f"{self._address.path}/api/v0/{command}?{urlencode(params)}", headers=self._headers
             )
             answer = connection.getresponse()
             data = answer.read(ANSWER_BYTES_MAX + 1)
@@ -156,6 +166,8 @@ class Kubo:
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             raise UnavailableError(_not_running(self.url)) from error
+        if answer.status in DENIED:
+            raise access_denied(self.url, command)
         if len(data) > ANSWER_BYTES_MAX:
             raise RefusedError(f"{self.url} lists more than can be imported at once ({command}). Nothing was imported")
         try:

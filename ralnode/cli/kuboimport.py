@@ -41,7 +41,7 @@ def take_over(ctx: typer.Context, client: NodeClient, kubo: Kubo, params: Mappin
     """Folders of which Kubo lacks blocks are taken in parts. Raises RalnodeError when nothing could be listed."""
     folder, taken = str(params.get("to") or FOLDER), list[Imported]()
     with Meter(ctx, f"looking at {kubo.url}", None) as meter:
-        pulls = Pulls(client, [f"kubo+{kubo.url}"], meter, "from Kubo")
+        pulls = Pulls(client, [kubo.place], meter, "from Kubo")
         items = dict[int, Item]()
 
         def add(item: Item) -> None:

@@ -15,6 +15,7 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.progress import Meter, results
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025
+from ralnode.node.add.pull.credentials import redacted, with_escaped_commas
 from ralnode.node.commands.answers import AddedAnswer, AddProgress
 from ralnode.node.limits import SILENT_SECONDS
 
@@ -44,7 +45,9 @@ def pull(
     failure: RalnodeError | None = None
     looking = f"looking for {roots[0] if len(roots) == 1 else f'{len(roots)} CIDs'}, for up to {SILENT_SECONDS:.0f} s"
     with Meter(ctx, looking, None) as meter:
-        pulls = Pulls(client, places, meter, f"from {places[0] if len(places) == 1 else f'{len(places)} IPFS nodes'}")
+        pulls = Pulls(
+            client, places, meter, f"from {redacted(places[0]) if len(places) == 1 else f'{len(places)} IPFS nodes'}"
+        )
         for root in roots:
             pulls.add(Job(root, params))
         for _, outcome in pulls.run():
@@ -73,7 +76,7 @@ class Pulls:
     def __init__(self, client: NodeClient, places: Sequence[str], meter: Meter, what: str) -> None:
         """`what`: the meter's words once something has come."""
         self._client = client
-        self._places = ",".join(places)
+        self._places = ",".join(map(with_escaped_commas, places))
         self._meter = meter
         self._what = what
         self._jobs: list[Job] = []

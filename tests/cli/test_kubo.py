@@ -64,7 +64,7 @@ class FakeKubo:
 def serve() -> Iterator[Any]:
     servers = []
 
-    def start(kubo: FakeKubo) -> str:
+    def start(kubo: FakeKubo, authorization: str | None = None) -> str:
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
 
@@ -78,6 +78,8 @@ def serve() -> Iterator[Any]:
                     found, status = kubo.answer(parts.path.removeprefix("/api/v0/"), asked), 200
                 except KeyError as error:
                     found, status = {"Message": f"block was not found locally (offline): {error}", "Type": "error"}, 500
+                if self.headers["Authorization"] != authorization:
+                    found, status = b"Kubo RPC Access Denied", 403
                 data = found if isinstance(found, bytes) else json.dumps(found).encode()
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(data)))
@@ -197,3 +199,21 @@ def test_a_repository_names_the_address_of_its_kubo(node: Any, serve: Any, tmp_p
     (tmp_path / "api").write_text(f"/ip4/127.0.0.1/tcp/{port}")
     assert "added 1 file or folder" in node.cli.ok("import", "--from-kubo", tmp_path, "--to", "old/ipfs").out
     assert node.cli.ok("cat", "old/ipfs/a note").out == "dear Ann"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("given", "header"), [("ann:sesame,/@#", "Basic YW5uOnNlc2FtZSwvQCM="), ("sesame%3A1", "Bearer sesame:1")]
+)
+def test_credentials_are_sent_and_never_shown(node: Any, serve: Any, given: str, header: str) -> None:
+    host = serve(FakeKubo({header[:5]: file_of(header.encode() * 100)}, {}), header).removeprefix("http://")
+    for url, code, text in [
+        (f"http://{host}", 77, "API.Authorizations"),
+        (f"http://{given}x@{host}", 77, "API.Authorizations"),
+        (f"{given}@{host}", 64, "neither the URL"),
+        (f"http://sesame%0A@{host}", 64, "not printable"),
+        (f"http://{given}@{host}", 0, "added 1 "),
+    ]:
+        result = node.cli("import", "--from-kubo", "-", "--debug", stdin=url)
+        assert result.code == code and text in result.out + result.err, result
+        assert "sesame" not in result.out + result.err + node.log.read_text()

@@ -19,6 +19,7 @@ from ralnode.cli.kuboimport import format_taken, take_over
 from ralnode.cli.output import show
 from ralnode.cli.placing import Copies, Name, Priority, Replace, To, placed
 from ralnode.cli.progress import Meter, results
+from ralnode.cli.secretargument import taken
 from ralnode.dag.car import CarReader
 from ralnode.dag.errors import DagError
 from ralnode.node.commands.answers import AddedAnswer
@@ -48,6 +49,7 @@ def command(
 
     With --from-kubo it copies the files and pins of a running Kubo on this machine into the folder from-kubo, and says what it could not
     take. URL is the address of its RPC, or the folder of its repository. If interrupted, run the same command again to resume.
+    Credentials go into the URL: http://USER:PASSWORD@HOST:5001 or http://TOKEN@HOST:5001; - reads it from standard input.
 
     \b
     Examples:
@@ -59,7 +61,7 @@ def command(
     if kubo:
         if file is not None or name:
             raise UsageError("--from-kubo takes everything under its own name; leave FILE.car and --name out")
-        report = take_over(ctx, client, Kubo.at(kubo), params)
+        report = take_over(ctx, client, Kubo.at(taken(kubo)), params)
         show(ctx, report, format_taken)
         if report.failed:
             raise typer.Exit(1)

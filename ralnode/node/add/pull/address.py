@@ -7,6 +7,7 @@ from typing import Final
 from urllib.parse import urljoin, urlsplit
 
 from ralnode.api import PeerError, UsageError
+from ralnode.node.add.pull.credentials import redacted
 
 URL_CHARS_MAX: Final = 2048
 _PORTS: Final = {"http": 80, "https": 443}
@@ -26,7 +27,9 @@ class GatewayAddress:
         """Of the gateway as such. Raises UsageError."""
         found = cls._read(url)
         if found is None or "?" in url or "#" in url or "@" in url:
-            raise UsageError(f"{url[:200]!r} is not the address of a gateway; it looks like http://192.168.1.10:8080")
+            raise UsageError(
+                f"{redacted(url)[:200]!r} is not the address of a gateway; it looks like http://192.168.1.10:8080"
+            )
         path = found.path.rstrip("/").removesuffix("/ipfs")
         return cls(found.scheme, found.host, found.port, path)
 
@@ -36,7 +39,7 @@ class GatewayAddress:
         found = cls._read(url)
         if found is None:
             raise UsageError(
-                f"{url[:200]!r} is no address that can be fetched; it looks like https://example.org/sources.json"
+                f"{redacted(url)[:200]!r} is no address that can be fetched; it looks like https://example.org/sources.json"
             )
         return found
 

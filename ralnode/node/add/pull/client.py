@@ -24,6 +24,7 @@ from ralnode.api import BadBlockError, NotFoundError, PeerError, RefusedError, U
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB
 from ralnode.dag import cid as cids
 from ralnode.node.add.pull.address import GatewayAddress
+from ralnode.node.add.pull.credentials import DENIED, access_denied
 from ralnode.node.process.address_filter import connect_hint
 
 RAW_TYPE: Final = "application/vnd.ipld.raw"
@@ -56,6 +57,7 @@ class BlockingClient:
         dialled: str = "",
         insecure: bool = False,
         dialect: Dialect | None = None,
+        credentials: Mapping[str, str] | None = None,
         uses_v0: bool = False,
         sleep: Callable[[float], object] | None = None,
     ) -> None:
@@ -65,6 +67,7 @@ class BlockingClient:
         self._dialled = dialled
         self._insecure = insecure
         self._dialect = dialect or GATEWAY
+        self._credentials = credentials or {}
         self._uses_v0 = uses_v0
         self._idle: list[http.client.HTTPConnection] = []
         self._used: set[http.client.HTTPConnection] = set()
@@ -189,6 +192,8 @@ class BlockingClient:
         self, connection: http.client.HTTPConnection, address: GatewayAddress, path: str, headers: Mapping[str, str]
     ) -> http.client.HTTPResponse:
         headers = {**headers, "User-Agent": f"ralnode/{__version__}"}
+        if address.origin == self._address.origin:  # a redirect must not carry them elsewhere
+            headers = {**headers, **self._credentials}
         try:
             if connection.sock is None:
                 connection.sock = self._dial(address)
@@ -272,6 +277,8 @@ def _check_rpc(response: http.client.HTTPResponse, address: GatewayAddress) -> N
     """Kubo answers 500 whatever is wrong."""
     if response.status == 200:
         return
+    if response.status in DENIED:
+        raise access_denied(str(address), "block/get")
     try:
         message = str(json.loads(response.read(4 * KIB))["Message"])[:300]
     except (ValueError, LookupError, TypeError, RecursionError, OSError, http.client.HTTPException):

@@ -11,6 +11,7 @@ from ralnode.node.add import Added, AddOptions
 from ralnode.node.add.model import Report
 from ralnode.node.add.pull.address import GatewayAddress
 from ralnode.node.add.pull.client import GATEWAY, KUBO_RPC, BlockingClient
+from ralnode.node.add.pull.credentials import authorization_headers, redacted, without_credentials
 from ralnode.node.add.pull.gateway import GatewayClient
 from ralnode.node.add.pull.pull import Pull
 from ralnode.node.blocks.index import DagIndex
@@ -58,14 +59,14 @@ class Puller:
         if len(places) == 1 and places[0] != ANYONE and not places[0].startswith("/"):
             if "://" not in places[0]:
                 raise UsageError(
-                    f"{places[0][:200]!r} is no place to fetch from. Nothing was fetched. Name `ipfs` (whoever in your network has it), the address "
+                    f"{redacted(places[0])[:200]!r} is no place to fetch from. Nothing was fetched. Name `ipfs` (whoever in your network has it), the address "
                     "of an IPFS node (/ip4/192.168.1.10/tcp/4001/p2p/12D3Koo…), or that of a gateway (http://192.168.1.10:8080)"
                 )
             return _over_http(root, places[0], insecure=insecure, dialled=dialled), None
         for place in places:
             if place != ANYONE and not _is_peer(place):
                 raise UsageError(
-                    f"{place[:200]!r} is not the address of an IPFS node; `ipfs id` prints it. It looks like "
+                    f"{redacted(place)[:200]!r} is not the address of an IPFS node; `ipfs id` prints it. It looks like "
                     "/ip4/192.168.1.10/tcp/4001/p2p/12D3Koo…, and a gateway like http://192.168.1.10:8080, by itself"
                 )
         source = next((each for each in self._services if isinstance(each, BlockSource)), None)
@@ -79,8 +80,11 @@ class Puller:
 
 def _over_http(root: bytes, url: str, *, insecure: bool, dialled: str) -> GatewayClient:
     is_rpc = url.startswith(KUBO)
-    address, dialect = GatewayAddress.parse(url.removeprefix(KUBO)), KUBO_RPC if is_rpc else GATEWAY
-    client = BlockingClient(address, dialled=dialled, insecure=insecure, dialect=dialect, uses_v0=cids.is_v0(root))
+    address = GatewayAddress.parse(without_credentials(url).removeprefix(KUBO) if is_rpc else url)
+    dialect, credentials = (KUBO_RPC, authorization_headers(url)) if is_rpc else (GATEWAY, {})
+    client = BlockingClient(
+        address, dialled=dialled, insecure=insecure, dialect=dialect, credentials=credentials, uses_v0=cids.is_v0(root)
+    )
     return GatewayClient(client, makes_cars=not is_rpc)
 
 
