@@ -1,0 +1,65 @@
+"""What all SQLite databases of a node share: the oldest library, how a file is opened, and what an error means."""
+
+from __future__ import annotations
+
+import sqlite3
+from pathlib import Path
+from typing import Final
+
+from ralnode.api.errors import ConfigError, LocalError, StorageFullError
+from ralnode.api.filesystem import file_system_type
+
+SQLITE_VERSION_MIN: Final = (3, 34, 0)
+_SAFE_TO_MAP: Final = frozenset({"ext2", "ext3", "ext4", "xfs", "tmpfs", "overlay"})
+_DISK_ERRORS: Final = (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+_ACCESS_ERRORS: Final = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM)
+
+
+def check_sqlite_version() -> None:
+    """Raise ConfigError if Python's SQLite library is too old."""
+    if sqlite3.sqlite_version_info < SQLITE_VERSION_MIN:
+        found, needed = (".".join(map(str, each)) for each in (sqlite3.sqlite_version_info, SQLITE_VERSION_MIN))
+        raise ConfigError(
+            f"this Python has SQLite {found}, and ralnode needs {needed} or later. Nothing was changed. "
+            "Use a Python with a newer SQLite, or ralnode's executable, which brings its own"
+        )
+
+
+def database_uri(path: Path | str) -> str:
+    """Return the name for `sqlite3.connect(…, uri=True)`, which every connection to a node's database must use.
+
+    SQLite maps the WAL index, `-shm`, into memory. On a full copy-on-write file system (btrfs, ZFS) a write to it ends
+    the process with SIGBUS, and some FUSE file systems cannot map at all. So, except where mapping is known to be safe,
+    the VFS `unix-excl` keeps that index on the heap. It admits many connections, but only from one process.
+    """
+    if str(path) == ":memory:":
+        return ":memory:"
+    place = Path(path).absolute()
+    return f"{place.as_uri()}?vfs={'unix' if file_system_type(place) in _SAFE_TO_MAP else 'unix-excl'}"
+
+
+def is_full(error: BaseException) -> bool:
+    """Tell whether SQLite has failed for lack of disk space."""
+    return getattr(error, "sqlite_errorcode", 0) in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE)
+
+
+def remedy_for(error: sqlite3.Error) -> str:
+    """Return what the user can do about SQLite's error, as a sentence without its full stop."""
+    code = getattr(error, "sqlite_errorcode", 0) & 0xFF
+    if is_full(error):
+        return "Make room on the disk"
+    if code in _DISK_ERRORS:
+        return "Check the disk and its cables"
+    if code in _ACCESS_ERRORS:
+        return "Check the disk and its permissions"
+    if code == sqlite3.SQLITE_BUSY:
+        return "Close the other program that has this database open"
+    if code == sqlite3.SQLITE_NOMEM:
+        return "Give the node more memory"
+    return f"Please report this as a bug in ralnode with SQLite {sqlite3.sqlite_version}"
+
+
+def database_error(what: str, error: sqlite3.Error) -> LocalError:
+    """Translate the error of a transaction that was rolled back; a full disk becomes StorageFullError."""
+    kind = StorageFullError if is_full(error) else LocalError
+    return kind(f"{what}: {error}. Nothing was changed. {remedy_for(error)}")
