@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hmac
 import secrets
+import sqlite3
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -18,6 +19,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ralnode.api import ConfigError, NodeApi, NotFoundError, RalnodeError
+from ralnode.api.database import remedy_for
 from ralnode.api.files import atomic_write
 from ralnode.dag import cid as cids
 from ralnode_gateway_pinning.book import Book
@@ -88,6 +90,8 @@ class PinningApp:
                 return _error(refused.status, refused.reason, str(refused))
             except RalnodeError as error:
                 return _error(500, "INTERNAL_SERVER_ERROR", str(error))
+            except sqlite3.Error as error:
+                return _error(500, "INTERNAL_SERVER_ERROR", f"the list of pins failed: {error}. {remedy_for(error)}")
 
         return answer
 
@@ -123,7 +127,7 @@ class PinningApp:
     async def _accept(self, request: Request, old: Pin | None) -> Response:
         wish = read_wish(await _body(request))
         client = request.client.host if request.client else ""
-        created_ms = int(time.time() * 1000)
+        created_ms = self._book.created.next_ms(int(time.time() * 1000))
         pin = Pin(secrets.token_hex(16), wish, State.QUEUED, created_ms, client, "")
         await self._book.add(pin, old.request_id if old else None)
         self._worker.add(pin)

@@ -10,8 +10,10 @@ from typing import Any, Final
 
 import aiosqlite
 
+from ralnode.api.database import database_uri
 from ralnode.dag import cid as cids
 from ralnode_gateway_pinning import schema
+from ralnode_gateway_pinning.created import CreatedClock
 from ralnode_gateway_pinning.model import Pin, State, Wish
 from ralnode_gateway_pinning.query import Query
 
@@ -27,8 +29,9 @@ class Book:
 
     async def open(self) -> None:
         await asyncio.to_thread(schema.prepare, self._path)
-        self._db = await aiosqlite.connect(self._path)
+        self._db = await aiosqlite.connect(database_uri(self._path), uri=True)
         await self._db.executescript("PRAGMA synchronous = FULL")
+        self.created = await CreatedClock.load(self._db)
 
     async def close(self) -> None:
         await self._db.close()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Any, Final
 
@@ -140,13 +140,14 @@ def timestamp(unix_ms: int) -> str:
     return datetime.fromtimestamp(unix_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def read_timestamp(text: str, name: str) -> int:
-    """Unix milliseconds. Raises RefusedRequestError 400."""
+def read_timestamp(text: str, name: str) -> float:
+    """Parse a time into Unix milliseconds, whole ones exactly. Raises RefusedRequestError 400."""
     try:
         found = datetime.fromisoformat(text.replace(" ", "+"))  # a plus that was not escaped in the query
     except ValueError:
         raise _bad(f"`{name}` is no RFC 3339 time: {text[:40]!r}") from None
-    return int((found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp() * 1000)
+    since_epoch = (found if found.tzinfo else found.replace(tzinfo=UTC)) - datetime.fromtimestamp(0, UTC)
+    return since_epoch / timedelta(milliseconds=1)
 
 
 def _bad(details: str) -> RefusedRequestError:

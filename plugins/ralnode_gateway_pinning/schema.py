@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from ralnode.api.database import database_uri
 from ralnode.api.migrations import Migration, Schema, check_version, migrate, read_user_version, run_script
 
 _PINS: Final = """
@@ -56,7 +57,7 @@ SCHEMA: Final = Schema(
 def prepare(path: Path) -> None:
     """Create or upgrade the database. Blocks. Raises StorageError and sqlite3.Error."""
     check_version(path, SCHEMA)
-    with closing(sqlite3.connect(path, isolation_level=None)) as connection:
+    with closing(sqlite3.connect(database_uri(path), uri=True, isolation_level=None)) as connection:
         path.chmod(0o600)
         connection.execute("PRAGMA journal_mode = WAL")
         connection.execute("PRAGMA synchronous = FULL")

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import sqlite3
 import time
 from typing import Final
 
 from ralnode.api import NodeApi, RalnodeError, RefusedError, StorageFullError, UnavailableError
+from ralnode.api.database import is_full
 from ralnode_gateway_pinning.book import Book
 from ralnode_gateway_pinning.model import Pin, State
 from ralnode_gateway_pinning.options import PinningOptions
@@ -57,16 +59,16 @@ class Worker:
             raise
         except Exception as error:
             self._log.exception("pin %s", pin.wish.cid)
-            await self._book.note(pin.request_id, State.FAILED, f"a bug in ralnode: {type(error).__name__}")
+            await self._note(pin, State.FAILED, f"a bug in ralnode: {type(error).__name__}")
 
     async def _until_it_is_here(self, pin: Pin) -> None:
         deadline, pause, told = time.monotonic() + 60 * self._options.give_up_minutes, RETRY_SECONDS, ""
         while True:
             async with self._gate:
-                await self._book.note(pin.request_id, State.PINNING, "looking for it")
+                await self._note(pin, State.PINNING, "looking for it")
                 trouble = await self._pull(pin)
             if trouble is None:
-                await self._book.note(pin.request_id, State.PINNED, "")
+                await self._note(pin, State.PINNED, "")
                 self._log.info("pinned %s", pin.wish.cid)
                 return
             if time.monotonic() + pause > deadline:
@@ -75,12 +77,22 @@ class Worker:
             if trouble != told:  # `ipfs pin remote ls` shows no reasons
                 told = trouble
                 self._node.note("warning", f"the pin {pin.wish.cid} cannot be fetched yet: {trouble}")
-            await self._book.note(pin.request_id, State.PINNING, f"{trouble} (trying again)")
+            await self._note(pin, State.PINNING, f"{trouble} (trying again)")
             await asyncio.sleep(pause)
             pause = min(2 * pause, RETRY_SECONDS_MAX)
 
+    async def _note(self, pin: Pin, state: State, details: str) -> None:
+        """Store the pin's state; on a full disk, wait until there is room."""
+        while True:
+            try:
+                return await self._book.note(pin.request_id, state, details)
+            except sqlite3.Error as error:
+                if not is_full(error):
+                    raise
+            await asyncio.sleep(RETRY_SECONDS)
+
     async def _fail(self, pin: Pin, reason: str) -> None:
-        await self._book.note(pin.request_id, State.FAILED, reason)
+        await self._note(pin, State.FAILED, reason)
         self._node.note("warning", f"the pin {pin.wish.cid} has failed: {reason}")
 
     async def _pull(self, pin: Pin) -> str | None:
