@@ -146,12 +146,12 @@ class Admission:
         change = entry.change
         reservation = change.reservation if isinstance(change, PutBlocks) else None
         own_bytes = reservation.backing_bytes if reservation else 0
-        if isinstance(change, MoveBlocks):
-            # Above the capacity, which was lowered, moving is what brings it back.
-            own_bytes = self._ledger.move_room_bytes + max(0, self._ledger.used_bytes - self._ledger.capacity_bytes)
         record_bytes = sum(carfile.record_bytes(block.key, len(block.data)) for block in change.blocks)
+        cost = Cost(record_bytes, change.row_count)
+        if isinstance(change, MoveBlocks):
+            entry.bytes_in_flight = self._ledger.admit_move(cost)
+            return None
         try:
-            cost = Cost(record_bytes, change.row_count)
             entry.bytes_in_flight = self._ledger.admit(cost, free_bytes, own_bytes)
         except StorageFullError as error:
             return error

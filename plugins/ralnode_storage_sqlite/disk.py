@@ -15,6 +15,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from ralnode.api.filesystem import file_system_type
+
 Buffer: TypeAlias = bytes | bytearray | memoryview
 
 _VECTOR_MAX: Final = 1024
@@ -40,10 +42,12 @@ _IDLE: Final = 3 << 13
 
 
 def serve_last() -> None:
-    """From now on the disk serves this thread only when it is idle, if the system's scheduler for that disk can."""
+    """Give this thread the idle I/O priority, which not every disk scheduler honours. Raises OSError."""
     call, number = _libc_call("syscall"), _IOPRIO_SET.get(platform.machine())
-    if sys.platform == "linux" and call is not None and number is not None:
-        call(number, 1, 0, _IDLE)
+    if sys.platform != "linux" or call is None or number is None:
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+    if call(number, 1, 0, _IDLE) != 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
 _fallocate: Final = _libc_call("fallocate64", ctypes.c_int, ctypes.c_int, ctypes.c_longlong, ctypes.c_longlong)
@@ -156,9 +160,16 @@ class Disk:
             return False
         raise OSError(code, os.strerror(code))
 
+    def holes_free_space(self, folder: Path) -> bool:
+        """Tell whether `punch` surely frees space. btrfs keeps an extent, up to 128 MiB, while any of it is in use."""
+        return file_system_type(folder) != "btrfs"
+
     def set_aside(self, path: Path, size_bytes: int) -> None:
-        """Allocates room behind the end of a file, where the file system can, so that it may grow on a full disk."""
-        if _fallocate is not None:
+        """Allocate room behind the end of a file, where the file system can, so that it may grow on a full disk.
+
+        The last free space is left to the other databases.
+        """
+        if _fallocate is not None and self.free_bytes(path.parent)[0] > 2 * size_bytes:
             descriptor = self.open_to_write(path)
             _fallocate(descriptor, _KEEP_SIZE, 0, size_bytes)
             os.close(descriptor)

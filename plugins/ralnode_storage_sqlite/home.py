@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import NodeId, StorageError
+from ralnode.api.ballast import Ballast
 from ralnode.dag import cid
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.schema import Generation
@@ -37,6 +38,7 @@ class Home:
         self._text = f"this is a ralnode store of node {self.owner}\n"
         self._generation = self.segments / "GENERATION"
         self._noted: Generation | None = None
+        self.ballast = Ballast(data_dir)
         self._disk = disk
         self._lock_path = data_dir / "storage.lock"
         self._lock: int | None = None
@@ -102,7 +104,7 @@ class Home:
 
     def note(self, generation: Generation) -> None:
         """Before bytes of a segment are let go: from then on an index that is older than this is known to be so. Durable on
-        return. The length never changes, so that it needs no room on a full disk."""
+        return. The length never changes, so it needs room only on a copy-on-write file system."""
         if generation != self._noted:
             self._write(self._generation, f"{generation.lineage} {generation.removals:20}\n")
             self._noted = generation

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import aiosqlite
 
 from ralnode.api import BlockKey, StorageError
+from ralnode.api.database import remedy_for
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Stamp
 from ralnode_storage_sqlite.threads import Threads
@@ -106,7 +107,7 @@ class Index:
     def failure(self, action: str, error: sqlite3.Error) -> StorageError:
         """What to tell the user about SQLite's complaint."""
         is_damage = schema.is_damage(error)
-        remedy = "Stop the node and run `ralnode rebuild-index`" if is_damage else "Check the disk and its permissions"
+        remedy = "Stop the node and run `ralnode rebuild-index`" if is_damage else remedy_for(error)
         return StorageError(f"cannot {action} storage {self.path}: {error}. No block was deleted. {remedy}.")
 
     async def _rows(self, connection: aiosqlite.Connection | None, sql: str, parameters: Sequence[Any] = ()) -> Any:

@@ -117,6 +117,8 @@ class Ledger:
     segment_length_bytes: int
     """At which segments are closed."""
     cache: Cache = field(default_factory=Cache)
+    holes_free_space: bool = True
+    """If not, deleted blocks count as used until their segment is rewritten."""
     segment_bytes: int = 0
     """Taken by all segments."""
     index_bytes: int = 0
@@ -203,8 +205,8 @@ class Ledger:
 
     @property
     def move_room_bytes(self) -> int:
-        """Kept for the live part of a segment that is more than half waste."""
-        return self.segment_length_bytes // 2 + _MOVE_EXTRA_BYTES
+        """Kept for the live part of a segment that is rewritten: at most half of it where holes free space."""
+        return self.segment_length_bytes // (2 if self.holes_free_space else 1) + _MOVE_EXTRA_BYTES
 
     def room_bytes(self) -> int:
         """What puts and reservations may still take under the capacity."""
@@ -216,6 +218,15 @@ class Ledger:
         Raises StorageFullError, nothing changed."""
         needed = self.needed_bytes(cost)
         self._check(needed, own_bytes, disk_free_bytes)
+        self.in_flight_bytes += needed
+        return needed
+
+    def admit_move(self, cost: Cost) -> int:
+        """Count copies made to rewrite a segment as in flight, and return their bytes.
+
+        Room is kept for them; and above the capacity or below the disk floor, rewriting is the way back.
+        """
+        needed = self.needed_bytes(cost)
         self.in_flight_bytes += needed
         return needed
 

@@ -26,7 +26,7 @@ from ralnode_storage_sqlite.reader import Reader
 from ralnode_storage_sqlite.reclaim import Reclaimer
 from ralnode_storage_sqlite.recovery import recover
 from ralnode_storage_sqlite.schema import PAGE_BYTES
-from ralnode_storage_sqlite.segments import SegmentWriter
+from ralnode_storage_sqlite.segments import NO_ROOM, SegmentWriter
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import Verified
@@ -105,14 +105,15 @@ async def open_store(
         log.info("%s", line)
         progress(line)
 
-    threads = Threads(options.read_threads)
+    threads = Threads(options.read_threads, log)
     index = Index(home.index, threads)
     try:
         lost = await threads.write(recover, home, disk, log, say)
         await index.open()
         rows = await index.segments()
         await threads.write(disk.set_aside, home.wal, room.wal_bytes(ledger.capacity_bytes))
-        table = SegmentTable(rows)
+        ledger.holes_free_space = await threads.write(disk.holes_free_space, home.segments)
+        table = SegmentTable(rows, holes_free_space=ledger.holes_free_space)
         await _fill(ledger, index, home, table, threads)
         tail = (rows[-1].id, rows[-1].end) if rows else None
         segments = SegmentWriter(disk, home.segments, ledger.segment_length_bytes, tail, await index.last_segment_id())
@@ -124,9 +125,9 @@ async def open_store(
         raise index.failure("open", error) from error
     except OSError as error:
         await _abandon(index, threads)
+        remedy = "Make room on the disk" if error.errno in NO_ROOM else "Check the disk and its permissions"
         raise StorageError(
-            f"cannot open storage {home.data_dir}: {error.strerror or error}. No block was deleted. "
-            "Check the disk and its permissions."
+            f"cannot open storage {home.data_dir}: {error.strerror or error}. No block was deleted. {remedy}."
         ) from error
     except BaseException:
         await _abandon(index, threads)

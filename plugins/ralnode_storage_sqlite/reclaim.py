@@ -2,7 +2,8 @@
 
 Three ways, each safe at any instant of a crash: a segment without live blocks is removed; a dead record becomes a pad
 with a hole in it (see carfile.py), where the file system can; and the live blocks of a segment that is more than half
-waste all the same (small records, or no holes) are copied to the tail, in the background.
+waste all the same (small records, or no holes) are copied to the tail, in the background. On btrfs a hole may free
+nothing, so it counts as waste, and segments are rewritten earlier.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from ralnode.api import Block, StorageError, StorageFullError
@@ -36,6 +38,11 @@ _HOLE_COST_BYTES: Final = 64
 """An entry in the file's list of extents, generously."""
 _WASTE_BYTES_MIN: Final = 256 * KIB
 """Less is not worth rewriting a segment."""
+_WASTE_SHARE: Final = 8
+"""Where holes free nothing, one part in so many of a segment may be waste: at most 7 bytes are copied to free one."""
+_WASTE_SHARE_WHEN_FULL: Final = 64
+_SPARE_BYTES: Final = 2 * MIB
+"""Of the disk, left to the databases while a segment is rewritten."""
 
 
 class Reclaimer:
@@ -44,6 +51,7 @@ class Reclaimer:
     def __init__(self, parts: Parts, writer: Writer, reader: Reader) -> None:
         self._index = parts.index
         self._table = parts.table
+        self._ledger = parts.ledger
         self._disk = parts.disk
         self._home = parts.home
         self._verified = parts.verified
@@ -56,6 +64,8 @@ class Reclaimer:
         self._rewriting = asyncio.Lock()
         self._wake = asyncio.Event()
         self._page_bytes = 4096
+        self._is_behind = False
+        """Whether a full disk has interrupted `give_back`."""
         self._damaged: set[int] = set()
         """Segments that are left as they are, since the bytes of damaged blocks lie there."""
 
@@ -67,22 +77,33 @@ class Reclaimer:
                 await self.give_back()
                 self._wake.clear()
                 await self.rewrite_wasteful()
-            except StorageError as error:  # full or read-only: the next delete or start tries again
+            except StorageError as error:  # full or read-only: the next delete, measurement or start tries again
                 self._log.info("space is not given back for now: %s", error)
+                self._wake.clear()
             await self._wake.wait()
 
-    async def give_back(self) -> None:
-        """Removes empty segments and punches out dead records. Raises StorageError when the store is read-only."""
-        async with self._lock:
-            while replaced := await self._index.replaced(ROWS_PER_CHANGE):
-                await self._writer.submit(GiveUpDamaged(replaced))
-            await self._retire_empty()
-            while dead := await self._index.dead(_RECORDS_PER_BATCH):
-                await self._note_generation()
-                punched = await self._punch_durably(dead)
-                await self._writer.submit(ForgetDead(dead, punched))
-        if any(self._is_wasteful(row) for row in self._table.rows):
+    def wake_if_due(self) -> None:
+        """Wake `run` if it has work, and the disk has room for that."""
+        can_catch_up = self._is_behind and self._ledger.disk_free_bytes > _SPARE_BYTES
+        if not self._ledger.read_only_reason and (can_catch_up or self._rewritable()):
             self._wake.set()
+
+    async def give_back(self) -> None:
+        """Remove empty segments and punch out dead records. Raises StorageError when the store is read-only or full."""
+        async with self._lock:
+            self._is_behind = True
+            await self._home.ballast.retry_when_full(self._give_back)
+            self._is_behind = False
+        self.wake_if_due()
+
+    async def _give_back(self) -> None:
+        while replaced := await self._index.replaced(ROWS_PER_CHANGE):
+            await self._writer.submit(GiveUpDamaged(replaced))
+        await self._retire_empty()
+        while dead := await self._index.dead(_RECORDS_PER_BATCH):
+            await self._note_generation()
+            punched = await self._punch_durably(dead)
+            await self._writer.submit(ForgetDead(dead, punched))
 
     async def _note_generation(self) -> None:
         """After it is decided which bytes go, and before they do."""
@@ -122,11 +143,11 @@ class Reclaimer:
         try:
             return await self._threads.write(self._punch, dead)
         except OSError as error:
-            if error.errno in NO_ROOM:  # a hole may need room for a longer list of extents
-                raise StorageFullError("the disk is too full to give space back. Make room on it.") from error
             raise self._failed(error) from error
 
     def _failed(self, error: OSError) -> StorageError:
+        if error.errno in NO_ROOM:  # a hole lengthens the list of extents; with copy-on-write every write needs room
+            return StorageFullError("the disk is too full to give space back. Make room on it.")
         self._writer.fail(f"giving back space failed: {error.strerror}")
         return StorageError(
             "the store is read-only since giving back space failed; what was to be deleted is. Check the disk, then "
@@ -158,18 +179,31 @@ class Reclaimer:
 
     # --- rewriting
 
-    def _is_wasteful(self, row: SegmentRow) -> bool:
+    def _rewritable(self) -> list[SegmentRow]:
+        """List the segments that are worth rewriting and can be, the most wasteful first."""
+        ledger, share = self._ledger, 2
+        if not ledger.holes_free_space:
+            room_bytes = min(ledger.room_bytes(), ledger.disk_free_bytes - ledger.disk_floor_bytes) + ledger.cache.bytes
+            share = _WASTE_SHARE_WHEN_FULL if room_bytes < ledger.segment_length_bytes else _WASTE_SHARE
+        rows = [row for row in self._table.rows if self._is_wasteful(row, share) and self._fits_on_disk(row)]
+        return sorted(rows, key=lambda row: row.live_bytes - physical_bytes(row))
+
+    def _is_wasteful(self, row: SegmentRow, share: int) -> bool:
         waste_bytes = physical_bytes(row) - row.live_bytes
-        is_worth_it = waste_bytes >= _WASTE_BYTES_MIN and 2 * waste_bytes > physical_bytes(row)
+        is_worth_it = waste_bytes >= _WASTE_BYTES_MIN and share * waste_bytes > physical_bytes(row)
         return is_worth_it and row.id not in self._damaged
+
+    def _fits_on_disk(self, row: SegmentRow) -> bool:
+        return not row.live_bytes or row.live_bytes + _SPARE_BYTES <= self._ledger.disk_free_bytes
 
     async def rewrite_wasteful(self) -> None:
         """The most wasteful first. Raises StorageFullError when there is no room for the copies."""
         async with self._rewriting:
-            wasteful = [row for row in self._table.rows if self._is_wasteful(row)]
-            for row in sorted(wasteful, key=lambda row: row.live_bytes - physical_bytes(row)):
+            for row in self._rewritable():
+                if not self._fits_on_disk(row):  # btrfs takes up to half a minute to free the last one
+                    continue
                 if row.id == self._writer.tail_id:
-                    await self._writer.submit(SealTail())
+                    await self._home.ballast.retry_when_full(partial(self._writer.submit, SealTail()))
                 while await self._move_some(row.id):
                     pass
                 await self.give_back()

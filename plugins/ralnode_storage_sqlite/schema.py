@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from ralnode.api.database import database_uri
 from ralnode.api.migrations import Migration, Schema, migrate
 
 SCHEMA_VERSION: Final = 2
@@ -142,7 +143,9 @@ def connect(path: Path, *, read_only: bool = False) -> sqlite3.Connection:
     """A connection in autocommit. Only the one that may write ever checkpoints: SQLite before 3.51.3 can lose commits
     when two connections write or checkpoint at the same instant."""
     make_file(path)
-    connection = sqlite3.connect(path, isolation_level=None, timeout=5, check_same_thread=False, cached_statements=64)
+    connection = sqlite3.connect(
+        database_uri(path), uri=True, isolation_level=None, timeout=5, check_same_thread=False, cached_statements=64
+    )
     try:
         connection.execute("PRAGMA wal_autocheckpoint = 0")  # the writer does it itself, after it has answered
         if read_only:

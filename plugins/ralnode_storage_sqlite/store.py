@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from functools import partial
 from logging import Logger
 from pathlib import Path
 from typing import Final
@@ -121,12 +122,13 @@ class SqliteStorage:
         return self._open.parts.ledger.usage()
 
     async def measure(self) -> Usage:
-        ledger, threads = self._open.parts.ledger, self._open.parts.threads
+        ledger, threads, reclaimer = self._open.parts.ledger, self._open.parts.threads, self._open.reclaimer
         try:
             ledger.disk_free_bytes, ledger.disk_total_bytes = await threads.read(self._home.free_bytes)
             ledger.beside_bytes = await threads.read(self._home.beside_bytes)
         except OSError as error:  # what was known before stays; writes will say what is wrong
             self._log.warning("cannot measure the disk: %s", error)
+        reclaimer.wake_if_due()
         return ledger.usage()
 
     async def set_capacity(self, capacity_bytes: int) -> None:
@@ -186,7 +188,7 @@ class SqliteStorage:
         opened = self._open
         count = 0
         for piece in _sorted_pieces(keys, opened.parts.ledger.rows_at_once):
-            count += await opened.writer.submit(DeleteBlocks(piece))
+            count += await self._home.ballast.retry_when_full(partial(opened.writer.submit, DeleteBlocks(piece)))
         # The blocks are gone; without room to note it, their bytes follow later.
         with contextlib.suppress(StorageFullError):
             await opened.reclaimer.give_back()
@@ -261,7 +263,7 @@ class SqliteStorage:
         rebuild = Rebuild(
             self._home, self._disk, self._log, lambda *done: _call(loop, progress, done), skips_unreadable=True
         )
-        threads = Threads(1)
+        threads = Threads(1, self._log)
         try:
             return await threads.write(rebuild.run)
         except OSError as error:

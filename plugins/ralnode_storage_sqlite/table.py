@@ -36,9 +36,10 @@ class Delta:
 
 
 class SegmentTable:
-    """A mirror of the table `segments`, brought up to date after each commit."""
+    """A mirror of the table `segments`, brought up to date after each commit. It omits holes that free no space."""
 
-    def __init__(self, rows: Iterable[SegmentRow]) -> None:
+    def __init__(self, rows: Iterable[SegmentRow], *, holes_free_space: bool) -> None:
+        self._holes_free_space = holes_free_space
         self._rows: dict[int, SegmentRow] = {}
         self.block_count = 0
         self.physical_bytes = 0
@@ -67,6 +68,9 @@ class SegmentTable:
             self._rows.pop(segment)
 
     def _set(self, row: SegmentRow) -> None:
+        # A rebuild takes what compression saves for holes, but no hole lies in a live record.
+        holes_bytes_max = max(0, row.end - row.live_bytes) if self._holes_free_space else 0
+        row = row._replace(punched_bytes=min(row.punched_bytes, holes_bytes_max))
         before = self.get(row.id)
         self.block_count += row.live_count - before.live_count
         self.physical_bytes += physical_bytes(row) - physical_bytes(before)

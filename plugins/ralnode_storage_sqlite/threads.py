@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from logging import Logger
 from typing import ParamSpec, TypeVar
 
 from ralnode.api.workers import Workers
@@ -15,11 +16,11 @@ T = TypeVar("T")
 
 
 class Threads:
-    def __init__(self, read_threads: int) -> None:
+    def __init__(self, read_threads: int, log: Logger) -> None:
         self._writing = Workers("storage-write")
         self._syncing = Workers("storage-sync")
         self._reading = Workers("storage-read", max(1, read_threads))
-        self._reading_last = Workers("storage-scrub", prepare=serve_last)
+        self._reading_last = Workers("storage-scrub", prepare=partial(_lower_priority, log))
         self._busy_count = 0
 
     @property
@@ -53,3 +54,10 @@ class Threads:
             return await pool.run(partial(function, *args, **kwargs))
         finally:
             self._busy_count -= 1
+
+
+def _lower_priority(log: Logger) -> None:
+    try:
+        serve_last()
+    except OSError as error:
+        log.warning("the scrub reads at normal disk priority, since ioprio_set failed: %s", error.strerror)

@@ -118,9 +118,10 @@ class Transaction:
             self._count(key, place, -1)
         for piece in pieces(sorted(key for key, _ in rows), KEYS_PER_QUERY):
             marks = ",".join("?" * len(piece))
-            sql = f"DELETE FROM blocks WHERE key IN ({marks}) RETURNING until, length"  # noqa: S608
+            sql = f"SELECT until, length FROM blocks WHERE key IN ({marks}) AND until > 0"  # noqa: S608
             for until, length in self.rows(sql, piece):
                 self._count_cache(until, -length)
+            self.rows(f"DELETE FROM blocks WHERE key IN ({marks})", piece)  # noqa: S608
         if not keeps_bytes:
             self.bury(rows)
         self.forget_empty_files({place.file for _, place in rows if place.is_linked})

@@ -17,6 +17,7 @@ from collections import deque
 from typing import Any, Final
 
 from ralnode.api import StorageError, StorageFullError
+from ralnode.api.database import is_full, remedy_for
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.admission import Admission, Entry
 from ralnode_storage_sqlite.changes import ANY_RANK, Change, MoveBlocks, PutBlocks
@@ -31,6 +32,7 @@ _REST_SECONDS: Final = 5.0
 """After the last commit the WAL is copied into the index."""
 _BATCH_BYTES: Final = 16 * MIB
 """Written at a stretch; a commit that has ended meanwhile waits for no more than this."""
+_CHECK_DISK: Final = "Check the disk and its cables"
 _PUT_RANK: Final = PutBlocks.rank
 
 
@@ -55,6 +57,7 @@ class Writer:
         self._slots = asyncio.Semaphore(_WAITING_MAX)
         self._wake = asyncio.Event()
         self._is_stopping = False
+        self._remedy = _CHECK_DISK
         self._task: asyncio.Task[None] | None = None
 
     # --- life
@@ -89,20 +92,26 @@ class Writer:
 
     def check_not_read_only(self) -> None:
         if self._ledger.read_only_reason:
-            raise _read_only(self._ledger.read_only_reason)
+            raise self._read_only_error()
 
     def check_writable(self) -> None:
         self.check_not_read_only()
         if self._is_stopping or self._task is None:
             raise StorageError("cannot change the store: it is not open. Nothing was changed.")
 
-    def fail(self, reason: str) -> None:
+    def fail(self, reason: str, remedy: str = _CHECK_DISK) -> None:
         """No more writing until the next start."""
         if not self._ledger.read_only_reason:
             self._log.error("the store is read-only from now on: %s", reason)
-            self._ledger.read_only_reason = reason
+            self._ledger.read_only_reason, self._remedy = reason, remedy
         while self._waiting:
-            self._waiting.popleft().fail(_read_only(reason))
+            self._waiting.popleft().fail(self._read_only_error())
+
+    def _read_only_error(self) -> StorageError:
+        return StorageError(
+            f"the store is read-only since a write failed: {self._ledger.read_only_reason}. It still serves what it "
+            f"has; nothing of this was stored. {self._remedy}, then restart the node."
+        )
 
     # --- batches
 
@@ -241,17 +250,17 @@ class Writer:
             errors += [other for other in [self._commits.exception()] if isinstance(other, Exception)]
         entries = [*self._committing.entries, *self._gathered.entries, *self._batch]
         self._commits, self._committing, self._gathered, self._batch = None, Group(), Group(), []
-        bad = [each for each in errors if not _is_full(each)]
+        bad = [each for each in errors if not is_full(each)]
         try:
             if not bad:
                 await self._threads.write(self._segments.rollback)
         except OSError as failure:
             bad.append(failure)
         if bad:
-            self.fail(self._reason(bad[0]))
+            self.fail(self._reason(bad[0]), _remedy(bad[0]))
         full = StorageFullError(f"the disk is full (index.db: {error}). Nothing was stored. Make room on it.")
         for entry in entries:
-            entry.fail(_read_only(self._ledger.read_only_reason) if bad else full)
+            entry.fail(self._read_only_error() if bad else full)
         self._admission.settle(entries)
 
     def _reason(self, error: Exception) -> str:
@@ -265,13 +274,7 @@ class Writer:
         return f"internal error: {error!r}"
 
 
-def _is_full(error: Exception) -> bool:
-    code = getattr(error, "sqlite_errorcode", 0) if isinstance(error, sqlite3.Error) else 0
-    return bool(code & 0xFF == sqlite3.SQLITE_FULL)
-
-
-def _read_only(reason: str) -> StorageError:
-    return StorageError(
-        f"the store is read-only since a write failed: {reason}. It still serves what it has; nothing of this was "
-        "stored. Check the disk and its cables, then restart the node."
-    )
+def _remedy(error: Exception) -> str:
+    if isinstance(error, sqlite3.Error):
+        return remedy_for(error)
+    return _CHECK_DISK if isinstance(error, OSError | StorageError) else "Please report this as a bug in ralnode"

@@ -80,7 +80,7 @@ async def settled(store: Any) -> None:
     """Until no segment is worth rewriting."""
     reclaimer = store._opened.reclaimer
     for _ in range(2000):
-        if not any(reclaimer._is_wasteful(row) for row in reclaimer._table.rows):
+        if not reclaimer._rewritable():
             return
         await asyncio.sleep(0.005)
     raise AssertionError("space is not given back")
