@@ -85,7 +85,11 @@ def check_version(path: Path, schema: Schema) -> None:
     """
     has_wal = path.with_name(f"{path.name}-wal").exists()
     uri = f"{path.absolute().as_uri()}?mode=ro&immutable={int(not has_wal)}"  # a plain reader would create the WAL
-    with suppress(sqlite3.Error), closing(sqlite3.connect(uri, uri=True)) as connection:
+    if has_wal:  # read it into the heap (see `database_uri`); SQLite does that only beside a read-only -shm file
+        uri += "&readonly_shm=1"
+        with suppress(OSError):
+            path.with_name(f"{path.name}-shm").touch(0o600, exist_ok=False)
+    with suppress(sqlite3.Error), closing(sqlite3.connect(uri, uri=True, timeout=0)) as connection:
         _check_known(path, schema, schema.read_version(connection) or schema.version)
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from ralnode.api import Entry, LocalError, NodeId, Root, Source
+from ralnode.api.database import database_error
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.core.events import NamesChanged
 from ralnode.core.files import HIDDEN
@@ -281,7 +282,7 @@ class Names:
             if self._me != numbers[0]:  # only then: `tell` may have raised `_told` meanwhile, in another thread
                 self._me, self._at_start, self._told = numbers
             if isinstance(error, sqlite3.Error):
-                raise _refused(error) from error
+                raise database_error("the table of names cannot be written", error) from error
             raise
 
     def _look_for_lost_numbers(self, seen: Mapping[Writer, int]) -> None:
@@ -331,7 +332,3 @@ def move_aside(folder: Path) -> Path:
 def _mark(seen: Mapping[Writer, int], expired_ms: int) -> bytes:
     facts = b"".join(writer + number.to_bytes(8, "big") for writer, number in sorted(seen.items()))
     return hashlib.blake2b(facts + expired_ms.to_bytes(8, "big"), digest_size=16).digest()
-
-
-def _refused(error: sqlite3.Error) -> LocalError:
-    return LocalError(f"the table of names cannot be written: {error}. Nothing was changed")

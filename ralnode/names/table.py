@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import LocalError
+from ralnode.api.database import database_uri
 from ralnode.api.migrations import Schema, migrate, run_script
 from ralnode.names.rows import NEVER, Content, Id, Kind, Row, Writer, joined, split
 
@@ -83,7 +84,9 @@ class Table:
         try:
             if not is_reader and str(place) != MEMORY:
                 Path(place).touch(0o600)  # others on this machine need not know what files there are
-            self.db = sqlite3.connect(str(place), isolation_level=None, check_same_thread=False, cached_statements=256)
+            self.db = sqlite3.connect(
+                database_uri(place), uri=True, isolation_level=None, check_same_thread=False, cached_statements=256
+            )
         except (sqlite3.Error, OSError) as error:
             raise LocalError(f"cannot open the table of names {place}: {error}") from error
         try:

@@ -290,6 +290,8 @@ class Node:
         names = await asyncio.to_thread(self._open_names)
         self.keeper = Keeper(names, self.data.path, clock, lambda event: self.core_loop.turn([event]))
         closing("the table of names", self.keeper.close, limits.STORE_STOP_SECONDS)
+        await self._write_down(self.data.refill_ballast)
+        await self.storage.measure()
         self._make_core()
         self._make_jobs()
         await self.folders.load()
@@ -362,6 +364,7 @@ class Node:
 
         async def at_rest() -> None:
             await asyncio.to_thread(heap.trim)
+            await self._write_down(self.data.refill_ballast)
             await self.regain_capacity()
 
         self.usage = UsageWatch(self.storage, self.inbox, at_rest)

@@ -7,7 +7,6 @@ import shutil
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
 
 from ralnode.api import RalnodeError
 from ralnode.api.quantities import format_size
@@ -16,11 +15,7 @@ from ralnode.node.identity import secret_file
 from ralnode.node.identity.data_dir import NODE_FILE
 from ralnode.node.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.node.identity.last_start import check_data_dir
-
-_UNSAFE: Final = {
-    **dict.fromkeys(("tmpfs", "ramfs"), "in memory: all blocks and this node's key are gone after a restart"),
-    **dict.fromkeys(("nfs", "nfs4", "cifs", "smb3", "9p"), "over a network: the index is not safe there"),
-}
+from ralnode.node.identity.suitability import find_flaw
 
 
 def look(target: Target) -> Iterator[Finding]:
@@ -55,19 +50,13 @@ def writable(folder: Path) -> Finding:
 
 
 def kind(place: Path) -> Iterator[Finding]:
-    """Nothing where a store is safe."""
-    found = _file_system(place.resolve())
-    if found in _UNSAFE:
-        yield bad(
-            "data folder", f"{place} is {_UNSAFE[found]} ({found})", "set [node] data_dir to a disk of this machine"
-        )
-
-
-def _file_system(place: Path) -> str:
-    """By the kernel's list of mounts, fstab(5): the deepest one above `place`, the last one if several are on the same folder."""
-    mounts = [line.split() for line in os.fsdecode(Path("/proc/self/mounts").read_bytes()).splitlines()]
-    above = [(len(point), kind) for _, point, kind, *_ in mounts if place.is_relative_to(point.replace(r"\040", " "))]
-    return max(reversed(above), key=lambda each: each[0], default=(0, ""))[1]
+    """Report an unsuitable file system."""
+    try:
+        flaw = find_flaw(place)
+    except OSError:  # `writable` and `_room` say why
+        return
+    if flaw is not None:
+        yield bad("data folder", f"{place} is {flaw.found}", flaw.remedy)
 
 
 def _existing(folder: Path) -> Path:

@@ -6,6 +6,8 @@ import platform
 from collections.abc import Iterator
 
 from ralnode import __version__
+from ralnode.api import ConfigError
+from ralnode.api.database import check_sqlite_version
 from ralnode.cli.commands.plugins import local_plugins
 from ralnode.cli.doctor.finding import Finding, Target, bad, ok, warning
 from ralnode.node.settings.roles import EXCLUSIVE, MISSING_ROLE_EFFECT
@@ -13,6 +15,10 @@ from ralnode.node.settings.roles import EXCLUSIVE, MISSING_ROLE_EFFECT
 
 def look(target: Target) -> Iterator[Finding]:
     yield ok("ralnode", f"{__version__} on Python {platform.python_version()}, {platform.platform()}")
+    try:
+        check_sqlite_version()
+    except ConfigError as error:
+        yield bad("SQLite", str(error), "fix this first; no node starts until then")
     found = local_plugins(target.config)
     for refused in found.refused:
         is_choice = refused.name == "[use]"

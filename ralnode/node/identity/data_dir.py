@@ -16,12 +16,17 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import Address, ConfigError, LocalError, NodeId, UnavailableError
+from ralnode.api.ballast import Ballast
+from ralnode.api.database import check_sqlite_version
 from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.limits import CAPACITY_BYTES_MIN
 from ralnode.api.migrations import check_version
 from ralnode.core.fields import INT_MAX
 from ralnode.names import table
+from ralnode.node.identity.data_dir_record import TEMPORARY
+from ralnode.node.identity.identity import KEY_FILE
 from ralnode.node.identity.move_marker import refuse_if_moved
+from ralnode.node.identity.suitability import find_flaw
 
 FORMAT: Final = 2
 """The data format of the folder as a whole. A release that changes anything in it raises `format` in node.json first."""
@@ -32,6 +37,8 @@ BOOT_FILE: Final = "boot.json"
 RESERVE_FILE: Final = "reserve"
 """Keeps room on the disk while no node runs, given free at the start: SQLite opens no index without its shared memory."""
 _RESERVE_BYTES: Final = 32 * 1024
+_START_BYTES: Final = 512 * 1024
+"""Enough for what a start writes into the databases."""
 _NONCE_DIGITS: Final = len(str(INT_MAX))
 _HINTS_MAX: Final = 64
 """Addresses remembered; more than any home lab has nodes."""
@@ -61,9 +68,11 @@ class DataDir:
         self.notes: list[str] = []
         """What the owner should know of what was found, and of what was made of it."""
         self.is_first_start = True
+        self._keeps_ballast = False
 
     def __enter__(self) -> DataDir:
         """Raises LocalError when it cannot be used, UnavailableError when another process uses it."""
+        check_sqlite_version()
         try:
             self._check_format()
             self._acquire()
@@ -78,7 +87,14 @@ class DataDir:
     def __exit__(self, *exc_info: object) -> None:
         with suppress(OSError), (self.path / RESERVE_FILE).open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, _RESERVE_BYTES)
+        if self._keeps_ballast:
+            self.refill_ballast(leaves_room=False)
         self._release()
+
+    def refill_ballast(self, *, leaves_room: bool = True) -> None:
+        """Fit the ballast to the declared capacity: now, when that changes, and when the folder is closed."""
+        self._keeps_ballast = True
+        Ballast(self.path).refill(self._facts.get("capacity_bytes", CAPACITY_BYTES_MIN), leaves_room=leaves_room)
 
     def _release(self) -> None:
         if self._lock is not None:
@@ -100,19 +116,38 @@ class DataDir:
     def _acquire(self) -> None:
         try:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self._check_file_system()
             self._check_others()
             self._lock = os.open(self.path / LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            (self.path / RESERVE_FILE).unlink(missing_ok=True)
+            Ballast(self.path).make_room(_START_BYTES)
             text = b"%d\n" % os.getpid()
             os.pwrite(self._lock, text, 0)
             os.ftruncate(self._lock, len(text))
-            (self.path / RESERVE_FILE).unlink(missing_ok=True)
         except BlockingIOError:
             raise UnavailableError(self._taken()) from None
         except OSError as error:
             raise LocalError(
                 f"cannot use the data directory {self.path}: {error.strerror}. Nothing was changed. {_cure(error)}"
             ) from error
+
+    def _check_file_system(self) -> None:
+        """Raise ConfigError for an unsuitable file system. A node that already works there is only warned."""
+        try:
+            flaw = find_flaw(self.path)
+        except OSError:  # full, which must not stop a start, or not writable, which the next step reports
+            return
+        if flaw is None or (flaw.is_volatile and any(map(self.path.is_relative_to, TEMPORARY))):
+            return
+        key = self.path / KEY_FILE
+        has_usable_key = key.exists() and not key.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO)
+        if not has_usable_key and not flaw.is_volatile:
+            raise ConfigError(
+                f"cannot use the data directory {self.path}: it is {flaw.found}. Nothing was changed. "
+                f"To fix this, {flaw.remedy}"
+            )
+        self.notes.append(f"the data directory {self.path} is {flaw.found}. To fix this, {flaw.remedy}")
 
     def _check_others(self) -> None:
         """Raises ConfigError when any user may put files into the directory, or take this node's away."""
@@ -155,6 +190,8 @@ class DataDir:
     def declare_capacity(self, capacity_bytes: int) -> None:
         """From now on, until the configuration says something new."""
         self._write(capacity_bytes=capacity_bytes)
+        if self._keeps_ballast:
+            self.refill_ballast()
 
     def is_draining(self) -> bool:
         return bool(self._facts.get("draining", False))

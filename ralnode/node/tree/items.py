@@ -213,7 +213,7 @@ class Items:
                 raise NotEmptyError(f"{path} is not empty. Nothing was changed")
             writing.delete(path)
 
-        await self._tree.change(work)
+        await self._tree.remove(work)
 
     async def copy(
         self,

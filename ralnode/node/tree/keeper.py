@@ -11,7 +11,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar, cast
 
-from ralnode.api import Instant, LocalError, RalnodeError, UnavailableError, UsageError
+from ralnode.api import Instant, RalnodeError, UnavailableError, UsageError
+from ralnode.api.ballast import BALLAST_FILES, Ballast
+from ralnode.api.database import database_error
 from ralnode.api.workers import Workers
 from ralnode.core.events import Event, Listed, NamesChanged
 from ralnode.names.looking import Looking
@@ -38,6 +40,7 @@ class Keeper:
         """Grows whenever the table may have changed, before that is answered."""
         self._names = names
         self._looking = Looking(Table(folder / FILE, is_reader=True))
+        self._ballast = Ballast(folder)
         self._clock = clock
         self._tell = tell
         self._writer = Workers("names")
@@ -92,9 +95,15 @@ class Keeper:
         with _explained():
             return cast("T", await done)
 
+    async def remove(self, work: Callable[[Writing], T]) -> T:
+        """Make a change that removes files, also on a full disk. `work` may run more than once."""
+        return await self._ballast.retry_when_full(partial(self.change, work))
+
     async def merge(self, data: bytes) -> NamesChanged:
         """What another node has said. Raises PeerError, nothing changed."""
-        return await self._carry(partial(self._names.merge, data, self._clock().unix_ms))
+        merge = partial(self._carry, partial(self._names.merge, data, self._clock().unix_ms))
+        # The news may be a removal that frees this disk. Other news must not use up all of the ballast.
+        return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
 
     async def tend(self, until_ms: int) -> None:
         """See `Names.tend`."""
@@ -164,7 +173,7 @@ def _explained() -> Iterator[None]:
     try:
         yield
     except sqlite3.Error as error:
-        raise LocalError(f"the table of names cannot be read: {error}. Nothing was changed") from error
+        raise database_error("the table of names cannot be read", error) from error
     except UnicodeEncodeError as error:
         raise UsageError(
             f"{error.object[:80]!r} cannot be a name: it is not valid UTF-8. Nothing was changed"

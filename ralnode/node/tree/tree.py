@@ -94,6 +94,11 @@ class Tree:
         self.check_clock()
         return await self._keeper.change(work)
 
+    async def remove(self, work: Callable[[Writing], T]) -> T:
+        """Remove names, also on a full disk. Raises what `work` raises, which may run more than once."""
+        self.check_clock()
+        return await self._keeper.remove(work)
+
     async def prepare(self, path: str) -> None:
         """Before something is written there: see `Opening.above`."""
         check_not_hidden(path)
@@ -103,19 +108,19 @@ class Tree:
         """Into the trash, for 30 days. Returns what people saw there."""
         await self.opening.above(path, must_exist=True)
         rows = await self.below((await self.stat(path)).path)
-        await self.change(partial(Writing.delete, path=path))
+        await self.remove(partial(Writing.delete, path=path))
         return rows
 
     async def erase(self, path: str) -> Sequence[Row]:
         """For good, with all versions and what was deleted there before. Returns these."""
         await self.opening.above(path, must_exist=True)
         rows = await self.look(partial(Looking.versions_below, path=path))
-        await self.change(partial(Writing.erase, path=path))
+        await self.remove(partial(Writing.erase, path=path))
         return rows
 
     async def empty_trash(self) -> int:
         """Returns how many versions of files went."""
-        return await self.change(Writing.empty_trash)
+        return await self.remove(Writing.empty_trash)
 
     async def bring_back(self, path: str) -> tuple[str, Sequence[Row]]:
         """What was deleted last at this path, or what was there at a time (`NAME@TIME`). Returns the path and what is there again."""

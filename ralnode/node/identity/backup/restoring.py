@@ -17,6 +17,7 @@ from typing import Final
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ralnode.api import ConfigError, LocalError, NodeId, RefusedError, UsageError
+from ralnode.api.ballast import BALLAST_FILES
 from ralnode.api.files import atomic_write
 from ralnode.dag import cid
 from ralnode.names.store import Names
@@ -98,7 +99,7 @@ def _entries(folder: Path) -> list[Path]:
     """What is in the folder besides our lock and what earlier restores have moved aside."""
     return [
         path for path in sorted(folder.iterdir())
-        if path.name not in (LOCK_FILE, "lost+found") and not path.name.startswith("before-restore-")
+        if path.name not in (LOCK_FILE, *BALLAST_FILES, "lost+found") and not path.name.startswith("before-restore-")
     ]  # fmt: skip
 
 

@@ -1,0 +1,76 @@
+"""Whether a folder's file system can hold a node, and what to do if not. Probes leave nothing behind."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import stat
+import tempfile
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ralnode.api.filesystem import file_system_type
+
+_IN_MEMORY: Final = frozenset({"tmpfs", "ramfs"})
+_NETWORK: Final = frozenset({"nfs", "nfs4", "cifs", "smb3", "9p", "fuse.sshfs", "fuse.rclone"})
+_NAMES: Final = {"fuseblk": "exFAT or NTFS (fuseblk)", "exfat": "exFAT", "vfat": "FAT", "": "a file system"}
+_UNSUPPORTED: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS, errno.ENOLCK)
+_LOCAL_DISK: Final = "set [node] data_dir to a disk of this machine with ext4, XFS or btrfs"
+_IMAGE: Final = (
+    f"{_LOCAL_DISK}, or to an image on this disk: "
+    "truncate -s SIZE pool.img && mkfs.ext4 pool.img && mount -o loop pool.img FOLDER"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Flaw:
+    """`found` completes the sentence "the folder is …"."""
+
+    found: str
+    remedy: str
+    is_volatile: bool = False
+    """A node works there until the machine stops, which is enough for a trial."""
+
+
+def find_flaw(folder: Path) -> Flaw | None:
+    """Check the file system of an existing folder. Raises OSError if the folder is full or not writable."""
+    kind = file_system_type(folder)
+    return flaw_of_type(kind) or _probe(folder, _NAMES.get(kind, kind))
+
+
+def flaw_of_type(kind: str) -> Flaw | None:
+    """Return what is wrong with every file system of this type, though no probe would show it."""
+    if kind in _IN_MEMORY:
+        found = f"in memory: all blocks and this node's key are gone after a restart ({kind})"
+        return Flaw(found, _LOCAL_DISK, is_volatile=True)
+    if kind in _NETWORK:
+        remedy = f"run the node on the machine that has the disk, or {_LOCAL_DISK}"
+        return Flaw(f"on a network file system ({kind}), where SQLite cannot rely on locks and syncs", remedy)
+    return None
+
+
+def _probe(folder: Path, name: str) -> Flaw | None:
+    with tempfile.NamedTemporaryFile(dir=folder, prefix=".ralnode-") as file:
+        link, feature = Path(f"{file.name}.link"), "hard links"
+        try:
+            os.link(file.name, link)
+            link.unlink()
+            feature = "file locks"
+            fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.lockf(file, fcntl.LOCK_UN)
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            feature = "file permissions"
+            os.fchmod(file.fileno(), 0o600)
+        except OSError as error:
+            if error.errno not in _UNSUPPORTED:
+                raise
+            return Flaw(f"on {name} without {feature}", _IMAGE)
+        mode = stat.S_IMODE(os.fstat(file.fileno()).st_mode)
+    if mode & (stat.S_IRWXG | stat.S_IRWXO):
+        return Flaw(
+            f"on {name}, mounted so that every file has mode {mode:04o} and other users could read this node's keys",
+            f"mount it with the options uid=USER,umask=077 for the user that runs the node, or {_LOCAL_DISK}",
+        )
+    return None
