@@ -16,9 +16,9 @@ from starlette.routing import Route
 
 from ralnode.api import READERS_SENTENCES, READERS_SHORT, NodeApi, NodeStatus, NotFoundError, UsageError
 from ralnode.api.quantities import format_size, parse_size
-from ralnode_ui_web import hashing
+from ralnode_ui_web import compat, hashing
 from ralnode_ui_web.guard import Form
-from ralnode_ui_web.replies import Replies, Trouble, as_json, go_to, safe_path
+from ralnode_ui_web.replies import Replies, Trouble, as_json, go_to, safe_path, wants_json
 from ralnode_ui_web.words import address, sentence
 
 _SCRUB: Final = {
@@ -271,8 +271,9 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
 class Changing:
     """Routes under /actions and /api/v1/actions."""
 
-    def __init__(self, actions: Actions, replies: Replies) -> None:
-        self._actions = actions
+    def __init__(self, node: NodeApi, replies: Replies) -> None:
+        self._node = node
+        self._actions = Actions(node)
         self._replies = replies
 
     def routes(self) -> list[Route]:
@@ -290,6 +291,8 @@ class Changing:
         form: Form = request.state.form
         if form.text("confirmed") != "yes":
             return await self._confirm(request, form)
+        if wants_json(request):
+            return await self.json(request)
         change, _preview, problem = await self._look(request, form)
         if problem:
             return await self._confirm(request, form, problem)
@@ -301,15 +304,21 @@ class Changing:
         form: Form = request.state.form
         change, preview, problem = await self._look(request, form)
         if form.text("dry_run") == "yes":
-            return as_json(dataclasses.asdict(preview))
+            return await self._dry_run(change, preview)
         if problem:
             return self._replies.trouble(request, Trouble(409, f"{problem} Nothing was changed."))
         answer, text = await self._actions.perform(change, request.state.who.name)
         return as_json({"done": text, "answer": dict(answer)})
 
+    async def _dry_run(self, change: Change, preview: Preview) -> Response:
+        figures = await compat.dry_run_keys(self._node, change.action, change.params, change.node)
+        return as_json({**dataclasses.asdict(preview), **figures})
+
     async def _look(self, request: Request, form: Form) -> tuple[Change, Preview, str]:
         """(the change, its preview, why it cannot be made yet or at all)."""
+        form, typed_name = await compat.translate_form(self._node, request.path_params["action"], form)
         change = self._actions.parse(request.path_params["action"], form)
+        change = replace(change, typed_name=change.typed_name or typed_name)
         preview = await self._actions.preview(change)
         is_typed = hashing.same(form.text("typed").strip(), preview.typed_name.strip())
         lacking = "" if is_typed or not preview.typed_name else f"To confirm, type {preview.typed_name!r}."
@@ -317,6 +326,8 @@ class Changing:
 
     async def _confirm(self, request: Request, form: Form, problem: str = "") -> Response:
         change, preview, _lacking = await self._look(request, form)
+        if wants_json(request):
+            return await self._dry_run(change, preview)
         return self._replies.page(
             request, "confirm.html", 400 if problem else 200, change=change, preview=preview, problem=problem,
             back=safe_path(form.text("back", "/files")),

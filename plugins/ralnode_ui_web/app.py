@@ -15,9 +15,10 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
-from ralnode.api import NodeApi, RalnodeError
+from ralnode.api import Metric, NodeApi, RalnodeError
 from ralnode_ui_web import metrics
-from ralnode_ui_web.actions import Actions, Changing
+from ralnode_ui_web.actions import Changing
+from ralnode_ui_web.compat import OldRoutes
 from ralnode_ui_web.connecting import Connecting
 from ralnode_ui_web.content import Contents
 from ralnode_ui_web.facts import Facts
@@ -55,10 +56,11 @@ class Site:
             Signing(node, auth, self._replies, password_changed),
             Connecting(node, self._replies),
             Uploading(node, self._replies),  # before the pattern /actions/{action}
-            Changing(Actions(node), self._replies),
+            Changing(node, self._replies),
             Contents(node),
             Files(node, self._looking, self._replies, options.files_shown),
             Facts(node),
+            OldRoutes(node),
         )
         routes = [
             Route("/", self.root),
@@ -100,7 +102,8 @@ class Site:
 
     async def metrics(self, _request: Request) -> Response:
         try:
-            text = metrics.exposition(self._node.metrics())
+            samples = (await self._node.command("metrics", {}))["metrics"]
+            text = metrics.exposition([Metric(**each) for each in samples])
         except RalnodeError:
             return PlainTextResponse("not ready\n", 503, NO_STORE)
         return Response(text, headers=NO_STORE | {"Content-Type": metrics.CONTENT_TYPE})

@@ -13,6 +13,8 @@ from starlette.routing import Route
 from ralnode.api import ClusterStatus, EntryStatus, EventLine, NodeApi, UsageError
 from ralnode.api.limits import EVENT_LOG_MAX
 from ralnode_ui_web.bounds import FOLDER_PAGE, QUERY_CHARS_MAX, STATUS_ENTRIES, STATUS_ENTRIES_MAX
+from ralnode_ui_web.compat import OldStatus
+from ralnode_ui_web.guard import parse_number
 from ralnode_ui_web.replies import NO_STORE, as_json
 
 _CACHE_FACTOR = 10
@@ -26,6 +28,7 @@ class Facts:
         self._node = node
         self._status: ClusterStatus | None = None
         self._good_until = 0.0
+        self._old = OldStatus(node)
 
     def routes(self) -> list[Route]:
         return [
@@ -43,8 +46,8 @@ class Facts:
 
     async def status(self, request: Request) -> Response:
         query, status = request.query_params, self._fresh()
-        offset = _number(query.get("entries_offset", "0"), "entries_offset", 0, 10**9)
-        limit = _number(query.get("entries_limit", str(STATUS_ENTRIES)), "entries_limit", 0, STATUS_ENTRIES_MAX)
+        offset = parse_number(query.get("entries_offset", "0"), "entries_offset", 0, 10**9)
+        limit = parse_number(query.get("entries_limit", str(STATUS_ENTRIES)), "entries_limit", 0, STATUS_ENTRIES_MAX)
         found = [each for each in status.entries if _fits(each, query.get("q", ""), query.get("health", ""))]
         table = dataclasses.asdict(dataclasses.replace(status, entries=tuple(found[offset : offset + limit])))
         table |= {
@@ -52,7 +55,7 @@ class Facts:
             "entries_matching": len(found),
             "entries_offset": offset,
         }
-        return as_json(table)
+        return as_json({**table, **await self._old.keys(status, query)})
 
     async def me(self, request: Request) -> Response:
         who = request.state.who
@@ -64,7 +67,7 @@ class Facts:
     async def files(self, request: Request) -> Response:
         """A page of a folder, or a file in full."""
         path, query = request.path_params.get("path", ""), request.query_params
-        limit = _number(query.get("limit", str(FOLDER_PAGE)), "limit", 1, STATUS_ENTRIES_MAX)
+        limit = parse_number(query.get("limit", str(FOLDER_PAGE)), "limit", 1, STATUS_ENTRIES_MAX)
         params = {"path": path, "start": query.get("start", ""), "limit": limit}
         found = await self._node.command("list", params)
         return as_json(dict(found if found["is_folder"] else await self._node.command("show", {"path": path})))
@@ -77,14 +80,14 @@ class Facts:
 
     async def why(self, request: Request) -> Response:
         """Why one block is where it is, in the planner's own words."""
-        index = _number(request.query_params.get("index", ""), "index", 0, 10**9)
+        index = parse_number(request.query_params.get("index", ""), "index", 0, 10**9)
         params = {"path": request.path_params["path"], "index": index}
         return as_json(dict(await self._node.command("plan_why", params)))
 
     async def events(self, request: Request) -> Response:
         """The latest events, oldest first, as JSON or as a text file."""
         query = request.query_params
-        limit = _number(query.get("limit", str(EVENT_LOG_MAX)), "limit", 1, EVENT_LOG_MAX)
+        limit = parse_number(query.get("limit", str(EVENT_LOG_MAX)), "limit", 1, EVENT_LOG_MAX)
         lines = self._fresh().events[-limit:]
         form = query.get("format", "json")
         if form == "text":
@@ -110,12 +113,6 @@ def _fits(entry: EntryStatus, words: str, health: str) -> bool:
     if health and entry.health.value != health:
         return False
     return words.casefold() in entry.name.casefold()
-
-
-def _number(text: str, name: str, least: int, most: int) -> int:
-    if not text.isascii() or not text.isdigit() or len(text) > 12 or not least <= int(text) <= most:
-        raise UsageError(f"{name} = {text[:40]!r}: must be a number from {least:,} to {most:,}")
-    return int(text)
 
 
 def _line(event: EventLine) -> str:

@@ -112,6 +112,13 @@ def _text(value: Any) -> str:
     raise UsageError(f"{str(value)[:80]!r} is neither text nor number. Nothing was changed")
 
 
+def parse_number(text: str, name: str, least: int, most: int) -> int:
+    """Read a whole number from a query. Raises UsageError."""
+    if not text.isascii() or not text.isdigit() or len(text) > 12 or not least <= int(text) <= most:
+        raise UsageError(f"{name} = {text[:40]!r}: must be a number from {least:,} to {most:,}")
+    return int(text)
+
+
 def needed_scope(method: str, path: str) -> str:
     """The right that a request needs; "" for none."""
     if path in _PUBLIC or path.startswith("/static/"):

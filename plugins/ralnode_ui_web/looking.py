@@ -18,8 +18,7 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
 
-from ralnode.api import NodeApi, NotFoundError
-from ralnode_ui_web import qr
+from ralnode.api import NodeApi, NotFoundError, qr
 from ralnode_ui_web.bounds import STREAMS_PER_VISITOR_MAX
 from ralnode_ui_web.fragments import Fragments, Seen, View, fragments_of
 from ralnode_ui_web.live import Live

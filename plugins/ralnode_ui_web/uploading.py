@@ -26,7 +26,7 @@ from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_STALL_SECONDS, UPLOADS_MAX
 from ralnode_ui_web.multipart import MultipartReader, boundary_of
-from ralnode_ui_web.replies import Replies, Trouble, as_json, go_to, trouble_of
+from ralnode_ui_web.replies import Replies, Trouble, as_json, go_to, trouble_of, wants_json
 
 _FOLDER: Final = "there is a folder called {}. Nothing was stored. Give the file another name"
 _BOTH: Final = "Another file is called {}, so this one is kept as {}."
@@ -102,6 +102,8 @@ class Uploading:
                 **{key: fields.get(key, "") for key in ("copies", "folder", "replace")},
             }
             added = await self._add(request.state.who.name, _content(query), _only_file(reader))
+            if wants_json(request):
+                return as_json({"added": [added]}, 201)
             request.state.who.tell(added["note"] or f"Added {added['name']} ({format_size(int(added['size_bytes']))}).")
             return go_to(fields.get("back", "/files"))
         raise UsageError("no file was chosen. Nothing was stored")

@@ -59,12 +59,12 @@ class NodeClient:
         """The same connection, with commands meant for another node."""
         return NodeClient(self._sockets, node)
 
-    def command(self, name: str, params: Mapping[str, Any] | None = None) -> Any:
-        """The answer of a control command. Raises RalnodeError."""
-        query = urlencode({"node": self._node}) if self._node else ""
+    def command(self, name: str, params: Mapping[str, Any] | None = None, *, old_keys: bool = False) -> Any:
+        """The answer of a control command; with `old_keys` also the keys of 5bd0c8b. Raises RalnodeError."""
+        target = _target(f"/v1/command/{quote(name, safe='')}", {"node": self._node or None, "old_keys": old_keys})
         body = json.dumps(params or {}).encode()
         with closing(self._open(COMMAND_SECONDS_MAX)) as connection:
-            response = _ask(connection, "POST", f"/v1/command/{quote(name, safe='')}?{query}", body)
+            response = _ask(connection, "POST", target, body)
             return _json(_whole(response))
 
     def ask(self, answer: type[T], name: str, params: Mapping[str, Any] | None = None) -> T:

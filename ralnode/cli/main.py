@@ -74,6 +74,8 @@ def build(line: Line) -> typer.Typer:
     everything = COMPLETION_VARIABLE in os.environ
     for word in CLI_COMMANDS:
         _add(app, word, whole=everything or word.name == line.word)
+    if everything or line.word == "leftovers":
+        app.command("leftovers", hidden=True)(load("ralnode.compat.cli.commands", "leftovers"))
     if everything or line.word not in BY_NAME:
         load("ralnode.cli.pluginwords", "add_plugin_words")(app)
     return app

@@ -61,7 +61,7 @@ from ralnode.core.letting_go import LettingGo
 from ralnode.core.membership import LIVE, Membership
 from ralnode.core.peerclocks import PeerClocks
 from ralnode.core.placement import Placement
-from ralnode.core.planchanges import PlanChanges
+from ralnode.core.planchanges import Moves, PlanChanges
 from ralnode.core.planning import Made, Planning
 from ralnode.core.reports import DISK_FULL, FULL, Copies, Reports
 from ralnode.core.room import Room
@@ -207,6 +207,11 @@ class Engine:
     def files(self) -> Files:
         """To be read, and not changed."""
         return self._files
+
+    @property
+    def plan_moves(self) -> Sequence[Moves]:
+        """One for each of the status's `plan_changes`."""
+        return tuple(self._plan_changes.moves)
 
     def is_listed(self) -> bool:
         """Whether it is known of each file of which blocks it is made."""
@@ -940,12 +945,15 @@ class Engine:
 
     def _plan_computed(self, event: ev.PlanComputed, now: Instant) -> list[Effect]:
         """A failing planner leaves the old plan in force. What the new plan no longer gives this node is let go of once others have it."""
+        rank_before = self._table.rank
         if not self._planning.computed(event, now):
             self._say(
                 now, "error", f"planner {self.options.planner} failed: {event.reason}; the last plan stays in force"
             )
         elif self._planning.made is not None:
-            self._plan_changes.taken_over(self._planning.made, dict(self._files.entries), self._table.figures(), now)
+            sizes = self._table.blocks.sizes[(self._table.rank > 0) & (rank_before == 0)]
+            entries, gained = dict(self._files.entries), (len(sizes), int(sizes.sum()))
+            self._plan_changes.taken_over(self._planning.made, entries, self._table.figures(), now, gained)
             self._letting_go.soon(now.seconds)
         self._fetcher.look_again()
         self._fetch_again = True

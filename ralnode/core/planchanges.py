@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from ralnode.api import Entry, Instant, Liveness, NodeId, PlanChange
 from ralnode.core.blocktable import Figures
@@ -13,6 +13,14 @@ from ralnode.core.planning import Made
 KEPT_MAX: Final = 20
 REASONS_MAX: Final = 6
 _T = TypeVar("_T")
+
+
+class Moves(NamedTuple):
+    """The blocks that a plan newly gives this node, and those that it no longer does."""
+
+    gained_count: int
+    gained_bytes: int
+    released_count: int
 
 
 class PlanChanges:
@@ -26,17 +34,23 @@ class PlanChanges:
         self._liveness = liveness
         self._before: tuple[Made, Mapping[str, Entry], Figures] | None = None
         self._kept: deque[PlanChange] = deque(maxlen=KEPT_MAX)
+        self.moves: deque[Moves] = deque(maxlen=KEPT_MAX)
+        """One for each of `all`."""
 
     def all(self) -> tuple[PlanChange, ...]:
         """The newest last."""
         return tuple(self._kept)
 
-    def taken_over(self, made: Made, files: Mapping[str, Entry], figures: Figures, now: Instant) -> None:
-        """`files`: what is at the top of the pool now; `figures`: with the new plan."""
+    def taken_over(
+        self, made: Made, files: Mapping[str, Entry], figures: Figures, now: Instant, gained: tuple[int, int] = (0, 0)
+    ) -> None:
+        """`files`: what is at the top of the pool now; `figures`: with the new plan; `gained`: (blocks, bytes)."""
         before = self._before
         self._before = (made, files, figures)
         if before is not None and before[0].digest == made.digest:
             return
+        planned_before = before[2].planned_count if before else 0
+        self.moves.append(Moves(*gained, max(0, planned_before + gained[0] - figures.planned_count)))
         self._kept.append(
             PlanChange(
                 unix_ms=now.unix_ms,

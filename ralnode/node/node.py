@@ -43,6 +43,7 @@ from ralnode.api import (
     Ui,
 )
 from ralnode.api.quantities import format_size
+from ralnode.compat.node.memo import Memo
 from ralnode.core.border import Border
 from ralnode.core.engine import Engine
 from ralnode.core.events import BlocksGone, NodeChanged, NodeForgotten, PeerHinted, ReadersChosen, Stopping
@@ -174,6 +175,7 @@ class Node:
         """`extras` opens what belongs to the process rather than the node (control socket, watched folder), last before
         READY."""
         self.config = config
+        self.compat = Memo()
         self.plugins = plugins
         self.api: NodeApi
         self.peers: PeerService

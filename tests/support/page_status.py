@@ -99,6 +99,10 @@ class ToldNode:
 
     async def command(self, name: str, params: Mapping[str, Any], _node: str | None = None) -> Mapping[str, Any]:
         """`list` and `find` at the top, as the status has it."""
+        if name == "metrics":
+            return {"metrics": [each._asdict() for each in self.metrics()]}
+        if name == "sources_page":
+            return {}
         assert name in ("list", "find") and not params["path"]
         word = params.get("words", "").casefold()
         entries = [entry for entry in self.status().entries if word in entry.name.casefold()]

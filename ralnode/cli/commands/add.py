@@ -16,12 +16,12 @@ from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.cutting import ChunkSize, Hidden, MaxLinks, ProfileName, RawLeaves
-from ralnode.cli.output import show
 from ralnode.cli.packing import pack, survey
 from ralnode.cli.placing import Copies, Name, Priority, Replace, To, placed
 from ralnode.cli.progress import Meter, results
 from ralnode.cli.pulling import pull, refuse_with_from
 from ralnode.cli.text import clean, count, quoted
+from ralnode.compat.cli.output import show_added
 from ralnode.dag.profile import V1_2025
 from ralnode.node.add.model import Item
 from ralnode.node.add.tree import resolve, text_of
@@ -104,7 +104,7 @@ def command(
     if places:
         refuse_with_from(given, link=link, hidden=hidden)
         for answer in pull(ctx, client, places, list(map(str, paths)), {**given, "insecure": insecure}):
-            show(ctx, answer, format_added)
+            show_added(ctx, answer, format_added)
             if wait:
                 await_copies(ctx, client, answer)
         return
@@ -118,7 +118,7 @@ def command(
         except KeyboardInterrupt:
             typer.echo(f"interrupted at {clean(str(path))}; run the same command again to resume", err=True)
             raise
-        show(ctx, answer, format_added)
+        show_added(ctx, answer, format_added)
         sizes.append(answer.size_bytes)
         if wait:
             await_copies(ctx, client, answer)

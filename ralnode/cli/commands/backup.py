@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -22,6 +22,7 @@ from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.passphrase import read_passphrase
 from ralnode.cli.text import clean, files
+from ralnode.compat.cli.backup import backup_keys
 from ralnode.node.control.frames import Tag
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ def command(
     _write(target, payload, force=force)
     about = contents.about
     done = BackedUp(str(target), len(payload), about.node, about.name, about.file_count, bool(passphrase), was_running)
-    show(ctx, done, _format)
+    show(ctx, asdict(done) | backup_keys(ctx, contents), lambda _: _format(done))
 
 
 def _archive(ctx: typer.Context, data: Path | None) -> tuple[bytes, bool]:

@@ -20,6 +20,7 @@ from ralnode.cli.output import show
 from ralnode.cli.placing import Copies, Name, Priority, Replace, To, placed
 from ralnode.cli.progress import Meter, results
 from ralnode.cli.secretargument import taken
+from ralnode.compat.cli.output import show_added
 from ralnode.dag.car import CarReader
 from ralnode.dag.errors import DagError
 from ralnode.node.commands.answers import AddedAnswer
@@ -77,7 +78,7 @@ def command(
     except FileNotFoundError:
         raise NotFoundError(f"there is no file {file}") from None
     for answer in answers:
-        show(ctx, answer, format_added)
+        show_added(ctx, answer, format_added)
 
 
 def _checked(ctx: typer.Context, file: Path, stream: IO[bytes]) -> int:

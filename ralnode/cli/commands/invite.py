@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 import typer
 from rich.text import Text
 
-from ralnode.cli.context import node_client
+from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
+from ralnode.compat.cli.qr import draw_qr
 from ralnode.node.commands.answers import InviteAnswer
 
 
-def command(ctx: typer.Context) -> None:
+def command(
+    ctx: typer.Context, qr: Annotated[bool, typer.Option("--qr", hidden=True, help="Also draw a QR code.")] = False
+) -> None:
     """Print the join code for adding another machine.
 
     Keep it as safe as a password: anyone who has it can join and read, add and delete files.
@@ -23,3 +28,5 @@ def command(ctx: typer.Context) -> None:
     """
     answer = node_client(ctx).ask(InviteAnswer, "invite")
     show(ctx, answer, lambda found: Text(clean(found.code)))
+    if qr and not global_options(ctx).json:
+        typer.echo(draw_qr(answer.code), color=True)

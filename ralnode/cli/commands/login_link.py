@@ -7,9 +7,8 @@ from typing import Annotated
 import typer
 from rich.text import Text
 
-from ralnode.cli.context import node_client
-from ralnode.cli.output import show
 from ralnode.cli.text import clean
+from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import PageAnswer
 
 
@@ -26,8 +25,9 @@ def command(
       ralnode login-link
       xdg-open "$(ralnode login-link -q)"
     """
-    answer = node_client(ctx).ask(PageAnswer, "page", {"action": "link"})
-    show(ctx, answer, lambda found: Text(clean(found.link) if quiet else _format(found)))
+    ask_and_show(
+        ctx, PageAnswer, "page", {"action": "link"}, lambda found: Text(clean(found.link) if quiet else _format(found))
+    )
 
 
 def _format(answer: PageAnswer) -> str:

@@ -11,6 +11,7 @@ from ralnode.api import UsageError
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.render import files
+from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import CidAnswer, EntriesAnswer, ListingAnswer, ListingLine, TrashAnswer
 from ralnode.node.commands.jsonable import from_jsonable
 
@@ -44,10 +45,11 @@ def command(
         answer = client.ask(TrashAnswer, "trash", {"path": path})
         show(ctx, answer, lambda found: files.trash(found, time.time_ns() // 1_000_000))
     elif not path:
-        everything = client.ask(EntriesAnswer, "entries")
-        show(
+        ask_and_show(
             ctx,
-            everything,
+            EntriesAnswer,
+            "entries",
+            {},
             lambda found: files.table(sorted(found.entries, key=lambda entry: files.natural(entry.name))),
         )
     else:

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import typer
 
-from ralnode.cli.context import node_client
-from ralnode.cli.output import show
 from ralnode.cli.render import nodes as render
+from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import NodesAnswer
 
 
@@ -20,5 +19,4 @@ def command(ctx: typer.Context) -> None:
       ralnode nodes
       ralnode nodes --json | jq -r '.nodes[].name'
     """
-    answer = node_client(ctx).ask(NodesAnswer, "nodes")
-    show(ctx, answer, lambda found: render.table(found.nodes, in_full=True))
+    ask_and_show(ctx, NodesAnswer, "nodes", {}, lambda found: render.table(found.nodes, in_full=True))

@@ -11,10 +11,9 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.cli.context import node_client
-from ralnode.cli.output import show
 from ralnode.cli.text import clean
+from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import PageAnswer
-from ralnode.node.commands.jsonable import from_jsonable
 
 _CHARS_MAX: Final = 4096
 
@@ -38,11 +37,11 @@ def command(
     """
     client = node_client(ctx)
     if remove:
-        answer = client.command("page", {"action": "remove_password", "role": role})
+        params = {"action": "remove_password", "role": role}
     else:
         client.command("page", {"action": "show"})  # refuses early when the node has no page with sign-in
-        answer = client.command("page", {"action": "password", "role": role, "password": _read()})
-    show(ctx, from_jsonable(PageAnswer, answer), lambda found: _format(found, role, removed=remove))
+        params = {"action": "password", "role": role, "password": _read()}
+    ask_and_show(ctx, PageAnswer, "page", params, lambda found: _format(found, role, removed=remove))
 
 
 def _read() -> str:

@@ -9,10 +9,10 @@ from typing import Annotated
 import typer
 
 from ralnode.api import UsageError
-from ralnode.cli.context import global_options, node_client
+from ralnode.cli.context import global_options
 from ralnode.cli.lazy import load
-from ralnode.cli.output import show
 from ralnode.cli.render import plan as render
+from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import PlanAnswer, WhyAnswer
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
@@ -37,14 +37,13 @@ def overview(
     """
     if ctx.invoked_subcommand is not None:
         return
-    client = node_client(ctx)
     if why is None:
-        show(ctx, client.ask(PlanAnswer, "plan"), render.whole)
+        ask_and_show(ctx, PlanAnswer, "plan", {}, render.whole)
         return
     path, index = why
     if index < 0:
         raise UsageError("blocks are counted from 0")
-    show(ctx, client.ask(WhyAnswer, "plan_why", {"path": path, "index": index}), render.why)
+    ask_and_show(ctx, WhyAnswer, "plan_why", {"path": path, "index": index}, render.why)
 
 
 @app.command("simulate")
@@ -82,6 +81,9 @@ def simulate(
     plugins_dir: Annotated[
         list[Path] | None, typer.Option("--plugins-dir", metavar="FOLDER", help="Also look for planners here.")
     ] = None,
+    sources: Annotated[str | None, typer.Option(hidden=True, help="The old name of --files.")] = None,
+    rounds: Annotated[int | None, typer.Option(hidden=True, min=1, max=10_000, help="Plans per node, at most.")] = None,
+    out: Annotated[Path | None, typer.Option(hidden=True, help="Also write a .html or .svg file.")] = None,
 ) -> None:
     """Compare planners on this cluster, or on one that you describe.
 
@@ -96,7 +98,9 @@ def simulate(
     """
     if global_options(ctx).node:
         raise UsageError("a simulation runs on this machine, with the view of the node here; leave --node out")
+    if files and sources:
+        raise UsageError("--sources is the old name of --files; give one of them")
     asked = load("ralnode.cli.simulating.running", "Asked")(
-        tuple(planner or ()), tuple(plugins_dir or ()), nodes, files, lose, grow, blocks, seed
+        tuple(planner or ()), tuple(plugins_dir or ()), nodes, files or sources, lose, grow, blocks, seed, rounds, out
     )
     load("ralnode.cli.simulating.running", "run")(ctx, asked)

@@ -12,6 +12,7 @@ from ralnode.api import PluginError, UnavailableError
 from ralnode.cli.context import global_options, load_config, node_client
 from ralnode.cli.output import show
 from ralnode.cli.render import plugins as render
+from ralnode.compat.cli.skeleton import write_planner
 from ralnode.node.settings.choose import choose
 from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugin_find import Refused, Where
@@ -25,6 +26,8 @@ def command(
         list[Path] | None,
         typer.Option("--plugins-dir", metavar="FOLDER", help="Also look here, without asking the running node."),
     ] = None,
+    new: Annotated[list[str] | None, typer.Argument(hidden=True, metavar="", help="new planner NAME")] = None,
+    into: Annotated[Path | None, typer.Option(hidden=True, help="Where `new` writes.")] = None,
 ) -> None:
     """List plugins, and why any were refused.
 
@@ -33,6 +36,9 @@ def command(
       ralnode plugins
       ralnode plugins --plugins-dir ./mine
     """
+    if new or into:
+        write_planner(new or ["--into"], into or Path())
+        return
     show(ctx, _answer(ctx, tuple(plugins_dir or ())), render.whole)
 
 

@@ -20,6 +20,7 @@ from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.passphrase import read_passphrase
 from ralnode.cli.text import clean, count, files
+from ralnode.compat.cli.backup import backup_keys
 
 if TYPE_CHECKING:
     from ralnode.node.identity.backup.archive import About, Contents
@@ -56,7 +57,11 @@ def command(
     plugins = load_plugins()
     restore = load("ralnode.node.identity.backup.restoring", "restore")
     done: Restored = asyncio.run(restore(contents, config, plugins, os.environ, force=force))
-    show(ctx, {**asdict(contents.about), **asdict(done)}, lambda _: _shown(contents.about, done))
+    show(
+        ctx,
+        {**asdict(contents.about), **asdict(done), **backup_keys(ctx, contents)},
+        lambda _: _shown(contents.about, done),
+    )
 
 
 def _contents(file: Path, passphrase_file: Path | None) -> Contents:

@@ -13,6 +13,7 @@ from ralnode.cli.asking import confirm
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
 from ralnode.cli.text import clean, count, quoted
+from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import ChangePreview, RemovedAnswer
 
 
@@ -61,7 +62,7 @@ def command(
         names = ", ".join(clean(each.target) for each in lines[:5]) + (", …" if len(lines) > 5 else "")
         confirm(f"delete {names} with all versions from all machines", " This cannot be undone", yes=yes)
     for path in paths:
-        show(ctx, client.ask(RemovedAnswer, "rm", {"path": path, "now": now}), _format)
+        ask_and_show(ctx, RemovedAnswer, "rm", {"path": path, "now": now}, _format)
 
 
 def _format(done: RemovedAnswer) -> Text:

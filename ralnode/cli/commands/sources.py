@@ -21,6 +21,8 @@ from ralnode.cli.progress import Meter
 from ralnode.cli.render import lists
 from ralnode.cli.sourcesfile import Imported, ImportReport, format_report, profile_of
 from ralnode.cli.text import clean, count
+from ralnode.compat.cli.commands import list_sources, show_source
+from ralnode.compat.cli.output import ask_and_show
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.node.commands.answers import EntriesAnswer, ListsAnswer
@@ -28,6 +30,8 @@ from ralnode.node.lists.listfile import Listed, encode
 from ralnode.node.lists.model import ListStatus
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
+app.command("list", hidden=True)(list_sources)
+app.command("show", hidden=True)(show_source)
 
 
 @app.callback(invoke_without_command=True)
@@ -43,7 +47,7 @@ def overview(ctx: typer.Context) -> None:
       ralnode sources import sources.json        adds the files listed there, from this machine
     """
     if ctx.invoked_subcommand is None:
-        show(ctx, node_client(ctx).ask(ListsAnswer, "lists"), lists.table)
+        ask_and_show(ctx, ListsAnswer, "lists", {}, lists.table)
 
 
 @app.command("follow")

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Annotated
 
 import typer
 from rich.live import Live
 
 from ralnode.api import ClusterStatus, UnavailableError, UsageError
-from ralnode.cli.context import global_options, node_client
-from ralnode.cli.output import console, show, show_json
+from ralnode.cli.context import global_options
+from ralnode.cli.output import console, show_json
 from ralnode.cli.render import status as render
+from ralnode.compat.cli.output import ask_and_show, watch_status
 from ralnode.node.commands.jsonable import from_jsonable
 
 
@@ -29,18 +29,19 @@ def command(
       ralnode status --json | jq .sentence
     """
     if not watch:
-        show(ctx, node_client(ctx).ask(ClusterStatus, "status"), render.whole)
+        ask_and_show(ctx, ClusterStatus, "status", {}, render.whole)
         return
     if global_options(ctx).node:
         raise UsageError("--watch shows the node on this machine; leave --node out, or leave --watch out")
-    _watch(ctx, (from_jsonable(ClusterStatus, line) for line in node_client(ctx).lines("GET", "/v1/watch")))
+    _watch(ctx)
 
 
-def _watch(ctx: typer.Context, statuses: Iterator[ClusterStatus]) -> None:
-    out = console()
+def _watch(ctx: typer.Context) -> None:
+    out, lines = console(), watch_status(ctx)
+    statuses = (from_jsonable(ClusterStatus, line) for line in lines)
     if global_options(ctx).json:
-        for status in statuses:
-            show_json(status)
+        for line in lines:
+            show_json(line)
     elif not out.is_terminal:
         for status in statuses:
             out.print(render.whole(status))

@@ -11,9 +11,9 @@ from rich.table import Table
 from rich.text import Text
 
 from ralnode.api import UsageError
-from ralnode.cli.context import node_client
-from ralnode.cli.output import grid, plain, show
+from ralnode.cli.output import grid, plain
 from ralnode.cli.text import clean
+from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import SignInLines, TokenLine, TokensAnswer
 
 
@@ -54,7 +54,7 @@ def command(
     if folder is not None and not folder.strip("/"):
         raise UsageError("--folder names no folder. Nothing was changed. For the whole pool, leave it out")
     params = _asked(words or ["list"]) | {"scopes": list(scope or ("view",)), "days": days, "folder": folder or ""}
-    show(ctx, node_client(ctx).ask(TokensAnswer, "token", params), _format)
+    ask_and_show(ctx, TokensAnswer, "token", params, _format)
 
 
 def _asked(words: list[str]) -> dict[str, object]:

@@ -16,6 +16,8 @@ from ralnode.cli.context import load_config, node_client
 from ralnode.cli.output import show
 from ralnode.cli.render import simulation
 from ralnode.cli.simulating import describing
+from ralnode.compat.cli import pool_file
+from ralnode.compat.cli.simulation import check_options, with_old_keys, write_report
 from ralnode.core.whatif import scene as scenes
 from ralnode.core.whatif.comparing import compare
 from ralnode.core.whatif.scene import File, Machine, Scene
@@ -40,27 +42,39 @@ class Asked:
     grow: str | None
     blocks: int
     seed: int
+    rounds: int | None = None
+    out: Path | None = None
 
 
 def run(ctx: typer.Context, asked: Asked) -> None:
-    """Raises RalnodeError. Nothing is written."""
+    """Raises RalnodeError. Nothing is written but `out`."""
     plugins = load_plugins(Where(os.environ, asked.plugins_dirs))
     planners = build_planners(plugins, load_config(ctx), tuple(dict.fromkeys(asked.planners)), asked.seed)
-    found = compare(planners, _changes(_scene(ctx, asked), asked), time.thread_time)
+    check_options(planners, asked.rounds, asked.out)
+    scene, files = _scene(ctx, asked)
+    situations = _changes(scene, asked)
+    found = compare(planners, situations, time.thread_time)
     if not found.figures:
         raise PluginError("no planner could be simulated: " + "; ".join(found.failures.values()))
-    show(ctx, found, simulation.whole)
+    if asked.out:
+        write_report(asked.out, simulation.whole(found))
+    show(ctx, with_old_keys(found, situations, files, asked.seed), lambda _: simulation.whole(found))
 
 
-def _scene(ctx: typer.Context, asked: Asked) -> Scene:
+def _scene(ctx: typer.Context, asked: Asked) -> tuple[Scene, list[File]]:
     """As described; the present pool for what is not described."""
-    machines, files = (describing.machines(asked.nodes, asked.seed, set()), []) if asked.nodes else _present(ctx)
+    if not asked.nodes:
+        machines, files = _present(ctx)
+    elif asked.nodes.endswith(pool_file.SUFFIXES):
+        machines, files = pool_file.read_pool(Path(asked.nodes), asked.seed)
+    else:
+        machines, files = describing.machines(asked.nodes, asked.seed, set()), []
     if asked.files:
         files = describing.files(asked.files)
     if not files:
         files = [File("data", int(sum(machine.room_bytes for machine in machines) * USUAL_FILLING / 2))]
     try:
-        return Scene("as it is", tuple(machines), scenes.blocks_of(files, asked.blocks))
+        return Scene("as it is", tuple(machines), scenes.blocks_of(files, asked.blocks)), files
     except ValueError as error:
         raise UsageError(f"--blocks: {error}") from error
 

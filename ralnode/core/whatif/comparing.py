@@ -39,6 +39,9 @@ class Figures:
     """Blocks all copies of which were on the machines that are lost."""
     cpu_seconds: float
     """Of the median plan."""
+    cpu_seconds_max: float
+    one_zone_count: int
+    """Blocks whose two or more copies all lie in one named zone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,14 +90,16 @@ def _of_planner(name: str, planner: Planner, scenes: Sequence[Scene], clock: Cal
                 moved_bytes=moved.moved_bytes,
                 bound_bytes=moved.bound_bytes,
                 lost_count=int(np.count_nonzero((copies_of(blocks, first) > 0) & (had == 0))),
-                cpu_seconds=seconds,
+                cpu_seconds=statistics.median(seconds),
+                cpu_seconds_max=max(seconds),
+                one_zone_count=_count_in_one_zone(scene, shares),
             )
         )
     return made
 
 
-def _planned_everywhere(planner: Planner, scene: Scene, clock: Callable[[], float]) -> tuple[Shares, float]:
-    """What each machine would keep, and the median time of a plan."""
+def _planned_everywhere(planner: Planner, scene: Scene, clock: Callable[[], float]) -> tuple[Shares, list[float]]:
+    """What each machine would keep, and the time of each plan."""
     view, shares, seconds = scene.view(), {}, []
     for node in view.nodes:
         began = clock()
@@ -104,4 +109,12 @@ def _planned_everywhere(planner: Planner, scene: Scene, clock: Callable[[], floa
             raise PluginError(
                 f"planner {planner.name!r} gives a node {kept:,} bytes that has room for {node.room_bytes:,}"
             )
-    return shares, seconds[0] if getattr(planner, "reuses_plans", False) else statistics.median(seconds)
+    return shares, seconds[:1] if getattr(planner, "reuses_plans", False) else seconds
+
+
+def _count_in_one_zone(scene: Scene, shares: Shares) -> int:
+    copies, count = copies_of(scene.blocks, shares), 0
+    for zone in {each.zone for each in scene.machines if each.zone}:
+        inside = copies_of(scene.blocks, {each.id: shares[each.id] for each in scene.machines if each.zone == zone})
+        count += int(np.count_nonzero((inside == copies) & (copies > 1)))
+    return count

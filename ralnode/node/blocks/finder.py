@@ -129,10 +129,11 @@ class BlockFinder:
     async def who_has(self, keys: Keys, seen: Mapping[bytes, int] | None = None) -> Mapping[NodeId, Answer]:
         """What each peer that answers in time has of these blocks. `keys` ascending. `seen`: only who knows as much may speak of copies."""
         peers = _rotated(self._everybody(), next(self._turn))[:_ASKED_AT_ONCE_MAX]
-        answers = await asyncio.gather(*(self._ask_about(peer, keys, seen) for peer in peers))
+        answers = await asyncio.gather(*(self.ask_about(peer, keys, seen) for peer in peers))
         return {peer.id: found for peer, found in zip(peers, answers, strict=True) if peer.id and found is not None}
 
-    async def _ask_about(self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None) -> Answer | None:
+    async def ask_about(self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None) -> Answer | None:
+        """Ask one peer which of these blocks it has; None when it does not answer in time."""
         try:
             async with asyncio.timeout(_ASKED_SECONDS_MAX):
                 _, _, body = await self._transport.sync(peer, encode_question(Question(keys, seen)))

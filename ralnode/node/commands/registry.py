@@ -12,6 +12,12 @@ from enum import StrEnum
 from typing import Any, Final
 
 from ralnode.api import NodeId, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
+from ralnode.compat.node import commands as old
+from ralnode.compat.node.answers import run_with_old_keys
+from ralnode.compat.node.metrics import list_metrics
+from ralnode.compat.node.requests import translate_request
+from ralnode.compat.node.sources import SourceParams, list_sources, show_source
+from ralnode.compat.node.status import SourcesPageParams, page_sources
 from ralnode.node.commands import leaving, lists, names, planning
 from ralnode.node.commands import mutations as changing
 from ralnode.node.commands import queries as showing
@@ -69,6 +75,10 @@ class Command:
         return {Origin.SOCKET: True, Origin.PEER: self.from_peer, Origin.PAGE: self.from_page}[origin]
 
 
+async def _help(_node: Node, _params: Nothing) -> Mapping[str, Any]:
+    return old.describe_commands(COMMANDS.values())
+
+
 _TABLE: Final = (
     Command("status", showing.status, from_page=True),
     Command("nodes", showing.nodes, from_page=True),
@@ -107,51 +117,74 @@ _TABLE: Final = (
     Command("keep_secret", changing.keep_secret, SecretParams),
     Command("page", changing.page, PageParams, from_peer=False),
     Command("token", token, TokenParams, from_peer=False, from_page=True),
+    # For programs of 5bd0c8b.
+    Command("help", _help, from_page=True),
+    Command("sources", list_sources, from_page=True),
+    Command("sources_page", page_sources, SourcesPageParams, from_page=True),
+    Command("source", show_source, SourceParams, from_page=True),
+    Command("events", old.list_events, old.EventsParams, from_page=True),
+    Command("metrics", list_metrics, from_page=True),
+    Command("foresee", old.foresee, old.ForeseeParams, from_page=True),
+    Command("leftovers", old.report_leftovers, old.LeftoversParams),
 )
 
 COMMANDS: Final[Mapping[str, Command]] = {command.name: command for command in _TABLE}
 
 
-async def run(node: Node, name: str, params: Mapping[str, Any], origin: Origin = Origin.SOCKET) -> Mapping[str, Any]:
+async def run(
+    node: Node, name: str, params: Mapping[str, Any], origin: Origin = Origin.SOCKET, *, old_keys: bool = False
+) -> Mapping[str, Any]:
     """The answer, ready for JSON. Raises RalnodeError: NotFoundError for an unknown command, UsageError for wrong
-    parameters, RefusedError when this origin may not ask."""
+    parameters, RefusedError when this origin may not ask. `old_keys` adds the keys that 5bd0c8b answered."""
     command = COMMANDS.get(name)
     if command is None:
         raise NotFoundError(f"there is no command {name[:80]!r}{suggest(name[:80], COMMANDS)}")
     if not command.allows(origin):
         where = "another node of the cluster" if origin is Origin.PEER else "the status page"
         raise RefusedError(f"the command {name!r} is not allowed from {where}; run it on {node.engine.me.name} itself")
-    answer: Mapping[str, Any] = to_jsonable(await command.run(node, _parsed(command, params)))
+    name, params = await translate_request(node, name, _checked(name, params))
+    command = COMMANDS[name]
+    parsed: Any = parse_request(command.params, params, f"command {name!r}")
+    if old_keys:
+        return await run_with_old_keys(node, command.run, parsed)
+    answer: Mapping[str, Any] = to_jsonable(await command.run(node, parsed))
     return answer
 
 
-def _parsed(command: Command, params: Mapping[str, Any]) -> Any:
+def _checked(name: str, params: object) -> Mapping[str, Any]:
     if not isinstance(params, Mapping):
-        raise UsageError(f"command {command.name!r}: the parameters must be an object")
-    return parse_request(command.params, params, f"command {command.name!r}")
+        raise UsageError(f"command {name!r}: the parameters must be an object")
+    return params
 
 
 async def dispatch(
-    node: Node, name: str, params: Mapping[str, Any], to: str | None, origin: Origin = Origin.SOCKET
+    node: Node,
+    name: str,
+    params: Mapping[str, Any],
+    to: str | None,
+    origin: Origin = Origin.SOCKET,
+    *,
+    old_keys: bool = False,
 ) -> Mapping[str, Any]:
     """Runs a command here, or on the node called `to` (name or peer id). Raises RalnodeError."""
     if to is None:
-        return await run(node, name, params, origin)
+        return await run(node, name, params, origin, old_keys=old_keys)
     target = find_node(node.engine.nodes(), to)
     if target.id == node.engine.me.id:
-        return await run(node, name, params, origin)
+        return await run(node, name, params, origin, old_keys=old_keys)
     if origin is Origin.PAGE and name in COMMANDS and not COMMANDS[name].from_page:
         return await run(node, name, params, origin)  # refuses, in its own words
     if target.id not in node.engine.live():
         raise UnavailableError(f"{target.name} is offline; the command was not sent. See: ralnode nodes")
-    answer = await node.transport.command(node.engine.peer(target.id), encode(name, params))
+    answer = await node.transport.command(node.engine.peer(target.id), encode(name, params, old_keys=old_keys))
     return decode_answer(answer)
 
 
 async def answer(node: Node, _peer: NodeId, body: bytes) -> bytes:
     """What `PeerService.answer_command` returns: the answer or the error. Never raises for what a peer can send."""
     try:
-        name, params = decode(body)
-        return json.dumps({"v": VERSION, "answer": await run(node, name, params, Origin.PEER)}).encode()
+        name, params, old_keys = decode(body)
+        found = await run(node, name, params, Origin.PEER, old_keys=old_keys)
+        return json.dumps({"v": VERSION, "answer": found}).encode()
     except RalnodeError as error:
         return json.dumps({"v": VERSION, **error_table(error)}).encode()

@@ -38,12 +38,12 @@ def error_of(table: Any) -> RalnodeError:
     return error
 
 
-def encode(name: str, params: Mapping[str, Any]) -> bytes:
-    return json.dumps({"v": VERSION, "command": name, "params": params}).encode()
+def encode(name: str, params: Mapping[str, Any], *, old_keys: bool = False) -> bytes:
+    return json.dumps({"v": VERSION, "command": name, "params": params, "old_keys": old_keys}).encode()
 
 
-def decode(body: bytes) -> tuple[str, Mapping[str, Any]]:
-    """(command, parameters). Raises UsageError."""
+def decode(body: bytes) -> tuple[str, Mapping[str, Any], bool]:
+    """(command, parameters, whether the keys of 5bd0c8b are wanted). Raises UsageError."""
     if len(body) > REQUEST_BYTES_MAX:
         raise UsageError(f"a command of {len(body)} bytes is too long")
     try:
@@ -53,7 +53,7 @@ def decode(body: bytes) -> tuple[str, Mapping[str, Any]]:
         raise UsageError(f"malformed command: {type(error).__name__}") from error
     if not isinstance(name, str) or not isinstance(params, dict):
         raise UsageError("malformed command")
-    return name, params
+    return name, params, table.get("old_keys") is True
 
 
 def decode_answer(body: bytes) -> Mapping[str, Any]:

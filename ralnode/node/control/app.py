@@ -10,6 +10,7 @@
     POST /v1/add-from?places=&cid=       NDJSON progress and result of a pull from elsewhere
     POST /v1/import?name=                a CAR in, NDJSON progress and result out
 
+Commands and /v1/watch also answer with the keys of 5bd0c8b, unless the query says `old_keys=false`.
 Errors are JSON `{error, exit_code, class}`, as the whole answer, as a line, or as a FAILURE frame.
 """
 
@@ -27,6 +28,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.routing import Route as StarletteRoute
 
 from ralnode.api import NotFoundError, RalnodeError, UsageError
+from ralnode.compat.node.requests import refuse_add_path
 from ralnode.node.commands.registry import Origin, dispatch
 from ralnode.node.commands.wire import error_table
 from ralnode.node.control.downloads import Downloads
@@ -46,7 +48,8 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
     async def command(request: Request) -> Response:
         params = await _params(request)
         to = request.query_params.get("node")
-        return JSONResponse(await dispatch(node, request.path_params["name"], params, to, Origin.SOCKET))
+        name, old_keys = request.path_params["name"], request.query_params.get("old_keys") != "false"
+        return JSONResponse(await dispatch(node, name, params, to, Origin.SOCKET, old_keys=old_keys))
 
     def failed(_request: Request, error: Exception) -> Response:
         return JSONResponse(error_table(error), status_of(error))
@@ -71,6 +74,7 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
         StarletteRoute("/v1/backup", Route(downloads.backup, reads_body=False), methods=["GET"]),
         StarletteRoute("/v1/add", Route(uploads.add, reads_body=True), methods=["POST"]),
         StarletteRoute("/v1/add-offsets", Route(uploads.offsets, reads_body=True), methods=["POST"]),
+        StarletteRoute("/v1/add-path", refuse_add_path, methods=["POST"]),
         StarletteRoute("/v1/add-from", Route(uploads.add_from, reads_body=False), methods=["POST"]),
         StarletteRoute("/v1/import", Route(uploads.import_car, reads_body=True), methods=["POST"]),
     ]

@@ -11,6 +11,7 @@ from ralnode.core.catalogue import PREFIX
 from ralnode.dag import cid
 from ralnode.node.add.car_out import car_of
 from ralnode.node.commands.jsonable import to_jsonable
+from ralnode.node.commands.registry import run
 from ralnode.node.control.frames import MEDIA_TYPE, Entry, Frame, Tag
 from ralnode.node.control.streams import NDJSON, Answer
 from ralnode.node.control.treewriter import TreeWriter, entry_of
@@ -46,6 +47,11 @@ class ExportQuery:
 
 
 @dataclass(frozen=True, slots=True)
+class WatchQuery:
+    old_keys: bool = True
+
+
+@dataclass(frozen=True, slots=True)
 class Nothing:
     pass
 
@@ -73,7 +79,7 @@ class Downloads:
         asked = parse_query(ListQuery, query, "list")
         top = await self._node.api.open(asked.ref)
         await answer.begin(NDJSON)
-        await answer.line(to_jsonable(entry_of(top, top.name)))
+        await answer.line(to_jsonable(entry_of(top, top.name)) | {"ticket": ""})  # a key of 5bd0c8b, always empty
         if top.kind == "directory":
             async for listed in top.entries():
                 kind = "" if listed.is_folder is None else "directory" if listed.is_folder else "file"
@@ -84,11 +90,11 @@ class Downloads:
 
     async def watch(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """The status now and after every change, a line each, until the client hangs up."""
-        parse_query(Nothing, query, "watch")
+        asked = parse_query(WatchQuery, query, "watch")
         await answer.begin(NDJSON)
-        await answer.line(to_jsonable(self._node.api.status()))
+        await answer.line(await run(self._node, "status", {}, old_keys=asked.old_keys))
         async for _ in self._node.api.changes():
-            await answer.line(to_jsonable(self._node.api.status()))
+            await answer.line(await run(self._node, "status", {}, old_keys=asked.old_keys))
         await answer.end()
 
     async def export(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:

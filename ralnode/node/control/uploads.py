@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.api.limits import COPIES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
+from ralnode.compat.node.added import describe_added
 from ralnode.dag import cid
 from ralnode.dag.errors import DagError
 from ralnode.dag.profile import V1_2025, choose
@@ -183,7 +184,7 @@ class Uploads:
                 await asyncio.wait([job], timeout=PROGRESS_SECONDS)
             for added in job.result():
                 outcome = await self._node.publish(added)
-                await answer.line({"result": to_jsonable(self._answer_of(added, outcome))})
+                await answer.line({"result": describe_added(self._answer_of(added, outcome))})
         except RalnodeError as error:
             await answer.line(error_table(error))
         except (OSError, ValueError, TypeError, LookupError, ArithmeticError) as error:

@@ -61,11 +61,14 @@ class Folders:
     async def load(self) -> None:
         self._made = await self._keeper.look(_remembered)
 
-    async def cid_of(self, path: str) -> Root:
-        """Of a folder that people see; empty: of everything. 100,000 files take two seconds of a thread."""
+    async def cid_of(self, path: str, *, stores: bool = True) -> Root:
+        """Of a folder that people see; empty: of everything. 100,000 files take two seconds of a thread.
+
+        Without `stores` its blocks take no room until somebody reads them."""
         time_ms, entries = await self._keeper.look(partial(_now, path=path))
         root, blocks = await asyncio.to_thread(_build, path, entries)
-        await self._store(blocks)
+        if stores:
+            await self._store(blocks)
         keys = distinct(cids.short_keys(block.key for block in blocks))
         await self._keeper.change(partial(_remember, path=path, time_ms=time_ms, root=root, keys=keys))
         self._made = union(self._made, keys)

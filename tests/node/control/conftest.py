@@ -42,6 +42,7 @@ from ralnode.api import (
     View,
 )
 from ralnode.cli.client import NodeClient
+from ralnode.compat.node.memo import Memo
 from ralnode.core import events as ev
 from ralnode.core.blocktable import ABSENT, COPY, LINKED, Leaves
 from ralnode.core.engine import Engine
@@ -340,6 +341,7 @@ class ControlNode:
         self.folders = Folders(self.storage, self.keeper)
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
         self.publishing = Publishing()
+        self.compat = Memo()
         self.tree = Tree(self.keeper, self.engine, self.finder, 2, lambda: self.now, self.check_clock)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.tree)
         self.publisher = Publisher(self.storage, self.publishing, self.keeper, self.tree.copies.are_elsewhere)

@@ -8,7 +8,7 @@ import struct
 import pytest
 from page_client import FakeFile, FakeFolder, Web
 
-from ralnode_ui_web import qr
+from ralnode.api import qr
 from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX
 from ralnode_ui_web.media import small_picture, type_of
 

@@ -1,0 +1,24 @@
+"""The key `source_count` in the JSON of `ralnode backup` and `ralnode restore`."""
+
+from __future__ import annotations
+
+import time
+
+import typer
+
+from ralnode.cli.context import global_options
+from ralnode.core.files import HIDDEN
+from ralnode.names.merging import read_news
+from ralnode.names.rows import NEVER, entry_of
+from ralnode.node.identity.backup.archive import Contents
+
+
+def backup_keys(ctx: typer.Context, contents: Contents) -> dict[str, int]:
+    """Count the top-level names in a backup, for `--json` alone. One of 5bd0c8b states the number itself."""
+    if not global_options(ctx).json:
+        return {}
+    if not contents.names:
+        return {"source_count": contents.about.file_count}
+    news = read_news(contents.names, max(contents.about.made_unix_ms, time.time_ns() // 1_000_000))
+    names = {entry_of(row.path) for row, _ in news.rows() if row.ended == NEVER}
+    return {"source_count": sum(not name.startswith(HIDDEN) for name in names)}

@@ -1,0 +1,48 @@
+"""Print answers so that `--json` has the keys of 5bd0c8b beside today's. Output for people pays nothing for them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, TypeVar
+
+import typer
+from rich.console import RenderableType
+
+from ralnode.api import RalnodeError, UsageError
+from ralnode.cli.context import global_options, node_client
+from ralnode.cli.output import show
+from ralnode.cli.text import clean
+from ralnode.compat.node.added import describe_added
+from ralnode.node.commands.answers import AddedAnswer, CidAnswer
+
+T = TypeVar("T")
+
+
+def ask_and_show(
+    ctx: typer.Context, kind: type[T], name: str, params: Mapping[str, Any], human: Callable[[T], RenderableType]
+) -> None:
+    """Run a control command and print its answer, as `show` does."""
+    if global_options(ctx).json:
+        typer.echo(json.dumps(node_client(ctx).command(name, params, old_keys=True), ensure_ascii=False))
+    else:
+        show(ctx, node_client(ctx).ask(kind, name, params), human)
+
+
+def watch_status(ctx: typer.Context) -> Iterator[dict[str, Any]]:
+    """Yield the status after every change."""
+    try:
+        yield from node_client(ctx).lines("GET", "/v1/watch", {"old_keys": global_options(ctx).json})
+    except UsageError:  # the node still runs an earlier release, which refuses the parameter
+        yield from node_client(ctx).lines("GET", "/v1/watch")
+
+
+def show_added(ctx: typer.Context, added: AddedAnswer, human: Callable[[AddedAnswer], RenderableType]) -> None:
+    """Print what was added; with `--json` a folder gets its CID, too."""
+    keys = describe_added(added)
+    if global_options(ctx).json and added.is_folder and not added.root:
+        try:
+            keys["root"] = node_client(ctx).ask(CidAnswer, "cid", {"path": added.path}).cid
+        except RalnodeError as error:
+            typer.echo(clean(f"{added.path} was added, but its CID could not be made: {error}"), err=True)
+    show(ctx, keys, lambda _: human(added))

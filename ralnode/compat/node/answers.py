@@ -1,0 +1,97 @@
+"""Add the keys of 5bd0c8b to the answers of today's control commands. No key of today changes its meaning."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from ralnode.api import ClusterStatus, Held
+from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
+from ralnode.compat.node.sources import Json, describe_sources
+from ralnode.compat.node.status import describe_nodes, status_keys
+from ralnode.dag import cid
+from ralnode.node.commands import answers
+from ralnode.node.commands.jsonable import to_jsonable
+from ralnode.node.commands.mutations import page_of
+from ralnode.node.commands.params import HintParams, RemoveParams
+from ralnode.node.node import Node
+
+
+async def run_with_old_keys(node: Node, command: Callable[[Node, Any], Awaitable[Any]], params: Any) -> Json:
+    """Run a command, and return its answer with the keys of both releases."""
+    keys = await _request_keys(node, params)
+    answer = await command(node, params)
+    return {**to_jsonable(answer), **keys, **await _answer_keys(node, answer)}
+
+
+async def _request_keys(node: Node, params: Any) -> Json:
+    if isinstance(params, RemoveParams):
+        name = params.path.strip("/")
+        return {"name": name, "root": (await find_roots(node, [name], LISTING_FILES_MAX)).get(name, "")}
+    return {"addresses": list(map(str, params.addresses))} if isinstance(params, HintParams) else {}
+
+
+async def _answer_keys(node: Node, answer: Any) -> Json:
+    keys: Json = {}
+    match answer:
+        case ClusterStatus():
+            keys = await status_keys(node, answer)
+        case answers.NodesAnswer():
+            keys = {"nodes": await describe_nodes(node, answer.nodes)}
+        case answers.EntriesAnswer() | answers.ListsAnswer():
+            entries = answer.entries if isinstance(answer, answers.EntriesAnswer) else node.status().entries
+            keys = {"sources": await describe_sources(node, entries, LISTING_FILES_MAX)}
+        case answers.PlanAnswer():
+            keys = {"sources": await _plan_sources(node, answer)}
+        case answers.WhyAnswer():
+            keys = {"linked_at": await _linked_at(node, answer)}
+        case answers.ViewAnswer():
+            keys = {"nodes": _view_nodes(node, answer)}
+        case answers.PageAnswer() | answers.TokensAnswer():
+            keys = await _sign_in_keys(node, answer)
+    return keys
+
+
+async def _plan_sources(node: Node, plan: answers.PlanAnswer) -> list[Json]:
+    names = [line.name for line in plan.entries]
+    roots = await find_roots(node, names, LISTING_FILES_MAX)
+    census = await node.compat.census.take(node.engine, node.finder, names=names)
+    return [
+        {
+            **to_jsonable(line),
+            "root": roots.get(line.name, ""),
+            "wanted_count": line.planned_count,
+            "wanted_bytes": line.planned_bytes,
+            "stored_count": line.planned_count - line.missing_count,
+            "linked_count": int(census.linked[node.engine.me.id][census.positions[line.name]]),
+        }
+        for line in plan.entries
+        if line.name in census.positions
+    ]
+
+
+async def _linked_at(node: Node, why: answers.WhyAnswer) -> list[str]:
+    source = node.engine.files.get(cid.parse(why.root))
+    keys = [(await node.dag.leaf_keys(source))[why.index]] if source else []
+    return [why.node, *why.there] if Held.LINKED in await node.storage.held(keys) else list(why.there)
+
+
+def _view_nodes(node: Node, view: answers.ViewAnswer) -> list[Json]:
+    assert node.engine.made is not None, "the view is that of the plan in force"
+    capacities = {info.id: info.capacity_bytes for info in node.engine.nodes()}
+    return [
+        to_jsonable(each) | {"name": name, "capacity_bytes": capacities.get(holder, each.room_bytes)}
+        for each, name, holder in zip(view.nodes, view.names, node.engine.made.holders, strict=True)
+    ]
+
+
+async def _sign_in_keys(node: Node, answer: answers.PageAnswer | answers.TokensAnswer) -> Json:
+    """Join what `page` and `token` answer: they were one command."""
+    page = page_of(node)
+    shown = to_jsonable(await page.administer("show", {})) if page else {}
+    if isinstance(answer, answers.PageAnswer):
+        return {"token": "", "tokens": shown.get("tokens", [])}
+    ids = {each["name"]: each["id"] for each in shown.get("tokens", [])}
+    tokens = [to_jsonable(each) | {"id": ids.get(each.name, each.name)} for each in answer.tokens]
+    keys: Json = to_jsonable(answers.PageAnswer(answer.page_url, accounts=tuple(shown.get("accounts", ()))))
+    return keys | {"token": answer.secret, "tokens": tokens}

@@ -1,0 +1,130 @@
+"""The control commands `help`, `events`, `foresee` and `leftovers` of 5bd0c8b."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterable
+from dataclasses import dataclass, fields
+from typing import TYPE_CHECKING, Final, Literal
+
+from ralnode.api import RefusedError, UnavailableError
+from ralnode.api.limits import EVENT_LOG_MAX
+from ralnode.compat.node.memo import Leftovers
+from ralnode.compat.node.roots import resolve_source
+from ralnode.compat.node.sources import Json
+from ralnode.node.clock import clock
+from ralnode.node.commands.answers import ChangePreview
+from ralnode.node.commands.jsonable import to_jsonable
+from ralnode.node.commands.params import PreviewParams
+from ralnode.node.commands.preview import preview
+from ralnode.node.node import Node
+
+if TYPE_CHECKING:
+    from ralnode.node.commands.registry import Command
+
+_DANGEROUS: Final = frozenset({"rm", "capacity", "stop", "leftovers", "empty_trash", "forget", "replace", "rotate"})
+"""Commands that can lose data or service when sent by mistake."""
+_READ_BLOCKS_MAX: Final = 16
+"""Blocks in memory at once while leftovers are measured."""
+
+
+@dataclass(frozen=True, slots=True)
+class EventsParams:
+    limit: int = EVENT_LOG_MAX
+
+    def __post_init__(self) -> None:
+        if self.limit < 1:
+            raise ValueError(f"limit = {self.limit}: must be at least 1")
+
+
+@dataclass(frozen=True, slots=True)
+class ForeseeParams:
+    action: Literal["remove", "capacity", "drain", "undrain", "stop"]
+    source: str = ""
+    capacity_bytes: int | None = None
+    away_minutes: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class LeftoversParams:
+    action: Literal["count", "delete", "look"] = "look"
+    before_unix_ms: int = 0
+    """Selects among unfinished adds, which leave no copies any more."""
+    everything: bool = False
+
+
+def describe_commands(commands: Iterable[Command]) -> Json:
+    return {
+        "commands": [
+            {
+                "name": each.name,
+                "summary": (inspect.getdoc(each.run) or each.name).partition("\n")[0],
+                "params": {field.name: str(field.type) for field in fields(each.params)},
+                "from_peer": each.from_peer,
+                "from_page": each.from_page,
+                "is_dangerous": each.name in _DANGEROUS,
+            }
+            for each in commands
+        ]
+    }
+
+
+async def list_events(node: Node, params: EventsParams) -> Json:
+    return {"events": node.status().events[-params.limit :]}
+
+
+async def foresee(node: Node, params: ForeseeParams) -> Json:
+    """Preview a change. `moved_bytes` is what must leave this node, a lower bound: no plans are made."""
+    me, action = node.engine.me, params.action
+    if action == "undrain":
+        found = ChangePreview(me.name, (f"{me.name} will store new files again.",))
+    else:
+        path, away = await resolve_source(node, params.source), params.away_minutes or 0.0
+        found = await preview(
+            node, PreviewParams(action, path, capacity_bytes=params.capacity_bytes, away_minutes=away)
+        )
+    census = await node.compat.census.take(node.engine, node.finder, fresh=action == "stop")
+    is_leaving = action == "drain" or (action == "stop" and not params.away_minutes)
+    staying_bytes = 0 if is_leaving else params.capacity_bytes or me.copy_bytes
+    return {
+        **to_jsonable(found),
+        "action": action,
+        "moved_bytes": max(0, me.copy_bytes - staying_bytes) if len(node.engine.live()) > 1 else 0,
+        "is_moved_least": action != "remove",
+        "copies_min": {"remove": 0, "stop": census.copies_elsewhere_min}.get(action, census.copies_min),
+        "unreachable_count": census.only_here_count if action == "stop" else 0,
+    }
+
+
+async def report_leftovers(node: Node, params: LeftoversParams) -> Json:
+    """Count the copies that belong to no file. Unfinished adds leave only cache, so `works` has nothing to delete."""
+    if params.action != "look":
+        node.compat.leftovers = await _count_leftovers(node)
+    found = node.compat.leftovers
+    if params.action == "delete" and params.everything and found.block_count:
+        raise RefusedError(
+            f"{found.block_count:,} blocks belong to no file, but an add may rely on them. Nothing was deleted. "
+            "The node turns them into cache by itself; to free more space: ralnode rm --trash"
+        )
+    return {
+        **found._asdict(),
+        "node": node.engine.me.name,
+        "works": [],
+        "other_count": found.block_count,
+        "other_bytes": found.size_bytes,
+        "unix_ms": clock().unix_ms,
+        "deleted_count": 0,
+        "deleted_bytes": 0,
+        "remark": "",
+    }
+
+
+async def _count_leftovers(node: Node) -> Leftovers:
+    copies = await node.storage.copies()
+    if not node.engine.is_listed() or node.engine.files.is_lost:
+        raise UnavailableError("this node does not know the blocks of all files yet; try again in a moment")
+    keys, sizes = node.engine.table.of_no_file(copies), list[int]()
+    for start in range(0, len(keys), _READ_BLOCKS_MAX):
+        blocks = await node.storage.get_many(await node.storage.find(keys[start : start + _READ_BLOCKS_MAX]))
+        sizes += [len(block) for block in blocks if block is not None]
+    return Leftovers("done", len(sizes), sum(sizes))

@@ -1,0 +1,45 @@
+"""Translate control requests of 5bd0c8b into today's."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, NoReturn
+
+from ralnode.api import RefusedError, UsageError
+from ralnode.compat.node.roots import resolve_source
+from ralnode.names.looking import Looking
+from ralnode.names.rows import Kind
+from ralnode.node.node import Node
+
+
+async def translate_request(node: Node, name: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+    """Return today's command and parameters. Malformed ones pass through, for the command to refuse."""
+    if name == "page" and params.get("action") in ("add_token", "remove_token"):
+        return "token", {**params, "action": params["action"].removesuffix("_token")}
+    if name not in ("rm", "plan_why") or params.get("now"):
+        return name, params
+    params = dict(params)
+    if "source" in params and "path" not in params:
+        params["path"] = params.pop("source")
+    if isinstance(params.get("path"), str):
+        params["path"] = await resolve_source(node, params["path"])
+        entry, index = node.engine.files.entries.get(params["path"]), params.get("index")
+        if name == "plan_why" and entry and entry.is_folder and type(index) is int and index >= 0:
+            params["path"], params["index"] = await node.tree.look(partial(_find_block, folder=entry.name, index=index))
+    return name, params
+
+
+async def refuse_add_path(_request: object) -> NoReturn:
+    """Refuse /v1/add-path: it made the node read files for a user who might not be allowed to."""
+    raise RefusedError("the node no longer opens a path for its clients; use: ralnode add --link PATH")
+
+
+def _find_block(looking: Looking, folder: str, index: int) -> tuple[str, int]:
+    """Find the file that has a folder's block number `index`, counted depth first, and the number within that file."""
+    start = 0
+    for path, row in sorted(looking.below(folder), key=lambda each: each[0].encode().split(b"/")):
+        if row.content.kind is not Kind.FOLDER and index < start + row.content.leaf_count:
+            return path, index - start
+        start += row.content.leaf_count
+    raise UsageError(f"{folder} has {start:,} blocks, counted from 0; there is no block {index}")

@@ -1,0 +1,66 @@
+"""Translate between top-level names and CIDs. In 5bd0c8b every entry had a CID; a folder's is now made on demand."""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections.abc import Iterable
+from typing import Final
+
+from ralnode.api import RalnodeError, UsageError
+from ralnode.compat.node.memo import FolderRoot
+from ralnode.dag import cid
+from ralnode.node.node import Node
+
+LISTING_FILES_MAX: Final = 10_000
+"""Files that a status or listing may go through to make the CIDs of folders: a fifth of a second."""
+_COMMIT_FILES: Final = 200
+"""Noting one folder's CID takes about as long as so many files."""
+_KEPT_SECONDS: Final = 86_400
+"""Well within the time for which the table of names remembers how to make a folder's blocks."""
+_LOG: Final = logging.getLogger("ralnode")
+
+
+async def find_roots(node: Node, names: Iterable[str], files_max: float = math.inf) -> dict[str, str]:
+    """Map top-level names to their CIDs. Folders that would take more than `files_max` files in all are left out."""
+    entries, known, found = node.engine.files.entries, node.compat.folder_roots, {}
+    for name, root in list(known.items()):
+        if entries.get(name) is not root.entry or time.monotonic() > root.made_seconds + _KEPT_SECONDS:
+            del known[name]
+    for entry in filter(None, map(entries.get, names)):
+        if entry.root:
+            found[entry.name] = cid.to_text(entry.root)
+        elif entry.name in known:
+            found[entry.name] = known[entry.name].text
+        elif entry.is_folder and entry.file_count <= files_max:
+            files_max -= entry.file_count + _COMMIT_FILES
+            try:
+                found[entry.name] = cid.to_text(await node.folders.cid_of(entry.name, stores=False))
+            except RalnodeError as error:  # a full disk must not take the status with it
+                _LOG.warning("cannot make the CID of the folder %r: %s", entry.name, error)
+                files_max = -1
+            else:
+                known[entry.name] = FolderRoot(entry, found[entry.name], time.monotonic())
+    return found
+
+
+async def resolve_source(node: Node, word: str) -> str:
+    """Return the top-level name that has the CID `word`; else `word`, which also wins when it is a name itself.
+
+    Raises UsageError when several names have that CID."""
+    entries = node.engine.files.entries
+    if word in entries:
+        return word
+    try:
+        key = cid.to_key(cid.parse(word))
+    except ValueError:
+        return word
+    forms = (key, cid.to_v0(key))
+    names = [entry.name for entry in entries.values() if entry.root in forms]
+    if not names:
+        folders = await find_roots(node, [entry.name for entry in entries.values() if not entry.root])
+        names = [name for name, text in folders.items() if cid.parse(text) in forms]
+    if len(names) > 1:
+        raise UsageError(f"{word} has {len(names):,} names; use one of them instead: {', '.join(sorted(names)[:5])}")
+    return names[0] if names else word

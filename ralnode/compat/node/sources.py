@@ -1,0 +1,90 @@
+"""Present the top-level files and folders as the "sources" of 5bd0c8b."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from ralnode.api import EntryStatus, Health, NotFoundError
+from ralnode.compat.node.roots import find_roots, resolve_source
+from ralnode.dag import cid
+from ralnode.node.commands.params import Nothing
+from ralnode.node.node import Node
+
+Json = dict[str, Any]
+
+OLD_HEALTHS: Final = (Health.HEALTHY, Health.FULL, Health.REPAIRING, Health.AT_RISK, Health.UNAVAILABLE)
+
+
+@dataclass(frozen=True, slots=True)
+class SourceParams:
+    source: str
+    """Name or CID."""
+
+
+def old_health(health: Health) -> str:
+    """Express a health in the five words of 5bd0c8b, which called every lack of copies "repairing"."""
+    if health in OLD_HEALTHS:
+        return health.value
+    return (Health.HEALTHY if health is Health.MOVING else Health.REPAIRING).value
+
+
+async def list_sources(node: Node, _params: Nothing) -> Json:
+    return {"sources": await describe_sources(node, node.status().entries)}
+
+
+async def show_source(node: Node, params: SourceParams) -> Json:
+    engine, name = node.engine, await resolve_source(node, params.source)
+    described = await describe_sources(node, [each for each in node.status().entries if each.name == name])
+    census = await node.compat.census.take(engine, node.finder, names=[name]) if described else None
+    if census is None or name not in census.positions:
+        raise NotFoundError(f"no source is called {name[:200]!r} (`ralnode ls` shows all)")
+    contents, position = [each for each in engine.files.all() if name in each.entries], census.positions[name]
+    holders = []
+    for info in engine.nodes():
+        owned, linked = (int(c[info.id][position]) if info.id in c else 0 for c in (census.owned, census.linked))
+        has_same_files = info.report.digest == engine.me.report.digest
+        holders.append(
+            {
+                "node": cid.peer_id(info.id),
+                "name": info.name,
+                "is_live": info.id in engine.live(),
+                "has_metadata": bool(owned or has_same_files) and all(each.root in engine.table for each in contents),
+                "owned_count": owned,
+                "linked_count": linked,
+            }
+        )
+    sums = {key: sum(getattr(c, key) for c in contents) for key in ("leaf_bytes", "interior_count", "interior_bytes")}
+    return {"status": described[0], **sums, "priority": node.tree.options_at(name)[1], "holders": holders}
+
+
+async def describe_sources(node: Node, entries: Sequence[EntryStatus], files_max: float = math.inf) -> list[Json]:
+    """Describe each entry as 5bd0c8b did. `files_max` bounds the work for the CIDs of folders; see `find_roots`."""
+    roots = await find_roots(node, [each.name for each in entries if not each.root], files_max)
+    census = await node.compat.census.take(node.engine, node.finder, names=[each.name for each in entries])
+    maps = {cid.peer_id(holder): digits for holder, digits in census.stored_maps.items()}
+    me, described = cid.peer_id(node.engine.me.id), []
+    for entry in entries:
+        position = census.positions.get(entry.name)
+        if position is None:  # removed while the other nodes were asked
+            continue
+        cells, histogram = slice(*census.cell_starts[position : position + 2]), census.histograms[position].tolist()
+        described.append(
+            {
+                "root": entry.root or roots.get(entry.name, ""),
+                "name": entry.name,
+                "size_bytes": entry.size_bytes,
+                "leaf_count": sum(histogram),
+                "copies": entry.copies,
+                "health": old_health(entry.health),
+                "histogram": histogram,
+                "unreachable_count": int(census.unreachable[position]),
+                "is_directory": entry.is_folder,
+                "added_unix_ms": entry.changed_unix_ms,
+                "stored": {holder: digits[cells] for holder, digits in maps.items() if digits[cells].strip("0")},
+                "wanted": {me: census.wanted_map[cells]},
+            }
+        )
+    return described

@@ -1,0 +1,84 @@
+"""Add the keys of 5bd0c8b to the status."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives.hashes import SHA256
+
+from ralnode.api import ClusterStatus, EntryStatus, NodeStatus
+from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
+from ralnode.compat.node.sources import Json, describe_sources, old_health
+from ralnode.dag import cid
+from ralnode.node.commands.jsonable import to_jsonable
+from ralnode.node.node import Node
+
+
+@dataclass(frozen=True, slots=True)
+class SourcesPageParams:
+    offset: int = 0
+    limit: int = 1000
+    words: str = ""
+    """Part of a name, or the start of a CID."""
+    health: str = ""
+
+
+async def status_keys(node: Node, status: ClusterStatus) -> Json:
+    """Return the keys that 5bd0c8b had in addition, and those whose items had more keys."""
+    moves = node.engine.plan_moves  # before anything is awaited, so that they belong to this status
+    sources = await describe_sources(node, status.entries, LISTING_FILES_MAX)
+    census = await node.compat.census.take(node.engine, node.finder)
+    certificate = node.config.tables.get("gateway", {}).get("ipfs", {}).get("tls_certificate")
+    fingerprint = await asyncio.to_thread(_read_fingerprint, Path(certificate)) if certificate else ""
+    return {
+        "sources": sources,
+        "histogram": census.histograms.sum(axis=0).tolist(),
+        "leftover_bytes": node.compat.leftovers.size_bytes,
+        "nodes": await describe_nodes(node, status.nodes),
+        "gateways": [to_jsonable(g) | {"fingerprint": fingerprint if g.tls_port else ""} for g in status.gateways],
+        "plan_changes": [
+            to_jsonable(change) | moved._asdict() | {"wanted_count": change.planned_count}
+            for change, moved in zip(status.plan_changes, moves, strict=True)
+        ],
+    }
+
+
+async def page_sources(node: Node, params: SourcesPageParams) -> Json:
+    """Return `status_keys` with one page of the sources, for /api/v1/status."""
+    folders = [each.name for each in node.engine.files.entries.values() if not each.root] if params.words else []
+    roots, status = await find_roots(node, folders, LISTING_FILES_MAX), node.status()
+    found = [each for each in status.entries if _matches(each, each.root or roots.get(each.name, ""), params)]
+    keys = await status_keys(node, replace(status, entries=tuple(found[params.offset :][: params.limit])))
+    return keys | {
+        "sources_total": len(status.entries),
+        "sources_matching": len(found),
+        "sources_offset": params.offset,
+    }
+
+
+async def describe_nodes(node: Node, nodes: Sequence[NodeStatus]) -> list[Json]:
+    """Add the counts of blocks to each node. For one that does not answer, its last report counts."""
+    census = await node.compat.census.take(node.engine, node.finder)
+    totals, described = {cid.peer_id(holder): counts for holder, counts in census.totals.items()}, []
+    for each in nodes:
+        stored, linked = totals.get(each.id, (each.planned_count - each.missing_count, 0))
+        counts = {"wanted_count": each.planned_count, "stored_count": stored, "linked_count": linked}
+        described.append(to_jsonable(each) | counts)
+    return described
+
+
+def _matches(entry: EntryStatus, root: str, params: SourcesPageParams) -> bool:
+    if params.health and old_health(entry.health) != params.health:
+        return False
+    return root.startswith(params.words) or params.words.casefold() in entry.name.casefold()
+
+
+def _read_fingerprint(certificate: Path) -> str:
+    try:
+        return x509.load_pem_x509_certificate(certificate.read_bytes()).fingerprint(SHA256()).hex(":").upper()
+    except (OSError, ValueError):  # the gateway reports a certificate that it cannot read
+        return ""
