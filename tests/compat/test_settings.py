@@ -3,7 +3,10 @@
 import pytest
 
 from ralnode.api import ConfigError
+from ralnode.node.settings import plugins
+from ralnode.node.settings.choose import check_tables
 from ralnode.node.settings.config import load
+from ralnode.node.settings.plugin_find import Where
 from ralnode_gateway_ipfs.options import IpfsOptions
 from ralnode_ui_web.options import WebOptions
 
@@ -42,6 +45,11 @@ def test_tls_keeps_the_self_signed_certificate(configure, tmp_path):
     (tmp_path / "gateway-ipfs.pem").touch()
     options = configure("[gateway.ipfs]\ntls = true").provider_options("gateway", "ipfs", IpfsOptions)
     assert options.tls_certificate == str(tmp_path / "gateway-ipfs.pem")
+
+
+def test_the_table_of_the_retired_planner_is_accepted(configure, tmp_path):
+    config = configure("[planner.rarest]\nbatch_percent = 5")
+    assert check_tables(plugins.load(Where({"HOME": str(tmp_path)}, ())), config) == []
 
 
 def test_sources_shown_becomes_files_shown(configure):
