@@ -13,6 +13,7 @@ from ralnode.api.model import Address, Instant, NodeId, NodeInfo
 from ralnode.api.roles import Identity
 from ralnode.core.clock import HybridClock, clock_at, is_too_far_ahead, unix_ms_of
 from ralnode.core.deltas import Digest, PackedDigest
+from ralnode.core.features import SUPPORTED, Features
 from ralnode.core.records import (
     FORGOTTEN_MAX,
     NOTHING_SAID,
@@ -62,7 +63,9 @@ class Merged:
 class Catalogue:
     """One node's copy of all records, and the writer of its own."""
 
-    def __init__(self, me: NodeId, identity: Identity) -> None:
+    def __init__(self, me: NodeId, identity: Identity, supported: frozenset[str] = SUPPORTED) -> None:
+        self.features = Features(supported)
+        """What this node supports, and which of that any record has called active."""
         self._me = me
         self._identity = identity
         self._records: dict[NodeId, Signed] = {}
@@ -93,7 +96,7 @@ class Catalogue:
     def put_node(self, info: NodeInfo, now: Instant) -> Documents:
         """This node about itself; nothing happens if that is what the record says already. ValueError: a bad field."""
         own = self._own
-        if own is not None and own.info == info:
+        if own is not None and (own.info, own.features) == (info, self.features):
             return {}
         clock = self._clock.tick(now.unix_ms)
         if own is None:
@@ -114,6 +117,13 @@ class Catalogue:
         assert own is not None, "it is written at the start"
         clock = self._clock.tick(now.unix_ms)
         return self._write(replace(own, clock=clock, sharing=Sharing(clock, members_only)), now)
+
+    def activate(self, feature: str, now: Instant) -> Documents:
+        """Switch a supported feature on, for all nodes and for good."""
+        own = self._own
+        assert own is not None, "it is written at the start"
+        self._note_active(frozenset({feature}))
+        return self._write(replace(own, clock=self._clock.tick(now.unix_ms)), now)
 
     @property
     def members_only(self) -> bool:
@@ -159,6 +169,7 @@ class Catalogue:
         ):  # said while the clock was wrong: nobody knows when, so all others count more
             undated = record.sharing._replace(clock=1)
             record = replace(record, sharing=max(undated, self._latest_sharing(self._records)))
+        record = replace(record, features=self.features)
         signed = sign(self._identity, max(self.version(self._me) + 1, now.unix_ms, 1), record)
         self._put(signed)
         return {RECORD + self._me: signed.envelope}
@@ -204,14 +215,15 @@ class Catalogue:
             nodes.add(signed.author)
             refused += [Refusal(signed.author, signed.flaw)] if signed.flaw else []
         merged = Merged(documents, frozenset(nodes), tuple(refused))
-        is_news = self._own is not None and self._latest_sharing(nodes) > self._own.sharing
+        said = self._own
+        is_news = said is not None and (self._latest_sharing(nodes) > said.sharing or said.features != self.features)
         if own is None and not is_news and not (nodes and self.is_forgotten(self._me)):
             return merged
         return self._speak_again(own, merged, now)
 
     def _speak_again(self, former: Signed | None, merged: Merged, now: Instant) -> Merged:
         """Others know a later record of this node, or have forgotten it: the next one is later than that. Or they know a later
-        `Sharing`: it is passed on, so that it outlives the node where it was said."""
+        `Sharing` or an active feature: it is passed on, so that it outlives the node where it was said."""
         before = former.record if former else None
         record = self._own or before
         if record is None:
@@ -243,6 +255,10 @@ class Catalogue:
         self._records[signed.author] = signed
         self._digest = None
         self._note_forgotten(signed)
+        self._note_active(self.features_of(signed.author).active)
+
+    def _note_active(self, names: frozenset[str]) -> None:
+        self.features = self.features._replace(active=self.features.active | (names & self.features.supported))
 
     def _note_forgotten(self, signed: Signed) -> None:
         for node, clock in signed.record.forgotten if signed.record else ():
@@ -257,6 +273,18 @@ class Catalogue:
     def node_info(self, node: NodeId) -> NodeInfo | None:
         signed = self._records.get(node)
         return signed.record.info if signed and signed.record else None
+
+    def features_of(self, node: NodeId) -> Features:
+        """Return the features in a node's record; none if there is no readable record."""
+        signed = self._records.get(node)
+        return signed.record.features if signed and signed.record else Features()
+
+    def is_outdated(self, node: NodeId) -> bool:
+        """Tell whether a node's record shows that it lacks a feature that the pool uses."""
+        if node == self._me:
+            members = (each for each in self._records if not self.is_forgotten(each))
+            return any(self.features_of(each).active - self.features.supported for each in members)
+        return node in self._records and not self.features.active <= self.features_of(node).supported
 
     def dated_unix_ms(self, node: NodeId) -> int:
         """When it has last said something of itself, by its own clock; 0 if never."""

@@ -52,6 +52,7 @@ from ralnode.core.catalogue import TOO_FAR_AHEAD, Catalogue, Merged
 from ralnode.core.engine_options import EngineOptions
 from ralnode.core.events import Effect, Event
 from ralnode.core.exchange import Exchange, News
+from ralnode.core.features import TURNED_AWAY
 from ralnode.core.fetching import Fetcher
 from ralnode.core.files import Files
 from ralnode.core.health import CHECKING_FILES, DRAINED, Facts, NodeFacts, StatusMaker
@@ -123,7 +124,7 @@ class Engine:
         self._gossip = gossip
         self._gossip_address = gossip_address
         self._rng = rng
-        self._catalogue = Catalogue(me.id, identity)
+        self._catalogue = Catalogue(me.id, identity, options.features)
         self._files = Files()
         self._table = BlockTable()
         self._membership = Membership(me.id, self._catalogue)
@@ -151,6 +152,8 @@ class Engine:
         self._clocks = PeerClocks()
         self._runs = Runs()
         self._status = StatusMaker(self._table, self._files)
+        self._turned_away: dict[NodeId, Member] = {}
+        """Outdated nodes that count as dead, as gossip really sees them."""
         self._listing: set[Root] = set()
         """Files whose blocks the store is being asked for."""
         self._unlisted: set[Root] = set()
@@ -295,6 +298,19 @@ class Engine:
         """Machines that, as far as is known here, have not heard yet what a user has decided last about `readers`."""
         return self._catalogue.unaware_of_sharing()
 
+    def ever_met(self) -> Sequence[NodeId]:
+        """Return all nodes that have a record here: this one and forgotten ones too."""
+        return self._catalogue.known()
+
+    @property
+    def active_features(self) -> frozenset[str]:
+        return self._catalogue.features.active
+
+    def lacking_feature(self, feature: str) -> list[str]:
+        """Name the members, online or not, that are not known to support a feature."""
+        members = (each for each in self._all_nodes() if each.activity != DRAINED or self.liveness(each.id) in LIVE)
+        return [info.name for info in members if feature not in self._catalogue.features_of(info.id).supported]
+
     @property
     def is_drained(self) -> bool:
         """Whether this node was to leave, and others have all that it had."""
@@ -349,9 +365,21 @@ class Engine:
             plan_changes=self._plan_changes.all(),
             checking=self._checking(),
             is_settling=now.seconds < self._settled_at,
-            alarm=self.clock_fault(now) or (_LOST if self._files.is_lost else ""),
+            alarm=self._alarm(now),
         )
         return self._status.make(facts)
+
+    def _alarm(self, now: Instant) -> str:
+        if self._catalogue.is_outdated(self.me.id):
+            return f"{TURNED_AWAY[0].upper()}{TURNED_AWAY[1:]}."
+        return self.clock_fault(now) or (_LOST if self._files.is_lost else "")
+
+    def _upgrade_advice(self, info: NodeInfo) -> str:
+        if self._catalogue.is_outdated(info.id):
+            return f"its ralnode {info.version} is too old for this pool: it counts for no copies until you upgrade it"
+        if info.version and self.options.features - self._catalogue.features_of(info.id).supported:
+            return f"it runs ralnode {info.version}: upgrade it to use everything in {self.options.version}"
+        return ""
 
     def _all_nodes(self) -> Sequence[NodeInfo]:
         """As `nodes`, with this node as it is at this moment, and with those that are online though their records do not
@@ -370,7 +398,7 @@ class Engine:
             self.liveness(info.id),
             self._membership.silent_seconds(info.id, now),
             None if repair_at is None else max(0.0, repair_at - now.seconds),
-            warning=self._warning_of(info, now),
+            warning=self._warning_of(info, now) or self._upgrade_advice(info),
         )
 
     def _checking(self) -> Activity | None:
@@ -498,12 +526,28 @@ class Engine:
             if isinstance(output, SendDatagram):
                 effects.append(output)
             elif isinstance(output, MemberChanged):
-                self._member_changed(output.member, now)
-                if output.member.liveness not in LIVE:
-                    effects += self._requests_ended(output.member.id)
+                effects += self._admit(output.member, now)
             elif isinstance(output, VersionHeard):
                 self._version_heard(output.author, output.version, now)
         return effects
+
+    def _admit(self, member: Member, now: Instant) -> list[Effect]:
+        """Take in what gossip says of a member. An outdated one counts as dead, so nothing relies on its copies."""
+        self._turned_away.pop(member.id, None)
+        if member.liveness in LIVE and self._catalogue.is_outdated(member.id):
+            self._turned_away[member.id] = member
+            member = replace(member, liveness=Liveness.DEAD)
+        self._member_changed(member, now)
+        return [] if member.liveness in LIVE else self._requests_ended(member.id)
+
+    def _review_admissions(self, now: Instant) -> list[Effect]:
+        """Turn away the nodes that have become outdated, and admit those that were upgraded."""
+        if not self.active_features:
+            return []
+        is_outdated = self._catalogue.is_outdated
+        changed = [member for member in self._turned_away.values() if not is_outdated(member.id)]
+        changed += [member for member in self.members if member.liveness in LIVE and is_outdated(member.id)]
+        return [effect for member in changed for effect in self._admit(member, now)]
 
     def _member_changed(self, member: Member, now: Instant) -> None:
         before = self._membership.changed(member, now)
@@ -520,6 +564,7 @@ class Engine:
                 self._say(now, "info", f"{member.name} is online")
         elif member.liveness is not Liveness.SUSPECT:
             word = "left the cluster" if member.liveness is Liveness.LEFT else "is offline"
+            word = "is turned away until its ralnode is upgraded" if member.id in self._turned_away else word
             self._say(now, "warning", f"{member.name} {word}")
         self._planning.again(now)
         self._fetch_again = True
@@ -603,7 +648,9 @@ class Engine:
         return effects
 
     def _answer_about_blocks(self, event: ev.SyncRequested, now: Instant) -> bytes:
-        """Raises PeerError for a malformed question."""
+        """Raises PeerError for a malformed question, or one of an outdated node."""
+        if self._catalogue.is_outdated(event.peer):
+            raise PeerError(TURNED_AWAY)
         try:
             question = questions.decode_question(event.body)
         except ValueError as error:
@@ -677,7 +724,7 @@ class Engine:
     def _pull(self, peer: NodeId) -> list[Effect]:
         """Both ask when their tables differ: nobody knows who lacks something."""
         mark = self._marks.get(peer, b"")
-        if peer in self._pulling or not mark or mark == self._files.mark:
+        if peer in self._pulling or not mark or mark == self._files.mark or self._catalogue.is_outdated(peer):
             return []
         self._pulling[peer] = mark
         return [ev.PullNames(self.peer(peer))]
@@ -737,7 +784,7 @@ class Engine:
             self._planning.again(now)
         if merged.own_changed:
             self._announcing.announce_soon(now, 0.0)
-        return []
+        return self._review_admissions(now) if merged.nodes or merged.own_changed else []
 
     # --- files ------------------------------------------------------------------------------------------------------
 
@@ -991,6 +1038,10 @@ class Engine:
         self._announcing.announce_soon(now, 0.0)
         return []
 
+    def _feature_activated(self, event: ev.FeatureActivated, now: Instant) -> list[Effect]:
+        self._say(now, "info", f"the pool now uses the feature {event.feature!r}: older releases can no longer join")
+        return self._catalogue_changed(Merged(self._catalogue.activate(event.feature, now), own_changed=True), now)
+
     def _publish_node(self, now: Instant) -> None:
         self.me = self._described()
         self._announcing.record_done()
@@ -1027,7 +1078,8 @@ class Engine:
         return self._saved() + effects + said
 
     def _planned_infos(self) -> Mapping[NodeId, NodeInfo]:
-        return {info.id: info for info in self._catalogue.node_infos()} | {self.me.id: self.me}
+        infos = (info for info in self._catalogue.node_infos() if not self._catalogue.is_outdated(info.id))
+        return {info.id: info for info in infos} | {self.me.id: self.me}
 
     def _fetch(self, now: Instant) -> list[Effect]:
         """What to get, and what to let go of."""
@@ -1115,6 +1167,7 @@ _HANDLERS: Final[dict[type, Callable[[Engine, Any, Instant], list[Effect]]]] = {
     ev.NodeChanged: Engine._node_changed,
     ev.NodeForgotten: Engine._node_forgotten,
     ev.ReadersChosen: Engine._readers_chosen,
+    ev.FeatureActivated: Engine._feature_activated,
     ev.Stopping: Engine._stopping,
 }
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from ralnode.api import NodeId, Root
+from ralnode.core.features import SUPPORTED
 from ralnode.core.placement import GRACE_LAST_COPY_SECONDS, GRACE_SECONDS
 from ralnode.core.planning import PlanOptions
 from ralnode.core.rounds import RoundOptions
@@ -31,3 +32,4 @@ class EngineOptions:
     node_text: Callable[[NodeId], str] = bytes.hex
     """How people see a node id."""
     root_text: Callable[[Root], str] = bytes.hex
+    features: frozenset[str] = SUPPORTED

@@ -244,6 +244,13 @@ class NodeForgotten:
 
 
 @dataclass(frozen=True, slots=True)
+class FeatureActivated:
+    """A user needs a feature that every member supports."""
+
+    feature: str
+
+
+@dataclass(frozen=True, slots=True)
 class ReadersChosen:
     """A user says who may read the files, on every machine."""
 
@@ -281,6 +288,7 @@ Event: TypeAlias = (
     | NodeChanged
     | NodeForgotten
     | ReadersChosen
+    | FeatureActivated
     | Stopping
 )
 

@@ -16,6 +16,7 @@ from ralnode.api.model import Address, NodeId, NodeInfo, Report
 from ralnode.api.roles import Identity
 from ralnode.core import dagcbor, fields
 from ralnode.core.clock import CLOCK_MAX, unix_ms_of
+from ralnode.core.features import FEATURE_BYTES_MAX, FEATURES_MAX, NO_FEATURES, Features
 
 VERSION: Final = 2
 
@@ -57,6 +58,7 @@ class Record:
     clock: int
     forgotten: tuple[tuple[NodeId, int], ...] = ()
     sharing: Sharing = NOTHING_SAID
+    features: Features = NO_FEATURES
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +166,7 @@ def _pack(record: Record) -> list[Any]:
         ],
         [[node, clock] for node, clock in record.forgotten],
         list(record.sharing),
+        [sorted(names) for names in record.features],
     ]  # fmt: skip
 
 
@@ -203,7 +206,13 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         clock,
         tuple(_read_forgotten(each) for each in fields.array(forgotten, "the forgotten nodes", 0, FORGOTTEN_MAX)),
         _read_sharing(sharing, clock),
+        Features(*map(_read_features, fields.array(items[22], "the features", 2)[:2])) if items[22:] else NO_FEATURES,
     )
+
+
+def _read_features(value: Any) -> frozenset[str]:
+    names = fields.array(value, "the features", 0, FEATURES_MAX)
+    return frozenset(fields.text(name, "a feature", FEATURE_BYTES_MAX) for name in names)
 
 
 def _read_forgotten(value: Any) -> tuple[NodeId, int]:

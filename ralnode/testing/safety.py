@@ -285,7 +285,8 @@ class Safety:
                 if node is other or not node.is_up or not self.world.can_talk(node, other):
                     continue
                 is_known = node.engine.node(other.id) is not None
-                if is_known and node.engine.liveness(other.id) is Liveness.DEAD:
+                is_admitted = node.engine.active_features <= other.engine.options.features
+                if is_known and is_admitted and node.engine.liveness(other.id) is Liveness.DEAD:
                     raise self._violation("S7", node, f"still holds {other.name} for dead")
 
     def check_inert(self, machine: Machine, data: bytes, sender: Address) -> None:

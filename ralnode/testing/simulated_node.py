@@ -100,7 +100,7 @@ class SimulatedNode:
         """Files of which it claims blocks that it lacks."""
         self.lost: set[BlockKey] = set()
         """Found rotten, not yet taken back from what is advertised."""
-        self._options = options
+        self.options = options
         self._known = known
         self._make_planner = planner or world.parts.planner
         self._planner: Planner | None = None
@@ -153,7 +153,7 @@ class SimulatedNode:
             gossip_port=GOSSIP_PORT,
         )
         self.names = SimulatedNames(self, self._rng("names"))
-        self._engine = Engine(info, self.identity, gossip, self._options, self._rng("engine"), self.gossip_address)
+        self._engine = Engine(info, self.identity, gossip, self.options, self._rng("engine"), self.gossip_address)
         self.world.network.attach(self.gossip_address, self._datagram_received)
         self.world.fault()
         names = self.names.names.everything()

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import itertools
 import struct
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Set
 from typing import Final
 
 from ralnode.api import NodeId, Peer, PeerError, RalnodeError, Transport, limits
 from ralnode.core import dagcbor, fields
 from ralnode.core.events import NamesPulled, PullNames
+from ralnode.core.features import TURNED_AWAY
 from ralnode.names.rows import WRITER_BYTES
 from ralnode.node.limits import SYNC_SECONDS_MAX
 from ralnode.node.loop.inbox import Inbox
@@ -18,6 +19,7 @@ from ralnode.node.loop.tasks import Tasks
 from ralnode.node.tree.keeper import Keeper
 
 VERSION: Final = 1
+"""Each active feature raises it by one in requests, so that a node without the feature neither asks nor answers."""
 TYPE_NAMES: Final = 4
 """Beside the types of core/sync.py and core/questions.py."""
 PIECE_BYTES: Final = 4 * limits.MIB
@@ -28,12 +30,12 @@ _SEEN: Final = struct.Struct(f">{WRITER_BYTES}sQ")
 
 
 def is_request(body: bytes) -> bool:
-    return body[1:3] == bytes([VERSION, TYPE_NAMES])
+    return body[2:3] == bytes([TYPE_NAMES])
 
 
-def encode_request(seen: Mapping[bytes, int], number: int = 0, offset: int = 0) -> bytes:
+def encode_request(seen: Mapping[bytes, int], number: int = 0, offset: int = 0, version: int = VERSION) -> bytes:
     packed = b"".join(_SEEN.pack(*each) for each in sorted(seen.items()))
-    return dagcbor.encode([VERSION, TYPE_NAMES, packed, number, offset])
+    return dagcbor.encode([version, TYPE_NAMES, packed, number, offset])
 
 
 def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
@@ -48,7 +50,15 @@ def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
 class Pulling:
     """Asks, for the engine, and answers."""
 
-    def __init__(self, keeper: Keeper, transport: Transport, inbox: Inbox, tasks: Tasks) -> None:
+    def __init__(
+        self,
+        keeper: Keeper,
+        transport: Transport,
+        inbox: Inbox,
+        tasks: Tasks,
+        active_features: Callable[[], Set[str]] = frozenset,
+    ) -> None:
+        self._active_features = active_features
         self._keeper = keeper
         self._transport = transport
         self._inbox = inbox
@@ -56,6 +66,10 @@ class Pulling:
         self._numbers = itertools.count(1)
         self._spools: dict[NodeId, tuple[int, bytes]] = {}
         """What is being sent, in more than one piece."""
+
+    @property
+    def _version(self) -> int:
+        return VERSION + len(self._active_features())
 
     def begin(self, effect: PullNames) -> None:
         self._tasks.spawn("names", self._pull(effect.peer))
@@ -73,7 +87,7 @@ class Pulling:
         seen, number, data = await self._keeper.seen(), 0, bytearray()
         while True:
             async with asyncio.timeout(SYNC_SECONDS_MAX):
-                _, _, body = await self._transport.sync(peer, encode_request(seen, number, len(data)))
+                _, _, body = await self._transport.sync(peer, encode_request(seen, number, len(data), self._version))
             try:
                 version, kind, number, total, piece = fields.array(dagcbor.decode(body), "the answer", 5)[:5]
                 if (version, kind) != (VERSION, TYPE_NAMES):
@@ -106,6 +120,9 @@ class Pulling:
             kept, data = self._spools.get(peer, (0, b""))
             if kept != number:
                 raise PeerError("what this request goes on with is not here any more")
+        if body[1] != self._version:  # checked last: a feature may have been activated while the news were read
+            self._spools.pop(peer, None)
+            raise PeerError(TURNED_AWAY if body[1] < self._version else "a feature of the pool is not active here yet")
         piece = data[offset : offset + PIECE_BYTES]
         if offset + len(piece) >= len(data):
             self._spools.pop(peer, None)
