@@ -20,6 +20,11 @@ def machine_mark(node: NodeInfo) -> str:
     return f"{node.id.hex()[:12]}{MARK_END}{node.name}:"
 
 
+def is_same_origin(one: str, other: str) -> bool:
+    """Tell whether two origins are one path on one machine."""
+    return bool(one) and _nameless(one) == _nameless(other)
+
+
 def _nameless(origin: str) -> str:
     """Without the name in its `machine_mark`: a machine may get another one."""
     return re.sub(r"^([0-9a-f]{12}) .*?:/", r"\1:/", origin)
@@ -153,7 +158,7 @@ def _check(writing: Writing, place: Place, before: dict[str, bytes], named: Sequ
         return
     origin = Looking(writing.table).origin(place.path)
     is_same = len(named) == len(before) and all(before.get(name) == file.content.root for name, file in named)
-    if is_same or (origin and _nameless(origin) == _nameless(place.origin)):
+    if is_same or is_same_origin(origin, place.origin):
         return
     whence = f"was added from {origin.partition(MARK_END)[2]}" if origin else "is there already"
     raise OccupiedError(

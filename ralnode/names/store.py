@@ -248,9 +248,9 @@ class Names:
             return []
         name, file_count, size_bytes, copies, priority, born, ended = found
         beside: dict[str, Entry] = {}
-        query = "SELECT shown, size, born, root FROM rows WHERE parent = '' AND name = ? AND shown != name"
-        for shown, size, at, root in self.table.db.execute(query, (name,)):
-            beside[shown] = Entry(shown, size, 1, copies, at, is_folder=False, root=root, priority=priority)
+        query = "SELECT shown, size, born, root, kind FROM rows WHERE parent = '' AND name = ? AND shown != name"
+        for shown, size, at, root, kind in self.table.db.execute(query, (name,)):
+            beside[shown] = Entry(shown, size, 1, copies, at, is_folder=kind == Kind.DAG, root=root, priority=priority)
         gone = self._beside.pop(number, set()) - beside.keys()
         if beside:
             self._beside[number] = set(beside)

@@ -165,8 +165,7 @@ class Writing:
         moved = [*([(new, top)] if top else []), *((new + path[len(old) :], row) for path, row in self.seen_below(old))]
         if not moved:
             raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
-        if entry_of(old) != entry_of(new):
-            self._take_options_along(entry_of(old), entry_of(new))
+        self.take_options_along(top.path if top else old, new)
         self.delete(old)
         for path, row in moved:
             self.put(path, row.content, row.facts, keeps=True)
@@ -268,10 +267,12 @@ class Writing:
                 root for (root,) in self.table.db.execute("SELECT root FROM rows WHERE entry = ?", (entry,)) if root
             )
 
-    def _take_options_along(self, old: str, new: str) -> None:
+    def take_options_along(self, old: str, new: str) -> None:
+        """Give a new top-level name the copies and priority of the path that its files come from."""
+        old, new = entry_of(old), entry_of(new)
         found = self.table.db.execute("SELECT copies, priority FROM entries WHERE name = ?", (old,)).fetchone()
         is_there = self.table.db.execute("SELECT 1 FROM entries WHERE name = ? AND file_count > 0", (new,)).fetchone()
-        if found and not is_there:
+        if found and not is_there and old != new:
             self.set_options(new, found[0], found[1], "")
 
     # --- time -------------------------------------------------------------------------------------------------------

@@ -28,11 +28,13 @@ from ralnode.api import (
     GatewayStatus,
     GaugingGossip,
     Gossip,
+    Health,
     Hint,
     LocalError,
     Metric,
     NodeApi,
     NodeId,
+    NodeInfo,
     PeerService,
     Planner,
     Readers,
@@ -46,7 +48,15 @@ from ralnode.api.quantities import format_size
 from ralnode.compat.node.memo import Memo
 from ralnode.core.border import Border
 from ralnode.core.engine import Engine
-from ralnode.core.events import BlocksGone, NodeChanged, NodeForgotten, PeerHinted, ReadersChosen, Stopping
+from ralnode.core.events import (
+    BlocksGone,
+    FeatureActivated,
+    NodeChanged,
+    NodeForgotten,
+    PeerHinted,
+    ReadersChosen,
+    Stopping,
+)
 from ralnode.core.fields import INT_MAX
 from ralnode.dag.cid import short_keys
 from ralnode.names.adding import Outcome
@@ -111,6 +121,8 @@ from ralnode.node.tree.keys import ProgramKeys
 from ralnode.node.tree.pulling import Pulling
 from ralnode.node.tree.trash import Trash
 from ralnode.node.tree.tree import Tree
+from ralnode.node.upgrade.format1 import Format1Upgrade
+from ralnode.node.upgrade.readd import make_way
 
 T = TypeVar("T")
 
@@ -289,9 +301,14 @@ class Node:
         closing("the transport", self.transport.stop, limits.TRANSPORT_STOP_SECONDS)
         await guarded_start("the transport", self.transport.start(self.peers))
 
+        self._format1 = Format1Upgrade(self.storage, self.data, self.say)
+        await self._format1.load()
         names = await asyncio.to_thread(self._open_names)
         self.keeper = Keeper(names, self.data.path, clock, lambda event: self.core_loop.turn([event]))
         closing("the table of names", self.keeper.close, limits.STORE_STOP_SECONDS)
+        if self._format1.is_due:
+            me = NodeInfo(self.identity.id, self.settings.name, 0)
+            await self._format1.run(names, self.identity, me, self.config.node.sources_dir)
         await self._write_down(self.data.refill_ballast)
         await self.storage.measure()
         self._make_core()
@@ -398,7 +415,7 @@ class Node:
     def _open_names(self) -> Names:
         """Where blocks are, there was a table. Raises LocalError."""
         now_ms, token = clock().unix_ms, secrets.token_bytes(4)
-        lost_ms = now_ms if self.storage.usage().block_count else 0
+        lost_ms = now_ms if self.storage.usage().block_count and not self._format1.is_due else 0
         make = partial(Names.in_folder, self.data.path, self.identity.id, self.settings.name, token, lost_ms)
         try:
             return make()
@@ -425,7 +442,9 @@ class Node:
             self.storage, self.transport, self.dag, self.inbox, self._tasks, self.publishing, self.say, stored,
         )  # fmt: skip
         self.saver = Saver(self.storage, self.say)
-        self.pulling = Pulling(self.keeper, self.transport, self.inbox, self._tasks)
+        self.pulling = Pulling(
+            self.keeper, self.transport, self.inbox, self._tasks, lambda: self.engine.active_features
+        )
         self.effects = Dispatcher(
             saver=self.saver,
             exchanges=self.exchanges,
@@ -501,8 +520,10 @@ class Node:
     def status(self) -> ClusterStatus:
         status = self.engine.status(clock(), self.rates.per_node)
         warning = "; ".join(filter(None, (each.warning() for each in (self.seeder, self.services, self.lists) if each)))
+        advice = "" if status.health in (Health.HEALTHY, Health.FULL) else self._format1.advice(self.engine.ever_met())
         return replace(
             status,
+            sentence=f"{status.sentence} {advice}".rstrip(),
             nodes=tuple(replace(n, warning=n.warning or warning) if n.is_me else n for n in status.nodes),
             gateways=self.open_gateways(),
             check=self.verify_job.state.status,
@@ -562,6 +583,7 @@ class Node:
         self.check_clock()
         try:
             await self.tree.prepare(added.place.path)
+            await make_way(self.tree, added, self.say)
             return await self.publisher.publish(added)
         finally:
             if added.add:
@@ -622,6 +644,21 @@ class Node:
         self.check_clock()
         self.core_loop.turn([ReadersChosen(readers)])
         await self.saver.flush()
+
+    async def require_feature(self, feature: str, purpose: str) -> None:
+        """Activate a feature for the whole pool, durably. Raises RefusedError that names the machines to upgrade."""
+        if feature not in self.engine.active_features:
+            self.check_clock()
+            is_joining = self.settings.known_peers or self.data.hints()
+            if is_joining and len(self.engine.ever_met()) == 1:
+                raise RefusedError(f"{purpose} must wait until this machine has met the others. Nothing was changed")
+            if lacking := self.engine.lacking_feature(feature):
+                raise RefusedError(
+                    f"{purpose} needs a newer ralnode on {', '.join(lacking)}. Nothing was changed. Upgrade it there, or "
+                    "use `ralnode forget` for a machine that is gone for good"
+                )
+            self.core_loop.turn([FeatureActivated(feature)])
+            await self.saver.flush()
 
     async def hint(self, addresses: Sequence[Address]) -> None:
         """Tells the engine, and remembers for the next start, where a peer may listen."""

@@ -22,7 +22,8 @@ from ralnode.node.settings.plugins import load
 class Home:
     """Each machine has its own folder; the second and later ones join the first."""
 
-    def __init__(self, path: Path, plugin_dirs: tuple[Path, ...] = ()) -> None:
+    def __init__(self, path: Path, plugin_dirs: tuple[Path, ...] = (), config: Path | None = None) -> None:
+        self.environ = {"HOME": str(path)} | ({"RALNODE_CONFIG": str(config)} if config else {})
         self.path = path
         self.plugin_dirs = plugin_dirs
         self.code = ""
@@ -47,7 +48,7 @@ class Home:
             "use.gateway": "",
             **flags,
         }
-        config = load_config({"HOME": str(self.path)}, given)
+        config = load_config(self.environ, given)
         node = new_node(config, load(Where({"HOME": str(self.path)}, self.plugin_dirs)), {}, extras)
         task = asyncio.create_task(node.run())
         await asyncio.wait([task, opened], timeout=100, return_when=asyncio.FIRST_COMPLETED)

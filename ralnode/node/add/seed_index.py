@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode.api import Storage
-from ralnode.node.add.model import DIRECTORY
-from ralnode.node.add.tree import scan
+from ralnode.api import NodeInfo, Storage
+from ralnode.names.adding import machine_mark
+from ralnode.node.add.model import DIRECTORY, AddOptions
+from ralnode.node.add.tree import scan, text_of
 
 PREFIX: Final = b"node/seed/"
 
@@ -33,6 +34,9 @@ class Seeded:
     path: str
     """In the pool: not its own name if something else had that."""
 
+    def encode(self) -> bytes:
+        return json.dumps({"signature": self.signature, "path": self.path}).encode()
+
 
 class SeedIndex:
     """Name of an entry -> what was published for it."""
@@ -53,14 +57,16 @@ class SeedIndex:
 
     async def note(self, name: str, seeded: Seeded | None) -> None:
         """Durable on return; None forgets."""
-        document = None
-        if seeded is not None:
-            document = json.dumps({"signature": seeded.signature, "path": seeded.path}).encode()
-        await self._storage.save_state({PREFIX + os.fsencode(name): document})
+        await self._storage.save_state({PREFIX + os.fsencode(name): seeded.encode() if seeded else None})
         if seeded is None:
             self.entries.pop(name, None)
         else:
             self.entries[name] = seeded
+
+
+def origin_of(node: NodeInfo, folder: Path, name: str) -> str:
+    """Return the origin of a watched entry. The same path on another machine is another origin."""
+    return AddOptions(origin=f"{machine_mark(node)}{folder}/{text_of(name)}").place.origin
 
 
 def list_entries(folder: Path) -> list[str]:

@@ -21,12 +21,12 @@ from watchfiles import awatch
 from ralnode.api import BlockKey, Held, OccupiedError, RalnodeError, Source, Storage, with_remark
 from ralnode.core.blocktable import ABSENT
 from ralnode.core.engine import Engine
-from ralnode.names.adding import Outcome, machine_mark
+from ralnode.names.adding import Outcome
 from ralnode.names.rows import NEVER
 from ralnode.node.add import Added, AddOptions
 from ralnode.node.add.ingest import Ingest
 from ralnode.node.add.model import Made
-from ralnode.node.add.seed_index import Look, Seeded, SeedIndex, list_entries, look_at
+from ralnode.node.add.seed_index import Look, Seeded, SeedIndex, list_entries, look_at, origin_of
 from ralnode.node.add.tree import text_of
 from ralnode.node.blocks.index import DagIndex
 from ralnode.node.limits import DELETE_BLOCKS_MAX
@@ -195,7 +195,9 @@ class Seeder:
     async def _add(self, name: str, look: Look) -> None:
         self._failed[name] = look.signature  # until it has worked
         path = self._path_of(name)
-        options = AddOptions(path, link=True, copies=self._copies, origin=self._origin_of(name))
+        options = AddOptions(
+            path, link=True, copies=self._copies, origin=origin_of(self._node.engine.me, self.folder, name)
+        )
         added = await self._node.ingest.add_path(self.folder / name, options)
         try:
             await self._publish(name, added)
@@ -225,10 +227,6 @@ class Seeder:
     def _path_of(self, name: str) -> str:
         seeded = self._book.entries.get(name)
         return seeded.path if seeded is not None else text_of(name)
-
-    def _origin_of(self, name: str) -> str:
-        """Another machine's folder is another place, also where both have the same name and path."""
-        return f"{machine_mark(self._node.engine.me)}{self.folder}/{text_of(name)}"
 
     async def _without_removed(self, added: Added) -> Sequence[Made]:
         """Less what the user has removed or moved away in the pool, and which has not changed since."""

@@ -24,6 +24,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, make_symlink
 from ralnode.dag.profile import V1_2025
 from ralnode.dag.tree import TreeBuilder
+from ralnode.names.adding import NewFile
 from ralnode.names.looking import Looking
 from ralnode.names.rows import Kind, decode_facts, joined
 from ralnode.names.table import BELOW, EVERYWHERE
@@ -150,6 +151,16 @@ def _entries(looking: Looking, path: str, name: str, condition: str) -> list[_En
     query = f"SELECT r.parent, {name}, {_COLUMNS} FROM rows r WHERE {where}"  # noqa: S608 - constants and a number
     rows = looking.table.db.execute(query, {"path": path})
     return [_Entry(*row) for row in rows if path or not joined(row[0], row[1]).startswith(HIDDEN)]
+
+
+def root_of(files: Sequence[NewFile]) -> Root:
+    """Return the CID that a folder of these files would have. Blocks."""
+    entries = [
+        _Entry("", file.path, each.kind, each.root, each.dag_bytes, each.size_bytes, file.facts)
+        for file in files
+        if file.path and (each := file.content)
+    ]
+    return _build("", entries)[0]
 
 
 def _build(path: str, entries: Sequence[_Entry]) -> tuple[Root, list[Block]]:

@@ -78,6 +78,7 @@ def _open(writing: Writing, folder: str, root: Root, files: Sequence[NewFile]) -
     found = writing.table.shown_at(folder)
     if found is None or found.content.root != root:
         return  # somebody else has changed it meanwhile
+    writing.take_options_along(found.path, folder)
     writing.delete(folder)
     for file in files:
         writing.put(joined(folder, file.path) if file.path else folder, file.content, file.facts)

@@ -4,7 +4,7 @@ backup.json       what this is: format, node, cluster's group, when, by which ve
 data/NAME         small files of the data folder: identity.key, cluster.secret, node.json, those of plugins
 ralnode.toml      the configuration file, if there was one
 state             DAG-CBOR [[name, document], …]: what the nodes say of themselves
-names             the table of names, as another node is told of it
+names             the table of names, as another node is told of it; format 1 has its files in `state` instead
 """
 
 from __future__ import annotations
@@ -140,6 +140,8 @@ def _checked(about: dict[str, Any], members: Mapping[str, bytes]) -> Contents:
     for name in files:
         if not NAME.fullmatch(name):
             raise ValueError(f"unexpected member {name[:80]!r}")
+    if about["format"] == 1:
+        about, members = {**about, "file_count": about["source_count"]}, {**members, _NAMES: b""}
     known = {each.name: about[each.name] for each in fields(About)}
     for each in fields(About):
         value = known[each.name]

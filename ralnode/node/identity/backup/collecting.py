@@ -20,6 +20,7 @@ from ralnode.node.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity
 from ralnode.node.identity.offline_store import store_alone
 from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import PluginSet
+from ralnode.node.upgrade.catalogue import read_catalogue
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,14 +60,15 @@ async def collect_offline(config: Config, plugins: PluginSet, environ: Mapping[s
 def _about(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> About:
     catalogue = Catalogue(origin.identity.id, origin.identity)
     catalogue.load(state)
+    old = read_catalogue(state, origin.identity)
     return About(
         node=cid.peer_id(origin.identity.id),
         name=origin.config.node.name,
         group=origin.config.node.group,
         made_unix_ms=time.time_ns() // 1_000_000,
         version=__version__,
-        file_count=file_count(names, time.time_ns() // 1_000_000),
-        node_count=len({origin.identity.id, *(info.id for info in catalogue.node_infos())}),
+        file_count=file_count(names, time.time_ns() // 1_000_000) + len(old.live()),
+        node_count=len({origin.identity.id, *old.nodes, *(info.id for info in catalogue.node_infos())}),
         config_path=str(origin.config.path or ""),
     )
 

@@ -65,7 +65,8 @@ async def restore(
         _write_files(folder, contents)
     async with store_alone(config, plugins, environ) as (_identity, storage):
         await storage.save_state(contents.state)
-    _restore_names(folder, me, config.node.name, contents)
+    if contents.names:  # else the first start upgrades a catalogue of format 1
+        _restore_names(folder, me, config.node.name, contents)
     _give_to_owner(folder)
     copy = str(folder / CONFIG_COPY) if contents.config else ""
     return Restored(str(folder), moved_to, copy, tuple(_warnings(contents, config, folder)))

@@ -1,0 +1,54 @@
+"""The first add under a name that came from data format 1.
+
+That format stored a folder as one CID, and kept both when a name was added twice. Scripts that add a folder every night
+must go on working, and must not replace files that may have come from somewhere else.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from ralnode.api import RefusedError, UnavailableError, numbered_paths, with_remark
+from ralnode.names.adding import is_same_origin
+from ralnode.names.looking import Looking
+from ralnode.names.rows import Kind
+from ralnode.names.writing import Writing
+from ralnode.node.add.model import Added
+from ralnode.node.add.publishing import new_files
+from ralnode.node.tree.folders import root_of
+from ralnode.node.tree.tree import Tree
+from ralnode.node.upgrade.rows import UNKNOWN_ORIGIN
+
+
+async def make_way(tree: Tree, added: Added, log_event: Callable[[str, str], None]) -> None:
+    """Let the add continue the old entry if both have the same origin or content; else rename the old entry."""
+    place = added.place
+    if "/" in place.path or place.replaces or place.keeps_both or not place.origin:
+        return
+    seen, origin = await tree.look(lambda looking: (looking.stat(place.path), looking.origin(place.path)))
+    old = seen.row.content if seen and seen.row else None
+    is_dag = old is not None and old.kind is Kind.DAG
+    is_known = is_dag and is_same_origin(origin, place.origin)
+    if seen is None or not (is_known or origin == UNKNOWN_ORIGIN):
+        return
+    files = await asyncio.to_thread(new_files, added.files)
+    single = files[0].content.root if len(files) == 1 and not files[0].path else b""
+    if is_known or (old is not None and old.root == (single or await asyncio.to_thread(root_of, files))):
+        with suppress(RefusedError, UnavailableError):  # it has names that no row can have, or cannot be listed now
+            if not single:
+                await tree.opening.above(f"{place.path}/")
+            copies, priority = tree.options_at(place.path)
+            await tree.change(lambda writing: writing.set_options(place.path, copies, priority, place.origin))
+            return
+    new = await tree.change(partial(_rename, path=place.path))
+    log_event("info", f"{place.path} was added again; the one from before the upgrade is now called {new}")
+
+
+def _rename(writing: Writing, path: str) -> str:
+    looking = Looking(writing.table)
+    new = next(each for each in numbered_paths(with_remark(path, "before upgrade")) if looking.stat(each) is None)
+    writing.move(path, new)
+    return new

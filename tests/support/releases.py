@@ -1,0 +1,194 @@
+"""Earlier releases, installed from this repository's history, and real nodes that can change their program."""
+
+import fcntl
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from ralnode.api import RalnodeError
+from ralnode.cli.client import NodeClient
+from ralnode.cli.demo.processes import free_ports
+from ralnode.node.identity.join_code import JoinCode
+
+ROOT = Path(__file__).parents[2]
+FORMAT_1, FORMAT_2 = RELEASES = ("5bd0c8b", "636bb0d")
+SOURCE = (sys.executable, "-m", "ralnode")
+CURRENT = (str(Path(os.environ["RALNODE_FROZEN"]).absolute()),) if os.environ.get("RALNODE_FROZEN") else SOURCE
+"""The executable if one was built, else this checkout."""
+
+
+def release(commit):
+    """Return the command of a release, which is installed into the user's cache the first time."""
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ralnode-releases"
+    folder = cache / f"{commit}-{sys.implementation.cache_tag}"
+    cache.mkdir(parents=True, exist_ok=True)
+    with (cache / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not ((folder / "installed").exists() and (folder / "bin/python").exists()):
+            archive = cache / f"{commit}.tar"
+            if subprocess.run(["git", "-C", ROOT, "archive", "--prefix=ralnode/", "-o", archive, commit]).returncode:
+                pytest.skip(f"release {commit} is not in this checkout's history (git fetch --unshallow)")
+            subprocess.run([sys.executable, "-m", "venv", "--clear", folder], check=True)
+            subprocess.run([folder / "bin/python", "-m", "pip", "install", "--quiet", archive], check=True)
+            (folder / "installed").touch()
+    return (str(folder / "bin/ralnode"),)
+
+
+def wait_for(condition, seconds=120, explain=str):
+    """Return the first true result. A node that does not answer yet counts as false."""
+    deadline = time.monotonic() + seconds
+    while time.monotonic() < deadline:
+        with suppress(RalnodeError):
+            if found := condition():
+                return found
+        time.sleep(0.1)
+    raise AssertionError(f"waited {seconds} s in vain. {explain()}")
+
+
+def write_tree(folder, files):
+    for name, content in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(content)
+    return folder
+
+
+def http(url, token="", method="GET", body=None):
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    request = urllib.request.Request(url, body and json.dumps(body).encode(), headers, method=method)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as answer:
+        return json.loads(answer.read() or b"null")
+
+
+class Machine:
+    """A node's folder, ports and configuration, which all stay when its program changes."""
+
+    def __init__(self, folder, code, first, gateway):
+        self.name, self.folder, self.data, self.watched = folder.name, folder, folder / "data", folder / "watched"
+        self.ports, others = free_ports(2)
+        self.gateway_url = f"http://127.0.0.1:{others.page}"
+        self.client = NodeClient([folder / "sock"])
+        self.program, self.process = CURRENT, None
+        self.watched.mkdir(parents=True)
+        lines = [
+            f'[node]\nname = "{self.name}"\ndata_dir = "{self.data}"\nsources_dir = "{self.watched}"',
+            'capacity = "400 MB"\ndisk_floor = "64 MiB"\nrepair_grace = "4s"\nrepair_grace_last_copy = "2s"',
+            f'listen_host = "127.0.0.1"\ntransport_port = {self.ports.transport}',
+            f"gossip_port = {self.ports.gossip}\npage_port = {self.ports.page}",
+            f'join_code = "{code}"' if code else "",
+            f'known_peers = ["127.0.0.1:{first.ports.transport}"]' if first else "",
+            '[use]\ndiscovery = ["static"]',
+            f'gateway = ["{gateway}"]\n[gateway.{gateway}]\nport = {others.page}' if gateway else "gateway = []",
+        ]
+        self.config = folder / "ralnode.toml"
+        self.config.touch(0o600)
+        self.config.write_text("\n".join(lines) + "\n")
+
+    def _invocation(self, *arguments):
+        command = [*self.program, "--config", self.config, "--socket", self.folder / "sock", *arguments]
+        return {"args": command, "cwd": self.folder, "env": {"HOME": str(self.folder), "PATH": os.environ["PATH"]}}
+
+    def start(self, program=CURRENT):
+        self.program = program
+        with (self.folder / "log").open("ab") as log:
+            self.process = subprocess.Popen(**self._invocation("run"), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        wait_for(lambda: self.process.poll() is not None or self.status(), explain=self.log)
+        assert self.is_running, self.log()
+        return self
+
+    @property
+    def is_running(self):
+        return self.process is not None and self.process.poll() is None
+
+    def stop(self):
+        self.process.terminate()
+        assert self.process.wait(60) == 0, self.log()
+
+    def kill(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+
+    def log(self):
+        return (self.folder / "log").read_text()
+
+    def attempt(self, *arguments, stdin=b""):
+        return subprocess.run(**self._invocation(*arguments), input=stdin, capture_output=True, timeout=150)
+
+    def run(self, *arguments, stdin=b""):
+        done = self.attempt(*arguments, stdin=stdin)
+        assert done.returncode == 0, (self.name, arguments, done.stdout, done.stderr)
+        return done.stdout
+
+    def json(self, *arguments):
+        return json.loads(self.run("--json", *arguments))
+
+    def status(self):
+        return self.client.command("status")
+
+    def entries(self):
+        status = self.status()
+        return status["entries"] if "entries" in status else status["sources"]
+
+    def names(self):
+        return sorted(entry["name"] for entry in self.entries())
+
+    def add(self, name, content, *flags):
+        """Add a file, or a folder if `content` is a dictionary."""
+        files = (
+            {f"{name}/{key}": data for key, data in content.items()} if isinstance(content, dict) else {name: content}
+        )
+        return self.run("add", write_tree(self.folder / "in", files) / name, *flags)
+
+    def read(self, name):
+        """Return a file's bytes, or a folder as a dictionary."""
+        with tempfile.TemporaryDirectory(dir=self.folder) as folder:
+            out = Path(folder) / "out"
+            self.run("get", name, "-o", out)
+            if out.is_file():
+                return out.read_bytes()
+            return {str(file.relative_to(out)): file.read_bytes() for file in out.rglob("*") if file.is_file()}
+
+
+class Pool:
+    """Machines on loopback, as a context manager that leaves no process and no file."""
+
+    def __enter__(self):
+        self._temporary = tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp")  # short, for unix sockets
+        self._code = JoinCode(os.urandom(32)).encode()
+        self.members, self._all = [], []
+        return self
+
+    def __exit__(self, *_):
+        for machine in self._all:
+            machine.kill()
+        self._temporary.cleanup()
+
+    def machine(self, name, *, gateway="", joins=True):
+        first = self.members[0] if joins and self.members else None
+        made = Machine(Path(self._temporary.name) / name, self._code if joins else "", first, gateway)
+        self._all.append(made)
+        self.members += [made] if joins else []
+        return made
+
+    def settle(self, count):
+        """Wait until exactly the running members are online, and each calls this many top-level names safe."""
+        running = [machine for machine in self.members if machine.is_running]
+
+        def is_settled(machine):
+            status = machine.status()
+            online = sum(node["liveness"] == "alive" for node in status["nodes"])
+            found = status["health"], status["plan_agreement"], status["deficit_bytes"], online, len(machine.names())
+            return found == ("healthy", True, 0, len(running), count)
+
+        wait_for(
+            lambda: all(map(is_settled, running)),
+            explain=lambda: "\n".join(f"{m.status()['sentence']} {m.names()}\n{m.log()[-1500:]}" for m in running),
+        )

@@ -1,0 +1,163 @@
+"""Data folders and backups that the releases really wrote open whole."""
+
+import itertools
+import json
+import signal
+import sqlite3
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from home_nodes import Home, whole
+from release_data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
+from releases import FORMAT_1, FORMAT_2, RELEASES, http, wait_for
+
+from ralnode.api import LocalError
+from ralnode_ui_web.accounts import Accounts
+
+COPIES = {
+    FORMAT_1: {"album": 3, "album (": 3, "film.mkv": 3, "notes.txt": 2, "notes (": 2, "paper.pdf": 2},
+    FORMAT_2: {"album": 3, "film.mkv": 3, "notes.txt": 2, "pins": 2},
+}
+
+
+def opened(machine):
+    return Home(machine.folder, config=machine.config).node("data", "400 MB", **{"use.gateway": "pinning"})
+
+
+async def check_all_but_blocks(node, commit, secrets):
+    status = node.status()
+    found = [(entry.name.partition("from attic")[0], entry.copies) for entry in status.entries]
+    assert sorted(found) == sorted(COPIES[commit].items())
+    assert (status.me, node.settings.capacity_bytes) == (secrets["node"], 300_000_000)
+    assert not node.engine.files.is_lost
+    accounts = Accounts(node.data.path)
+    accounts.load()
+    assert await accounts.is_password("admin", PASSWORD)
+    assert accounts.token(secrets["token"]).scopes == ("view",)
+    if commit != FORMAT_1:
+        assert node.program_keys.all()["restic"].secret == secrets["key"]
+
+
+async def check_folder(machine, commit, secrets):
+    async with opened(machine) as node:
+        await check_all_but_blocks(node, commit, secrets)
+        files = {"film.mkv": FILM, "notes.txt": b"second", secrets["cid"]: b"pinned"}
+        files |= {f"album/{name}": content for name, content in NEW_ALBUM.items()}
+        if commit == FORMAT_1:
+            album, notes = (entry for entry in node.status().entries if "(from attic, " in entry.name)
+            assert album.is_folder
+            files |= {notes.name: b"first", **{f"{album.name}/{name}": content for name, content in ALBUM.items()}}
+        else:
+            await node.api.command("undelete", {"path": "gone.txt"})
+            files["gone.txt"] = b"gone" * 100_000
+            _, first = await node.api.tree.versions("notes.txt")
+            assert first.size_bytes == len(b"first")
+        assert {name: await whole(node, name) for name in files} == files
+        assert not await node.storage.load_state(b"catalogue/record/")
+    with closing(sqlite3.connect(machine.data / "pins.sqlite")) as pins:
+        assert pins.execute("SELECT name, state FROM pins").fetchall() == [("paper.pdf", "pinned")]
+
+
+@pytest.mark.parametrize("commit", RELEASES)
+async def test_a_released_data_folder_opens_whole_without_hashing_its_blocks(pool, commit, caplog):
+    machine = pool.machine("attic", gateway="pinning", joins=False)
+    await check_folder(machine, commit, unpack(commit, machine))
+    assert "read again" not in caplog.text
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("commit", RELEASES)
+async def test_an_upgrade_may_be_killed_before_any_commit(pool, commit):
+    for step in itertools.count(1):
+        machine = pool.machine(f"m{step}", gateway="pinning", joins=False)
+        secrets = unpack(commit, machine)
+        machine.program = (sys.executable, Path(__file__).with_name("killed_start.py"), str(step))
+        done = machine.attempt("run")
+        assert done.returncode in (0, -signal.SIGKILL), done.stderr
+        await check_folder(machine, commit, secrets)
+        if done.returncode == 0:
+            break
+    assert step > 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("commit", RELEASES)
+@pytest.mark.parametrize("arguments", [("backup.tar",), ("backup.sealed", "--passphrase-file", "passphrase")])
+async def test_a_released_backup_is_restored(pool, commit, arguments):
+    machine = pool.machine("attic", gateway="pinning", joins=False)
+    secrets = unpack(commit, machine)
+    machine.data.rename(machine.folder / "dead")
+    machine.run("restore", *arguments)
+    async with opened(machine) as node:
+        await check_all_but_blocks(node, commit, secrets)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("arguments", [("rebuild-index",), ("backup", "--data", "data", "-o", "new.tar")])
+async def test_an_offline_command_may_come_before_the_first_start(pool, arguments):
+    machine = pool.machine("attic", gateway="pinning", joins=False)
+    secrets = unpack(FORMAT_1, machine)
+    machine.run(*arguments)
+    await check_folder(machine, FORMAT_1, secrets)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("commit", RELEASES)
+def test_a_released_pin_takes_its_file_along_when_it_is_removed(pool, commit):
+    machine = pool.machine("attic", gateway="pinning", joins=False)
+    secrets = unpack(commit, machine)
+    pins = f"{machine.start().gateway_url}/pins"
+    (pin,) = http(pins, secrets["pinning"])["results"]
+    http(f"{pins}/{pin['requestid']}", secrets["pinning"], "DELETE")
+    assert not any(each["file_count"] for each in machine.entries() if each["name"] in ("pins", "paper.pdf"))
+    http(pins, secrets["pinning"], "POST", {"cid": secrets["cid"]})
+    wait_for(lambda: http(pins, secrets["pinning"])["count"] == 1)
+
+
+@pytest.mark.slow
+def test_a_nightly_add_goes_on_after_format_1_and_replaces_nothing_of_unknown_origin(pool):
+    machine = pool.machine("attic", gateway="pinning", joins=False)
+    unpack(FORMAT_1, machine)
+    before = machine.start().names()
+    machine.add("album", NEW_ALBUM)
+    machine.add("album", {"b.jpg": b"b"})
+    machine.add("notes.txt", b"third")
+    machine.add("notes.txt", b"fourth")
+    assert machine.names() == sorted([*before, "notes (before upgrade).txt"])
+    assert machine.read("notes (before upgrade).txt") == b"second"
+    assert machine.read("album") == {**NEW_ALBUM, "b.jpg": b"b"}
+    older = next(name for name in before if name.startswith("album ("))
+    machine.run("rm", f"{older}/empty", "--yes")
+    assert next(each["copies"] for each in machine.entries() if each["name"] == older) == 3
+
+
+@pytest.mark.parametrize(
+    ("file", "statement"),
+    [
+        ("node.json", ""),
+        ("names.db", "PRAGMA user_version = 99"),
+        ("index.db", "UPDATE meta SET value = 99 WHERE name = 'schema'"),
+    ],
+)
+async def test_data_of_a_newer_release_is_refused_untouched(pool, file, statement):
+    machine = pool.machine("attic", gateway="pinning", joins=False)
+    unpack(FORMAT_2, machine)
+    if statement:
+        with closing(sqlite3.connect(machine.data / file, isolation_level=None)) as db:
+            db.execute(statement)
+    else:
+        (machine.data / file).write_text(json.dumps({"format": 99}))
+
+    def contents():
+        files = (each for each in machine.data.rglob("*") if each.is_file() and not each.name.endswith("-shm"))
+        startup = ("lock", "boot.json", "reserve") if file == "index.db" else ()  # only its plugin knows that file
+        return {each: each.read_bytes() for each in files if each.name not in startup}
+
+    before = contents()
+    with pytest.raises(LocalError, match=r"newer ralnode.*Nothing was changed"):
+        async with opened(machine):
+            pass
+    assert contents() == before

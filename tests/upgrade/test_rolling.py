@@ -1,0 +1,114 @@
+"""Pools of real earlier releases are upgraded, and every byte compares equal."""
+
+import itertools
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+from releases import FORMAT_1, FORMAT_2, release, wait_for, write_tree
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+NAMES = ("attic", "cellar", "desk")
+
+
+def noise(seed, size=3_500_000):
+    return random.Random(seed).randbytes(size)
+
+
+def compare(machines, files):
+    for machine in machines:
+        assert machine.names() == sorted(files)
+        assert [name for name, content in files.items() if machine.read(name) != content] == []
+
+
+@contextmanager
+def traffic(machines, files):
+    """Keep writing and reading through each of these machines, until all have done both and the block has ended."""
+    done = threading.Event()
+
+    def work():
+        for count, machine in enumerate(itertools.cycle(machines)):
+            if done.is_set() and count >= len(machines):
+                return
+            name = f"{len(files['new'])}.bin"
+            machine.add(name, noise(name, 1_200_000), "--to", "new")
+            files["new"][name] = noise(name, 1_200_000)
+            assert machine.read("film") == files["film"]
+
+    with ThreadPoolExecutor(1) as thread:
+        running = thread.submit(work)
+        try:
+            yield
+        finally:
+            done.set()
+        running.result()
+
+
+def test_a_pool_is_upgraded_one_node_at_a_time_while_it_writes_reads_and_repairs(pool):
+    old = release(FORMAT_2)
+    attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
+    files = {"film": noise(1, 20_000_000), "photos": {"a.jpg": noise(2)}, "new": {}}
+    attic.add("film", files["film"])
+    write_tree(cellar.watched / "photos", files["photos"])
+    pool.settle(2)
+    for machine in machines:
+        others = [each for each in machines if each is not machine]
+        with traffic(others, files):
+            machine.stop()
+            machine.start()
+        pool.settle(3)
+        if machine is attic:  # an old and a new node repair from each other, until each has everything
+            desk.kill()
+            pool.settle(3)
+            for alone, other in ((attic, cellar), (cellar, attic)):
+                other.kill()
+                compare([alone], files)
+                other.start(other.program)
+            desk.start(old)
+            pool.settle(3)
+    compare(machines, files)
+    assert len(cellar.json("log", "photos")["versions"]) == 1, "the watched folder was not added again"
+    desk.stop()
+    desk.start(old)  # there is a way back while no feature is active
+    pool.settle(3)
+    compare([desk], files)
+
+
+def test_a_stopped_pool_of_format_1_ends_with_each_file_once(pool):
+    old = release(FORMAT_1)
+    attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
+    photos = {"a.jpg": noise(2), "2025/b.jpg": noise(3)}
+    write_tree(attic.folder / "photos", photos).rename(attic.watched / "photos")
+    attic.add("film", noise(1, 20_000_000))
+    cellar.add("plan", b"of cellar")
+    desk.add("plan", b"of desk")
+    desk.add("removed before", b"1")
+    desk.add("removed after", b"2")
+    pool.settle(6)
+    desk.stop()
+    attic.run("rm", "removed before", "--yes")
+    attic.add("late", noise(4))
+    pool.settle(6)
+    attic.stop()
+    cellar.kill()
+
+    desk.start(old).add("only desk knows", noise(5))
+    assert "Not seen since the upgrade: cellar and desk" in attic.start().status()["sentence"]
+    attic.run("rm", "removed after", "--yes")
+    attic.run("mv", "film", "movie")
+    cellar.start()
+    desk.stop()
+    desk.start()
+    pool.settle(6)
+
+    (older,) = (name for name in desk.names() if name.startswith("plan (from cellar, "))
+    files = {"movie": noise(1, 20_000_000), "photos": photos, "plan": b"of desk", older: b"of cellar"}
+    compare(machines, files | {"late": noise(4), "only desk knows": noise(5)})
+    assert next(each["root"] for each in attic.entries() if each["name"] == "photos"), "it still has its CID"
+    (attic.watched / "photos/a.jpg").unlink()
+    write_tree(attic.watched / "photos", {"c.jpg": b"c"})
+    wait_for(lambda: any(each["file_count"] == 3 for each in desk.entries()), explain=attic.log)
+    pool.settle(6)
+    assert desk.read("photos") == {**photos, "c.jpg": b"c"}
