@@ -69,7 +69,8 @@ class PoolMount:
     def prepare(self) -> None:
         """Makes the folder if there is none. Raises RefusedError, LocalError."""
         try:
-            self._folder.mkdir(parents=True, exist_ok=True)
+            with suppress(FileExistsError):  # since Python 3.14, exist_ok hides the error of a dead mount
+                self._folder.mkdir(parents=True)
             is_empty = next(self._folder.iterdir(), None) is None
         except OSError as error:
             if error.errno != errno.ENOTCONN:
