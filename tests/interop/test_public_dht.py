@@ -25,6 +25,12 @@ announce = ["/ip4/10.77.0.1/tcp/4002"]
 pytestmark = pytest.mark.timeout(300)
 
 
+def is_dialled_by_us(kubo: StockKubo) -> bool:
+    """Ignore connections that Kubo made: it may dial back after our question, and keeps that connection."""
+    lines = kubo("swarm", "peers", "--direction").decode().splitlines()
+    return any("/10.77.0.1/" in line and not line.endswith("outbound") for line in lines)
+
+
 def test_a_kubo_that_has_never_met_us_finds_a_file_and_we_find_its(tmp_path: Path) -> None:
     program = tool("ipfs")
     try:
@@ -65,7 +71,7 @@ def test_a_kubo_that_has_never_met_us_finds_a_file_and_we_find_its(tmp_path: Pat
         cid = json.loads(ralnode("ls", "--json"))["entries"][0]["root"]
         reader = kubos[-1]
         lan.until(lambda: reader("routing", "findprovs", "-n", "1", cid).strip(), 100, "the file to be provided")
-        lan.until(lambda: not any("10.77.0.1/" in peer for peer in reader.peers()), 30, "us to leave the DHT's servers")
+        lan.until(lambda: not any(map(is_dialled_by_us, kubos)), 30, "us to leave the DHT's servers")
         assert reader("cat", cid) == ours.read_bytes()
 
         theirs = tmp_path / "theirs"
