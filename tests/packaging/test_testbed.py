@@ -26,7 +26,7 @@ TESTBED = ROOT / "packaging/testbed"
 NOBODY = 65534
 SECONDS_MAX = 150
 
-pytestmark = pytest.mark.timeout(180)  # starts real nodes; a quiet machine needs a twentieth
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]  # starts real nodes; a quiet machine needs a twentieth
 
 
 @pytest.fixture(scope="module")
@@ -92,9 +92,8 @@ def test_a_plain_user_plays_with_two_nodes_and_nothing_is_left(permitted: None, 
         start 2
         heal
         settle
-        exec 2 ralnode ls
-        settle
         status
+        exec 2 ralnode ls
         quit
         status
     """

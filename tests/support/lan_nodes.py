@@ -195,8 +195,14 @@ class LanNodes:
         names = {node.name for node in running}
         statuses = [node.status() for node in running]
         return all(status is not None and _is_whole(status, names, entry_count) for status in statuses) and (
-            len({status["plan_digest"] for status in statuses if status}) == 1
+            len({(status["plan_digest"], _starts(status, names)) for status in statuses if status}) == 1
         )
+
+
+def _starts(status: Mapping[str, Any], names: set[str]) -> frozenset[tuple[str, int]]:
+    """Tell which run of each node the status is about. Just after a restart, a peer may still judge by the report of
+    the previous run, and goes back to "checking" when the new run's first record arrives."""
+    return frozenset((node["name"], node["started_unix_ms"]) for node in status["nodes"] if node["name"] in names)
 
 
 def live_names(status: Mapping[str, Any]) -> set[str]:
