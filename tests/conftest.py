@@ -1,10 +1,16 @@
-"""Ends every run with the count of skipped tests and why each was skipped. No example of hypothesis is judged by its time."""
+"""Settings for every run: which folders are slow, the order of files, a private network, and the summary of skips."""
 
 import signal
 from collections import Counter
+from pathlib import Path
 from typing import Any
 
+import private_network
+import pytest
 from hypothesis import HealthCheck, settings
+
+TESTS = Path(__file__).parent
+SLOW_FOLDERS = ("browser", "cluster", "frozen", "fuzz", "interop", "net")
 
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("any machine")
@@ -12,6 +18,32 @@ if (
     signal.getsignal(signal.SIGINT) is signal.SIG_IGN
 ):  # in the background of a script; every program started here would inherit it
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--private-network", action="store_true", help="give each test process its own network (root)")
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    if not session.config.getoption("--private-network"):
+        return
+    if not private_network.is_permitted():
+        print("no private network without root and iproute2: the tests share this machine's")
+    elif not session.config.pluginmanager.has_plugin("dsession"):  # xdist's controller runs no tests
+        private_network.enter()
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.path.relative_to(TESTS).parts[0] in SLOW_FOLDERS:
+        item.add_marker(pytest.mark.slow)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Hand files with slow tests to parallel workers first, so that none of them runs alone at the end."""
+    if hasattr(config, "workerinput"):
+        slow_files = {item.path for item in items if item.get_closest_marker("slow")}
+        items.sort(key=lambda item: item.path not in slow_files)
 
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:

@@ -77,7 +77,9 @@ FROZEN = [str(Path(os.environ["RALNODE_FROZEN"]).absolute())] if os.environ.get(
 PROGRAMS = {"source": SOURCE, **({"frozen": FROZEN} if FROZEN else {})}
 
 
-@pytest.fixture(scope="session", params=list(PROGRAMS))
+@pytest.fixture(
+    scope="session", params=["source", *([pytest.param("frozen", marks=pytest.mark.slow)] if FROZEN else [])]
+)
 def program(request: pytest.FixtureRequest) -> list[str]:
     return PROGRAMS[request.param]
 

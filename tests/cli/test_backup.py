@@ -15,6 +15,8 @@ from ralnode.testing.content import content
 
 SMALL = ["--capacity", "300MB"]
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def pair(new_node: Callable[..., object]):

@@ -5,12 +5,16 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 CARELESS = """
 from ralnode.api import Address
 from ralnode.cli.main import entry
 Address.check_host = lambda self: None
 entry()
 """
+
+pytestmark = pytest.mark.slow
 
 
 def test_a_node_that_announces_no_host_name_does_no_harm(new_node: Callable[..., Any], tmp_path: Path) -> None:

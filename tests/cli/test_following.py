@@ -3,6 +3,10 @@
 import json
 from typing import Any
 
+import pytest
+
+pytestmark = pytest.mark.slow
+
 
 def test_a_list_is_followed_shown_and_left(node: Any) -> None:
     (node.folder / "letter").write_text("dear Ann")

@@ -15,6 +15,8 @@ from made_dags import Made, file_of, folder_of
 from ralnode.dag import cid as cids
 from ralnode.dag import pb
 
+pytestmark = pytest.mark.slow
+
 
 class FakeKubo:
     """Answers as Kubo 0.43 does, for what it has."""

@@ -21,6 +21,8 @@ from ralnode.node.identity.join_code import JoinCode
 OPTIONS = ["--listen", "127.0.0.1", "--port", "0", "--gossip-port", "0", "--page-port", "0", "--capacity", "50MB"]
 SECONDS = 100
 
+pytestmark = pytest.mark.slow
+
 
 def log_of(cli, data: Path, read_end: int, write_end: int) -> list[str]:
     """What a node writes to stderr from its start to its end, `write_end` being named as the journal's stream."""

@@ -22,6 +22,8 @@ needs_fuse = pytest.mark.skipif(
     reason="no rclone, no fuse3 or no /dev/fuse on this machine: apt-get install rclone fuse3",
 )
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def folder() -> Iterator[Path]:

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 else:
     Cli = NodeProcess = Any
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def here(node: NodeProcess) -> Cli:

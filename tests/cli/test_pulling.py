@@ -10,6 +10,8 @@ import pytest
 
 from ralnode.dag import cid
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def origin(new_node: Callable[..., Any], tmp_path_factory: pytest.TempPathFactory) -> tuple[Any, str]:

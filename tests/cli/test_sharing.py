@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 if TYPE_CHECKING:
     from tests.cli.conftest import NodeProcess
 else:
     NodeProcess = Any
+
+pytestmark = pytest.mark.slow
 
 
 def readers(node: NodeProcess) -> str:

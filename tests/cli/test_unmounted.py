@@ -30,6 +30,8 @@ wait $! && exit 91
 echo "left: $(ls -A /mnt/disk)" >>second
 """
 
+pytestmark = pytest.mark.slow
+
 
 def can_mount() -> bool:
     asked = ["unshare", "--map-root-user", "--mount", "mount", "-t", "tmpfs", "none", "/mnt"]

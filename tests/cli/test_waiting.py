@@ -6,10 +6,14 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 if TYPE_CHECKING:
     from tests.cli.conftest import NodeProcess
 else:
     NodeProcess = Any
+
+pytestmark = pytest.mark.slow
 
 
 def test_it_returns_when_every_copy_is_made_and_fails_when_one_cannot_be(node: NodeProcess, tmp_path: Path) -> None:

@@ -24,6 +24,8 @@ else:
 
 MIB = 1 << 20
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def here(node: NodeProcess, tmp_path: Path) -> Cli:

@@ -129,6 +129,7 @@ def test_a_purge_deletes_data_only_when_asked() -> None:
     assert text.index('"${RALNODE_PURGE_DATA:-}" = yes') < text.index("rm -rf")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("lintian"), reason="no lintian here: apt-get install lintian")
 @pytest.mark.timeout(240)
 def test_lintian_finds_no_error() -> None:

@@ -14,6 +14,8 @@ from ralnode.testing.world import Parts
 FIFTY = 50
 ON_DEMAND = int(os.environ.get("RALNODE_SIM_NODES", "0"))
 
+pytestmark = pytest.mark.slow
+
 
 def live_through_a_death(count: int, parts: Parts) -> Cluster:
     """Nodes of four sizes meet, share two sources, lose two of theirs, one of them with its disk, and repair."""

@@ -55,6 +55,7 @@ def test_seeds_that_failed_once_hold(seed: int, parts: Parts) -> None:
     play(seed, parts)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", FIXED)
 def test_fixed_seeds_hold(seed: int, parts: Parts) -> None:
     play(seed, parts)

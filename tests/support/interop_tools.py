@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-CHECKOUT = Path(__file__).resolve().parents[2]
-TOOLS = Path(os.environ.get("RALNODE_INTEROP", CHECKOUT / ".interop"))
-"""Where packaging/interop puts what it fetches and builds."""
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+TOOLS = Path(os.environ.get("RALNODE_INTEROP") or CACHE / "ralnode-check")
+"""Where packaging/tools.sh puts what it fetches and builds."""
 
 
 def tool(name: str, remedy: str = "`sh packaging/interop` fetches it") -> Path:

@@ -18,6 +18,8 @@ DOCUMENT = dagcbor.encode({
 })  # fmt: skip
 WIDTHS = "[document.documentElement.scrollWidth, window.innerWidth]"
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def browser() -> AsyncIterator[Any]:

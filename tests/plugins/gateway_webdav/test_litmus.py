@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from webdav_drive import SECRET, Drive
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.skipif(not shutil.which("litmus"), reason="no litmus on this machine: apt-get install litmus")
 async def test_litmus_has_nothing_to_say(drive: Drive, tmp_path: Path) -> None:

@@ -39,6 +39,8 @@ ROUNDS_PER_STORE = 10
 KILL_SECONDS_MAX = 0.15
 SCRIPT = Path(__file__).with_name("crash_child.py")
 
+pytestmark = pytest.mark.slow
+
 
 def load_child() -> Any:
     spec = util.spec_from_file_location("crash_child", SCRIPT)

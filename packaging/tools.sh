@@ -1,0 +1,87 @@
+# Sourced by check and interop: installs the outside programs that tests drive. Downloads are kept in $tools, outside the
+# checkout; tests/support/interop_tools.py looks there too. What cannot be had is named, and its tests are skipped.
+# Usage: . packaging/tools.sh; install_tools
+KUBO=0.40.1
+CONFORMANCE=0.13.2
+HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'
+DEBIAN_PACKAGES='
+    acl binutils btrfs-progs ca-certificates chromium curl debootstrap e2fsprogs exfat-fuse exfatprogs fuse3 git iproute2
+    libfaketime lintian litmus mergerfs ntfs-3g rclone restic systemd xfsprogs
+'
+export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"
+tools=${RALNODE_INTEROP:-${XDG_CACHE_HOME:-$HOME/.cache}/ralnode-check}
+mkdir -p "$tools/bin"
+export PATH="$tools/bin:$PATH:/usr/sbin:/sbin"
+
+install_tools() {
+    absent=$(absent_packages)
+    # shellcheck disable=SC2086 # several packages
+    [ -z "$absent" ] || attempt "Debian's$absent" "root and apt-get" from_debian $absent
+    has promtool || attempt promtool "root and apt-get" install_promtool
+    curl --version 2>/dev/null | grep -q ipfs || attempt "a curl that knows ipfs://" micromamba from_conda curl 'curl>=8.4'
+    ipfs version 2>/dev/null | grep -qF "$KUBO" || attempt "Kubo $KUBO" "micromamba or Go" install_kubo
+    has gateway-conformance || attempt "gateway-conformance $CONFORMANCE" Go \
+        from_go gateway-conformance "github.com/ipfs/gateway-conformance@v$CONFORMANCE"
+    [ "$(cat "$tools/helia/.made-from" 2>/dev/null)" = "$HELIA" ] || attempt Helia npm install_helia
+    .venv/bin/python -c 'import atheris' 2>/dev/null || attempt atheris "a wheel for this Python" \
+        .venv/bin/python -m pip install --only-binary :all: 'atheris>=3,<4'
+}
+
+python_of() { # VERSION: prints the path of that Python, from the PATH, pyenv or conda-forge
+    fetched=$tools/conda/python$1/bin/python
+    for candidate in "python$1" "${PYENV_ROOT:-$HOME/.pyenv}/versions/$1".*/bin/python "$fetched"; do
+        "$candidate" -c 'import ensurepip, sqlite3, ssl, sys; print(sys.executable)' 2>/dev/null && return 0
+    done
+    attempt "Python $1" micromamba conda_environment "python$1" "python=$1"
+    [ -x "$fetched" ] && echo "$fetched"
+}
+
+has() { command -v "$1" >/dev/null 2>&1; }
+
+attempt() { # WHAT NEEDS COMMAND...
+    what=$1 needs=$2
+    shift 2
+    echo "installing $what ..." >&2
+    "$@" </dev/null >"$tools/install.log" 2>&1 && return 0
+    echo "cannot install $what (needs $needs); the tests that use it are skipped:" >&2
+    tail -n 4 "$tools/install.log" | sed 's/^/    /' >&2
+}
+
+absent_packages() {
+    for package in $DEBIAN_PACKAGES; do
+        [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || printf ' %s' "$package"
+    done
+}
+
+from_debian() { # PACKAGE...
+    apt-get update -qq &&
+        DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends --no-remove -o DPkg::Lock::Timeout=300 "$@"
+}
+
+conda_environment() { # NAME PACKAGE
+    rm -rf "$tools/conda/$1" && micromamba create --quiet --yes --override-channels -c conda-forge -p "$tools/conda/$1" "$2"
+}
+
+from_conda() { # PROGRAM PACKAGE
+    conda_environment "$1" "$2" && ln -sf "$tools/conda/$1/bin/$1" "$tools/bin/$1"
+}
+
+from_go() ( # PROGRAM MODULE@VERSION: keeps the source in $tools/PROGRAM, because the conformance suite runs from there
+    go mod download "$2" && rm -rf "${tools:?}/$1" "$tools/bin/$1" && cp -r "$(go env GOMODCACHE)/$2" "$tools/$1" &&
+        chmod -R u+w "$tools/$1" && cd "$tools/$1" && go mod download && go build -buildvcs=false -o "$tools/bin/$1" "./cmd/$1"
+)
+
+install_kubo() { from_conda ipfs "kubo=$KUBO" || from_go ipfs "github.com/ipfs/kubo@v$KUBO"; }
+
+install_promtool() (
+    # Debian 12 has it only in the server's package, whose installation would start a server.
+    from_debian promtool && exit 0
+    cd "$tools" && apt-get download prometheus &&
+        dpkg-deb --fsys-tarfile prometheus_*.deb | tar -x --strip-components=2 ./usr/bin/promtool && rm prometheus_*.deb
+)
+
+install_helia() (
+    # shellcheck disable=SC2086 # several packages
+    mkdir -p "$tools/helia" && cd "$tools/helia" && echo '{"private": true}' >package.json &&
+        npm install --no-audit --no-fund $HELIA && echo "$HELIA" >.made-from
+)
