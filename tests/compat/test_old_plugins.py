@@ -177,6 +177,7 @@ async def test_an_old_gateway_gets_the_node_that_it_knew(home: Home) -> None:
         assert gateway.places() == {"album/song": ["a"]}
         assert await gateway.listing("album") == {"song": 5}
         assert [(each.name, each.is_directory) for each in gateway.node.status().sources] == [("album", True)]
+        assert (await gateway.node.command("status", {}))["histogram"] == [0, 1, 0, 0]
         root = gateway.node.sources()[0].root
         assert not gateway.node.was_removed(root)
         await a.api.command("rm", {"path": "album"})

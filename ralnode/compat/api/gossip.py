@@ -10,7 +10,7 @@ from ralnode.api.roles.gossip import GossipOutput, Member, VersionHeard
 
 
 class Versions(NamedTuple):
-    """An author's highest record number, and highest holdings number, which nodes now leave at 0."""
+    """An author's highest record number and highest holdings number. Nodes now give one version for both."""
 
     records: int
     holdings: int
@@ -48,7 +48,7 @@ class GossipAdapter:
         return _converted(self._gossip.exchange_received(data, sender, seen_at, now))
 
     def announce(self, author: NodeId, version: int, now: Instant) -> list[GossipOutput]:
-        return _converted(self._gossip.announce(author, Versions(version, 0), now))
+        return _converted(self._gossip.announce(author, Versions(version, version), now))
 
     def leave(self, now: Instant) -> list[GossipOutput]:
         return _converted(self._gossip.leave(now))
