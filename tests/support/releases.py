@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from private_network import machine_network
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
@@ -37,7 +38,8 @@ def release(commit):
             if subprocess.run(["git", "-C", ROOT, "archive", "--prefix=ralnode/", "-o", archive, commit]).returncode:
                 pytest.skip(f"release {commit} is not in this checkout's history (git fetch --unshallow)")
             subprocess.run([sys.executable, "-m", "venv", "--clear", folder], check=True)
-            subprocess.run([folder / "bin/python", "-m", "pip", "install", "--quiet", archive], check=True)
+            with machine_network():
+                subprocess.run([folder / "bin/python", "-m", "pip", "install", "--quiet", archive], check=True)
             (folder / "installed").touch()
     return (str(folder / "bin/ralnode"),)
 
