@@ -102,7 +102,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
 def test_a_kubo_that_starts_last_is_connected_at_once_and_reads_the_film(home: Home) -> None:
     home.kubo.start()
     assert home.seconds_until_connected(time.monotonic(), 20) < CONNECTED_SECONDS + 1
-    assert home.kubo("cat", home.cid) == home.film.read_bytes()
+    assert home.kubo("cat", "--progress=false", home.cid) == home.film.read_bytes()
 
 
 def test_the_dht_of_the_network_names_the_nodes(home: Home) -> None:
