@@ -30,8 +30,12 @@ class Book:
     async def open(self) -> None:
         await asyncio.to_thread(schema.prepare, self._path)
         self._db = await aiosqlite.connect(database_uri(self._path), uri=True)
-        await self._db.executescript("PRAGMA synchronous = FULL")
-        self.created = await CreatedClock.load(self._db)
+        try:
+            await self._db.executescript("PRAGMA synchronous = FULL")
+            self.created = await CreatedClock.load(self._db)
+        except BaseException:
+            await self._db.close()
+            raise
 
     async def close(self) -> None:
         await self._db.close()

@@ -71,11 +71,15 @@ class Rebuild:
         """Without a journal: if this run is cut short, the next one begins again."""
         schema.make_file(self._new)
         new = sqlite3.connect(self._new, isolation_level=None)
-        new.execute("PRAGMA journal_mode = OFF")
-        new.execute("PRAGMA synchronous = OFF")
-        new.execute("PRAGMA cache_size = -32768")
-        schema.prepare(new, self._new)
-        new.execute("BEGIN IMMEDIATE")
+        try:
+            new.execute("PRAGMA journal_mode = OFF")
+            new.execute("PRAGMA synchronous = OFF")
+            new.execute("PRAGMA cache_size = -32768")
+            schema.prepare(new, self._new)
+            new.execute("BEGIN IMMEDIATE")
+        except BaseException:
+            new.close()
+            raise
         return new
 
     # --- what the old index knew

@@ -56,7 +56,12 @@ class Names:
     @classmethod
     def in_folder(cls, folder: Path, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> Names:
         """Raises LocalError, DamagedError."""
-        return cls(folder / FILE, me, machine, token, lost_ms)
+        table = Table(folder / FILE)
+        try:
+            return cls(table, me, machine, token, lost_ms)
+        except BaseException:
+            table.close()
+            raise
 
     def close(self) -> None:
         self.table.close()

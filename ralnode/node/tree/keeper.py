@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -39,13 +39,16 @@ class Keeper:
         self.change_count = 0
         """Grows whenever the table may have changed, before that is answered."""
         self._names = names
-        self._looking = Looking(Table(folder / FILE, is_reader=True))
+        with ExitStack() as on_failure:
+            on_failure.callback(names.close)
+            self._looking = Looking(on_failure.enter_context(closing(Table(folder / FILE, is_reader=True))))
+            self._telling = Table(folder / FILE, is_reader=True)
+            on_failure.pop_all()
         self._ballast = Ballast(folder)
         self._clock = clock
         self._tell = tell
         self._writer = Workers("names")
         self._reader = Workers("names read")
-        self._telling = Table(folder / FILE, is_reader=True)
         self._teller = Workers("names told")
         self._under_way: set[asyncio.Task[NamesChanged]] = set()
         self._lock = asyncio.Lock()

@@ -1,17 +1,21 @@
 """Changes of the table of names: durable on return, together where they wait together, and each whole or not at all."""
 
 import asyncio
+import sqlite3
 import threading
 import time
+from pathlib import Path
 from typing import Any
 
 import pytest
-from named_files import Machine, MakeMachine
+from named_files import START, Machine, MakeMachine
 
 from ralnode.api import Instant, LocalError, PeerError, RefusedError, UsageError
 from ralnode.core.events import NamesChanged
 from ralnode.names.rows import KEEP_MS
+from ralnode.names.store import Names
 from ralnode.names.writing import Writing
+from ralnode.node.tree.keeper import Keeper
 
 
 async def test_changes_that_wait_for_the_disk_become_durable_together(attic: Machine) -> None:
@@ -135,3 +139,11 @@ async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypa
     await attic.put("book")
     may_end.set()
     assert await telling
+
+
+def test_a_keeper_that_cannot_open_its_readers_closes_the_table(tmp_path: Path) -> None:
+    names = Names.in_folder(tmp_path, bytes(32), "attic", bytes(4))
+    with pytest.raises(LocalError, match="cannot open"):
+        Keeper(names, tmp_path / "gone", lambda: START, print)
+    with pytest.raises(sqlite3.ProgrammingError, match="closed"):
+        names.table.seen()
