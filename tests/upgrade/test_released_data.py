@@ -161,3 +161,16 @@ async def test_data_of_a_newer_release_is_refused_untouched(pool, file, statemen
         async with opened(machine):
             pass
     assert contents() == before
+
+
+async def test_the_file_of_a_damaged_record_keeps_its_blocks_and_is_named_by_cid(pool, caplog):
+    machine = pool.machine("attic", gateway="pinning", joins=False)
+    root = unpack(FORMAT_1, machine)["cid"]
+    with closing(sqlite3.connect(machine.data / "index.db", isolation_level=None)) as db:
+        for name, document in db.execute("SELECT * FROM state").fetchall():
+            db.execute("REPLACE INTO state VALUES(?, ?)", (name, document.replace(b"paper.pdf", b"paper.pdg")))
+    for _start in range(2):
+        async with opened(machine) as node:
+            assert node.engine.files.is_lost, "else blocks of no file are given up"
+            assert await whole(node, root) == b"pinned"
+    assert f"ralnode get {root}" in caplog.text

@@ -22,6 +22,7 @@ from ralnode.names.rows import Content, Kind
 
 _RECORD: Final = b"catalogue/record/"
 _AUTHOR: Final = b"catalogue/author/"
+_SOURCE: Final = b"/source/"
 PREFIXES: Final = (_RECORD, _AUTHOR, b"catalogue/reserved")
 _TYPE_NODE: Final = 1
 
@@ -49,7 +50,8 @@ class OldCatalogue:
     """The record that counts for each root, removals included."""
     known: dict[NodeId, int] = field(default_factory=dict)
     """For each author the number up to which every record was received. Empty unless that is certain for all."""
-    damaged_count: int = 0
+    damaged_roots: list[Root] = field(default_factory=list)
+    """The subjects of damaged source records, taken from their documents' names."""
 
     def live(self) -> list[SourceRecord]:
         """Return the files and folders that were not removed, oldest first."""
@@ -61,25 +63,30 @@ def read_catalogue(documents: Mapping[bytes, bytes], identity: Identity) -> OldC
     """Decode all records. Signatures are checked only for authors whose records do not add up to their stored sum."""
     catalogue = OldCatalogue()
     envelopes = [
-        (name.removeprefix(_RECORD)[:NODE_ID_BYTES], envelope)
+        (name.removeprefix(_RECORD)[:NODE_ID_BYTES], name.removeprefix(_RECORD)[NODE_ID_BYTES:], envelope)
         for name, envelope in documents.items()
         if name.startswith(_RECORD)
     ]
     sums = Counter({name.removeprefix(_AUTHOR): 0 for name in documents if name.startswith(_AUTHOR)})
-    for author, envelope in envelopes:
+    for author, _, envelope in envelopes:
         sums[author] += int.from_bytes(blake2b(envelope, digest_size=16).digest())
     known = {author: _known_number(documents.get(_AUTHOR + author, b""), total) for author, total in sums.items()}
-    for author, envelope in envelopes:
+    highest = dict.fromkeys(known, 0)
+    for author, key, envelope in envelopes:
         try:
             payload, signature = dagcbor.decode(envelope)[:2]
             if not known[author] and not identity.verify(author, signature, SIGNED_PREFIX + payload):
                 raise ValueError("bad signature")
-            _add_record(catalogue, dagcbor.decode(payload))
+            items = dagcbor.decode(payload)
+            _add_record(catalogue, items)
+            highest[author] = max(highest[author], items[3])
         except (ValueError, TypeError, LookupError):
-            catalogue.damaged_count += 1
+            if key.startswith(_SOURCE):
+                catalogue.damaged_roots.append(key.removeprefix(_SOURCE))
     has_gaps = any(record.number > known[record.author] for record in catalogue.sources.values())
-    if all(known.values()) and not has_gaps and not catalogue.damaged_count:
-        catalogue.known = known
+    if all(known.values()) and not has_gaps and not catalogue.damaged_roots:
+        # No sum covers the stored number, and one that is too high would remove the newer files of peers.
+        catalogue.known = {author: min(number, highest[author]) for author, number in known.items()}
     return catalogue
 
 

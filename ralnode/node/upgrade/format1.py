@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -21,6 +22,7 @@ from ralnode.names.merging import batched
 from ralnode.names.rows import NEVER
 from ralnode.names.store import Names
 from ralnode.names.table import FILE
+from ralnode.names.writing import Writing
 from ralnode.node.add import seed_index
 from ralnode.node.add.tree import text_of
 from ralnode.node.identity.data_dir import DataDir
@@ -67,11 +69,13 @@ class Format1Upgrade:
         origins = {root: seed_index.origin_of(me, watched, name) for root, name in entries.items() if watched}
         news = await asyncio.to_thread(as_news, catalogue, me, origins, names.seen())
         await asyncio.to_thread(names.merge, news, NEVER)  # this machine's clock may not be set yet
+        if catalogue.damaged_roots:
+            await asyncio.to_thread(names.change, _mark_as_lost, time.time_ns() // 1_000_000)
         peers = [info for info in catalogue.nodes.values() if info.id != me.id]
         await asyncio.to_thread(self._data.remember_hints, [each for info in peers for each in info.addresses])
         self._members = {_MEMBER + info.id: info.name.encode() for info in peers}
-        await self._save({**seeds, **self._members, _CONVERTED: b"1"})
         self._report(catalogue)
+        await self._save({**seeds, **self._members, _CONVERTED: b"1"})
         await self._delete_documents()
 
     async def _delete_documents(self) -> None:
@@ -90,11 +94,11 @@ class Format1Upgrade:
 
     def _report(self, catalogue: OldCatalogue) -> None:
         self._log_event("info", f"upgraded {len(catalogue.live()):,} files and folders from data format 1")
-        if catalogue.damaged_count:
+        for damaged in catalogue.damaged_roots:
             self._log_event(
                 "error",
-                f"{catalogue.damaged_count:,} records of the old catalogue are damaged: their files come back from "
-                "another machine, or from a backup",
+                "a record of the old catalogue is damaged. Its file comes back from any machine that knows it. If there "
+                f"is none, save it within 30 days and add it again: ralnode get {cid.to_text(damaged)}",
             )
         for record in catalogue.live():
             if not cid.is_hash(record.content.root):
@@ -104,6 +108,11 @@ class Format1Upgrade:
                 )
             elif path_for(record.name) != record.name:
                 self._log_event("warning", f"{record.name!r} is now called {path_for(record.name)!r}")
+
+
+def _mark_as_lost(writing: Writing) -> None:
+    """Keep blocks that belong to no known file, as after the loss of the whole table, until a peer sends its rows."""
+    writing.table.set_value("lost", writing.clock)
 
 
 def _convert_seeds(

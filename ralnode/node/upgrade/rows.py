@@ -26,6 +26,8 @@ from ralnode.node.upgrade.catalogue import OldCatalogue, SourceRecord
 UNKNOWN_ORIGIN: Final = "format1 an earlier release"
 """The origin of upgraded entries: format 1 did not record where a file was added from."""
 _TOKEN: Final = b"fmt1"
+_BACKDATING: Final = 4
+"""Divides the dates of options: they keep their order, and lie in the past even if a clock was decades ahead."""
 
 
 def path_for(name: str) -> str:
@@ -85,5 +87,5 @@ def _options(records: list[SourceRecord], origins: Mapping[Root, str]) -> tuple[
         min(COPIES_MAX, max(record.copies for record in live)),
         max(-PRIORITY_MAX, min(PRIORITY_MAX, max(record.priority for record in live))),
         origin or UNKNOWN_ORIGIN,
-        unix_ms_of(max(record.clock for record in records)) + bool(origin),
+        unix_ms_of(max(record.clock for record in records)) // _BACKDATING + bool(origin),
     )

@@ -1,0 +1,134 @@
+"""Catalogues of data format 1 become rows, also with damaged records, odd names and wrong dates."""
+
+from contextlib import ExitStack, closing
+from hashlib import blake2b, sha256
+
+import pytest
+
+from ralnode.api import NodeInfo
+from ralnode.core import dagcbor
+from ralnode.core.clock import unix_ms_of
+from ralnode.core.records import SIGNED_PREFIX
+from ralnode.names.rows import DAY_MS, NEVER, check_path
+from ralnode.names.store import Names
+from ralnode.names.table import MEMORY
+from ralnode.node.upgrade.catalogue import read_catalogue
+from ralnode.node.upgrade.rows import as_news, path_for
+from ralnode.testing.fake_identity import FakeIdentity
+
+AUTHOR = FakeIdentity("attic")
+SUMMARY = b"catalogue/author/" + AUTHOR.id
+NOW_MS = 1_790_000_000_000
+TICKS_PER_MS = (1 << 40) // unix_ms_of(1 << 40)
+
+
+def root(number):
+    return b"\x01\x55\x12\x20" + sha256(b"%d" % number).digest()
+
+
+def key(number):
+    return b"catalogue/record/" + AUTHOR.id + b"/source/" + root(number)
+
+
+def documents(*names, at_ms=NOW_MS - DAY_MS):
+    """Return the catalogue of a node that has added one file under each name. Records count from 1."""
+    found = {}
+    for number, name in enumerate(names, 1):
+        head = [1, 2, AUTHOR.id, number, (at_ms + number) * TICKS_PER_MS, root(number), name]
+        payload = dagcbor.encode([*head, 1, 1, 1, 0, 0, 2, 0, False, False])
+        found[key(number)] = dagcbor.encode([payload, AUTHOR.sign(SIGNED_PREFIX + payload)])
+    total = sum(int.from_bytes(blake2b(each, digest_size=16).digest()) for each in found.values())
+    return found | {SUMMARY: dagcbor.encode([1, len(names), 0, (total % (1 << 128)).to_bytes(16)])}
+
+
+def flipped(data):
+    """Yield the data with one wrong bit, for each bit."""
+    for bit in range(8 * len(data)):
+        yield (int.from_bytes(data) ^ (1 << bit)).to_bytes(len(data))
+
+
+@pytest.fixture
+def upgrade():
+    def upgraded(machine, state):
+        me = NodeInfo(FakeIdentity(machine).id, machine, 0)
+        names = stack.enter_context(closing(Names(MEMORY, me.id, machine, b"test")))
+        names.merge(as_news(read_catalogue(state, AUTHOR), me, {}, {}), NEVER)
+        return names
+
+    with ExitStack() as stack:
+        yield upgraded
+
+
+def exchange(one, other):
+    for source, target in ((one, other), (other, one)) * 2:
+        target.merge(source.news_for(target.seen()), NOW_MS)
+
+
+def files(names):
+    return {path: row.content.root for path, row in names.looking.everything("")}
+
+
+@pytest.mark.parametrize(
+    ("name", "path"),
+    [
+        ("Grüße/ a .txt", "Grüße/ a .txt"),
+        ("a//./b/", "a/b"),
+        (".", "unnamed"),
+        ("é" * 200, "é" * 127),
+        ("a\u202eb", "a_b"),
+        ("./.ralnode keys/x", "_ralnode keys/x"),
+    ],
+)
+def test_an_odd_name_becomes_a_valid_path(name, path):
+    assert check_path(path_for(name)) == path
+
+
+@pytest.mark.parametrize("names", [["same"] * 30, ["a", "a/b", "a/b/c", "a//b"], ["é" * 200, "é" * 201, "é" * 202]])
+def test_clashing_names_keep_each_file_once(upgrade, names):
+    attic, desk = upgrade("attic", documents(*names)), upgrade("desk", documents(*names[:-1]))
+    exchange(attic, desk)
+    assert files(attic) == files(desk)
+    assert sorted(files(attic).values()) == sorted(root(number + 1) for number in range(len(names)))
+    assert all(map(check_path, files(attic)))
+
+
+def test_any_damage_to_a_record_is_noticed_and_spares_the_others():
+    state = documents("a", "b")
+    for damaged in (b"", state[key(1)][:50], *flipped(state[key(1)])):
+        catalogue = read_catalogue(state | {key(1): damaged}, AUTHOR)
+        assert [record.name for record in catalogue.live()] == ["b"]
+        assert (catalogue.damaged_roots, catalogue.known) == ([root(1)], {})
+
+
+def test_a_damaged_summary_or_node_record_loses_no_file():
+    state, node = documents("a", "b"), b"catalogue/record/" + AUTHOR.id + b"/node"
+    for damage in ({node: b"?"}, *({SUMMARY: each} for each in flipped(state[SUMMARY]))):
+        catalogue = read_catalogue(state | damage, AUTHOR)
+        assert ([record.name for record in catalogue.live()], catalogue.damaged_roots) == (["a", "b"], [])
+
+
+def test_a_wrong_number_in_the_summary_removes_no_file_of_a_peer(upgrade):
+    state = documents("a")
+    version, known, *rest = dagcbor.decode(state[SUMMARY])
+    stale = upgrade("desk", state | {SUMMARY: dagcbor.encode([version, known ^ 16, *rest])})
+    attic = upgrade("attic", documents("a", "b"))
+    exchange(stale, attic)
+    assert files(attic) == files(stale) == {"a": root(1), "b": root(2)}
+
+
+def test_the_file_of_a_damaged_record_comes_back_from_a_peer(upgrade):
+    state = documents("a", "b")
+    attic, desk = upgrade("attic", state | {key(1): b"?"}), upgrade("desk", state)
+    exchange(attic, desk)
+    assert files(attic) == files(desk) == {"a": root(1), "b": root(2)}
+
+
+def test_copies_can_be_changed_for_a_file_that_was_dated_ahead(upgrade):
+    state = documents("a", at_ms=NOW_MS + 4000 * DAY_MS)
+    attic, desk = pool = upgrade("attic", state), upgrade("desk", state)
+    for names in pool:
+        names.tend(0, NOW_MS)
+    exchange(attic, desk)
+    attic.change(lambda writing: writing.set_options("a", 3, 0, ""), NOW_MS)
+    exchange(attic, desk)
+    assert [names.everything().entries["a"].copies for names in pool] == [3, 3]
