@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -49,7 +50,7 @@ def _nodes_of(user: account.User, layout: Layout) -> Iterator[UserNode]:
             start = replace(start, config_file=str(config))
         if configured := read_settings(config).get(("node", "data_dir")):
             folders.insert(0, user.expand(str(configured)))
-        if (folder := find_node(folders, state)) and list(folder.iterdir()):
+        if (folder := find_node(folders, state)) and os.access(folder, os.X_OK):
             yield UserNode(user, folder, start, is_default=True)
     except RalnodeError as error:
         yield UserNode(user, Path(start.data_dir), start, is_default=True, fault=error)

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UnavailableError
+from ralnode.api.ballast import BALLAST_FILES
 from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.limits import MIB
 from ralnode.api.quantities import format_size
@@ -30,9 +31,11 @@ from ralnode.node.identity.data_dir import LOCK_FILE, RESERVE_FILE
 from ralnode.node.identity.identity import KEY_FILE, open_identity, stored_id
 from ralnode.node.identity.move_marker import MoveMarker, locate, read_marker
 from ralnode.node.identity.sparse_copy import copy_sparse, data_bytes
+from ralnode.node.identity.suitability import find_flaw
 
 PENDING_KEY_FILE: Final = "identity.moving"
-_STAYING: Final = frozenset({KEY_FILE, LOCK_FILE, RESERVE_FILE, data_dir_record.FOLDER, "lost+found"})
+_SPARE_FILES: Final = (RESERVE_FILE, *BALLAST_FILES)
+_STAYING: Final = frozenset({KEY_FILE, LOCK_FILE, *_SPARE_FILES, data_dir_record.FOLDER, "lost+found"})
 """Entries that belong to the folder and are not copied."""
 _TEMPORARY_PREFIX: Final = ".ralnode-"
 _MARGIN_BYTES: Final = 16 * MIB
@@ -80,7 +83,7 @@ def move_node(source: Path, target: Path, service: Owner | None = None) -> None:
 
 
 def check_move(source: Path, target: Path) -> None:
-    """Raise RefusedError if `target` is taken or too small for the node in `source`. Both paths are resolved."""
+    """Raise RefusedError if `target` is taken, unsuitable or too small for the node in `source`. Both paths are resolved."""
     if source == target:
         return
     if target.is_relative_to(source) or source.is_relative_to(target):
@@ -90,6 +93,7 @@ def check_move(source: Path, target: Path) -> None:
     disk = next(each for each in (target, *target.parents) if each.exists())
     if disk.stat().st_dev != source.stat().st_dev:
         _check_space(files, target, disk)
+        _check_file_system(target, disk)
 
 
 def check_stopped(folder: Path) -> None:
@@ -133,6 +137,11 @@ def _check_space(files: list[Path], target: Path, disk: Path) -> None:
         )
 
 
+def _check_file_system(target: Path, disk: Path) -> None:
+    if os.access(disk, os.W_OK) and (flaw := find_flaw(disk)):
+        raise RefusedError(f"cannot move the node to {target}: it is {flaw.found}. To fix this, {flaw.remedy}")
+
+
 def _node_id(folder: Path) -> str:
     if marker := read_marker(folder):
         return marker.node
@@ -150,7 +159,8 @@ def _copy_and_commit(source: Path, target: Path, *, is_service: bool) -> None:
         _remove(left)
     _copy_tree(source, target)
     atomic_write(target / PENDING_KEY_FILE, (source / KEY_FILE).read_bytes())
-    (source / RESERVE_FILE).unlink(missing_ok=True)  # room for the marker on a full disk
+    for name in _SPARE_FILES:  # room for the marker on a full disk; the node makes them again
+        (source / name).unlink(missing_ok=True)
     _mark(source, MoveMarker(node, target, is_incoming=False, is_service=is_service))
 
 

@@ -6,6 +6,7 @@ import errno
 import itertools
 import os
 import shutil
+import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -106,7 +107,9 @@ def test_a_move_killed_at_any_point_can_be_finished_undone_or_redirected(
 
 def test_the_old_folder_is_emptied_and_says_where_the_node_went(tmp_path: Path) -> None:
     make_node(tmp_path / "old")
+    (tmp_path / "old/ballast.1").touch()
     move_node(tmp_path / "old", tmp_path / "new")
+    assert not (tmp_path / "new/ballast.1").exists(), "a sparse copy would reserve nothing"
     assert {path.name for path in (tmp_path / "old").iterdir()} == {"identity.key", "lock"}
     with pytest.raises(ConfigError, match=f"has moved to {tmp_path}/new"), DataDir(tmp_path / "old"):
         pass
@@ -128,6 +131,13 @@ def test_holes_stay_holes_and_need_no_room(tmp_path: Path, monkeypatch: pytest.M
     move_node(tmp_path / "old", tmp_path / "new")
     assert contents(tmp_path / "new") == before
     assert (tmp_path / "new/segments/000001.car").stat().st_blocks * 512 < 2 * MIB
+
+
+def test_a_node_is_not_moved_into_memory(tmp_path: Path) -> None:
+    make_node(tmp_path)
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as target, pytest.raises(RefusedError, match="in memory"):
+        move_node(tmp_path, Path(target))
+    assert can_run(tmp_path)
 
 
 def test_a_running_node_is_not_moved(tmp_path: Path) -> None:
