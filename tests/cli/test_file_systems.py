@@ -119,6 +119,8 @@ def test_every_entrance_names_an_unsuitable_file_system(
         assert name in result.out + result.err and remedy in result.out + result.err
         assert not list(data.glob("*"))
 
+    moved = cli("move-data", cli.home / "data", data)
+    assert moved.code == 77 and remedy in moved.err and not list(data.glob("*"))
     shutil.copyfile(cli.home / "data/identity.key", data / "identity.key")
     assert remedy in cli("run", "--config", config).err, "also for a node that was copied there"
 
