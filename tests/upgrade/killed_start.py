@@ -27,4 +27,4 @@ def traced(*arguments, **options):
 sqlite3.connect = traced
 os.fsync = lambda descriptor: step() or fsync(descriptor)
 Notifier.ready = lambda _self: os._exit(0)
-main()
+sys.exit(main())

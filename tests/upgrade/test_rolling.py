@@ -112,3 +112,11 @@ def test_a_stopped_pool_of_format_1_ends_with_each_file_once(pool):
     wait_for(lambda: any(each["file_count"] == 3 for each in desk.entries()), explain=attic.log)
     pool.settle(6)
     assert desk.read("photos") == {**photos, "c.jpg": b"c"}
+
+
+def test_an_unchanged_cidv0_folder_of_format_1_is_not_doubled_when_added_again(pool):
+    attic = pool.machine("attic")
+    attic.start(release(FORMAT_1)).add("photos", {"2025/a.jpg": b"a"}, "--profile", "unixfs-v0-2015")
+    attic.stop()
+    attic.start().run("add", "in/photos", "--profile", "unixfs-v0-2015")
+    compare([attic], {"photos": {"2025/a.jpg": b"a"}})

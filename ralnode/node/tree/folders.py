@@ -22,7 +22,7 @@ from ralnode.core.keysets import distinct, union, within
 from ralnode.core.questions import decode_answer, decode_question, encode_answer
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, make_symlink
-from ralnode.dag.profile import V1_2025
+from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.tree import TreeBuilder
 from ralnode.names.adding import NewFile
 from ralnode.names.looking import Looking
@@ -153,25 +153,25 @@ def _entries(looking: Looking, path: str, name: str, condition: str) -> list[_En
     return [_Entry(*row) for row in rows if path or not joined(row[0], row[1]).startswith(HIDDEN)]
 
 
-def root_of(files: Sequence[NewFile]) -> Root:
+def root_of(files: Sequence[NewFile], profile: Profile) -> Root:
     """Return the CID that a folder of these files would have. Blocks."""
     entries = [
         _Entry("", file.path, each.kind, each.root, each.dag_bytes, each.size_bytes, file.facts)
         for file in files
         if file.path and (each := file.content)
     ]
-    return _build("", entries)[0]
+    return _build("", entries, profile)[0]
 
 
-def _build(path: str, entries: Sequence[_Entry]) -> tuple[Root, list[Block]]:
+def _build(path: str, entries: Sequence[_Entry], profile: Profile = V1_2025) -> tuple[Root, list[Block]]:
     start, blocks = len(path) + 1 if path else 0, list[Block]()
-    builder = TreeBuilder(V1_2025)
+    builder = TreeBuilder(profile)
     parted = [(tuple(joined(entry.parent, entry.name)[start:].encode().split(b"/")), entry) for entry in entries]
     for parts, entry in sorted(parted, key=itemgetter(0)):
         if entry.kind == Kind.FOLDER:
             blocks += builder.add_directory(parts)
         elif entry.kind == Kind.LINK:
-            built, block = make_symlink(V1_2025, decode_facts(entry.facts).target.encode())
+            built, block = make_symlink(profile, decode_facts(entry.facts).target.encode())
             blocks += [block, *builder.add(parts, built)]
         elif entry.root:  # else it was deleted for good
             blocks += builder.add(parts, Built(entry.root, entry.dag_bytes, entry.size_bytes))

@@ -7,12 +7,13 @@ must go on working, and must not replace files that may have come from somewhere
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from ralnode.api import RefusedError, UnavailableError, numbered_paths, with_remark
-from ralnode.names.adding import is_same_origin
+from ralnode.api import RefusedError, Root, UnavailableError, numbered_paths, with_remark
+from ralnode.dag.profile import PROFILES
+from ralnode.names.adding import NewFile, is_same_origin
 from ralnode.names.looking import Looking
 from ralnode.names.rows import Kind
 from ralnode.names.writing import Writing
@@ -36,7 +37,7 @@ async def make_way(tree: Tree, added: Added, log_event: Callable[[str, str], Non
         return
     files = await asyncio.to_thread(new_files, added.files)
     single = files[0].content.root if len(files) == 1 and not files[0].path else b""
-    if is_known or (old is not None and old.root == (single or await asyncio.to_thread(root_of, files))):
+    if is_known or (old is not None and old.root in ({single} if single else await asyncio.to_thread(_roots, files))):
         with suppress(RefusedError, UnavailableError):  # it has names that no row can have, or cannot be listed now
             if not single:
                 await tree.opening.above(f"{place.path}/")
@@ -45,6 +46,11 @@ async def make_way(tree: Tree, added: Added, log_event: Callable[[str, str], Non
             return
     new = await tree.change(partial(_rename, path=place.path))
     log_event("info", f"{place.path} was added again; the one from before the upgrade is now called {new}")
+
+
+def _roots(files: Sequence[NewFile]) -> set[Root]:
+    """Return the folder's CID under each profile: format 1 did not record which one was used."""
+    return {root_of(files, profile) for profile in PROFILES.values()}
 
 
 def _rename(writing: Writing, path: str) -> str:
