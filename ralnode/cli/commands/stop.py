@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import select
 import time
+from pathlib import Path
 from typing import Annotated, Final
 
 import typer
@@ -69,7 +70,7 @@ def wait_for_end(pid: int, seconds_max: float) -> bool:
         descriptor = os.pidfd_open(pid)
     except ProcessLookupError:
         return True
-    except (AttributeError, OSError):  # not Linux, or a kernel before 5.3
+    except (AttributeError, OSError):  # not Linux, a kernel before 5.3, or a Python built for one
         return _poll(pid, seconds_max)
     try:
         return bool(select.select([descriptor], [], [], seconds_max)[0])
@@ -86,5 +87,16 @@ def _poll(pid: int, seconds_max: float) -> bool:
             return True
         except PermissionError:
             pass  # it is somebody else's, and it is there
+        if _is_zombie(pid):
+            return True
         time.sleep(_LOOK_SECONDS)
     return False
+
+
+def _is_zombie(pid: int) -> bool:
+    """Tell whether all threads of the process have ended, and only its parent has yet to collect it."""
+    try:
+        status = Path(f"/proc/{pid}/status").read_bytes()
+    except OSError:
+        return False
+    return b"\nState:\tZ" in status and b"\nThreads:\t1\n" in status
