@@ -49,6 +49,7 @@ def readable_path(data: bytes, directory: Path) -> Iterator[str]:
             memory.write(data)
             yield f"/proc/self/fd/{memory.fileno()}"
     else:
-        with tempfile.NamedTemporaryFile(prefix=".ralnode-", dir=directory, buffering=0) as file:
+        folder = directory if directory.is_dir() else None  # `doctor` runs before there is a data folder
+        with tempfile.NamedTemporaryFile(prefix=".ralnode-", dir=folder, buffering=0) as file:
             file.write(data)
             yield file.name
