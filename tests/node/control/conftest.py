@@ -451,6 +451,9 @@ class ControlNode:
     def check_clock(self) -> None:
         """It is right."""
 
+    def say(self, level: str, text: str) -> None:
+        """Drop the line: this node keeps no log."""
+
     publish = Node.publish
 
     async def erase(self, path: str) -> None:

@@ -58,7 +58,16 @@ class TestWhole:
     async def test_a_gateway_without_cars_gives_block_by_block_several_at_once(self, origin, store, film) -> None:
         origin.serve(film)
         origin.makes_cars = False
-        origin.before = lambda _handler, _path: time.sleep(0.02) is not None
+        overlapping = threading.Event()
+
+        def wait_for_another_request(key: bytes, data: bytes) -> bytes:
+            if origin.at_once > 1:
+                overlapping.set()
+            if key != film.root:
+                overlapping.wait(5)
+            return data
+
+        origin.twist = wait_for_another_request
         added = await store.pull(origin.url, film.root)
         assert sorted(origin.asked_blocks) == sorted(film.blocks), "each once"
         assert 1 < origin.at_once_max <= 8
