@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
+from typer.core import TyperCommand
 
 from ralnode.cli.arguments import Globals, Line, hoist
 from ralnode.cli.lazy import load
@@ -81,6 +82,13 @@ def build(line: Line) -> typer.Typer:
     return app
 
 
+class _Command(TyperCommand):
+    """Leaves hidden arguments, which have an empty metavar, out of the usage line."""
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        return [piece for piece in super().collect_usage_pieces(ctx) if piece.strip("[].")]
+
+
 def _add(app: typer.Typer, word: CliCommand, *, whole: bool) -> None:
     """Registers a word: its own function or sub-app, or, when it is only to be listed, a placeholder."""
     if not whole:
@@ -92,7 +100,7 @@ def _add(app: typer.Typer, word: CliCommand, *, whole: bool) -> None:
         app.add_typer(module.app, name=word.name, help=text, epilog=EVERYWHERE, rich_help_panel=word.panel)
     else:
         text = unwrapped(module.command)
-        app.command(word.name, help=text, epilog=EVERYWHERE, rich_help_panel=word.panel)(module.command)
+        app.command(word.name, cls=_Command, help=text, epilog=EVERYWHERE, rich_help_panel=word.panel)(module.command)
 
 
 def unwrapped(documented: Callable[..., Any]) -> str:

@@ -27,7 +27,9 @@ def ralnode(tmp_path, monkeypatch, capsys):
 def test_help_hides_them(ralnode, words):
     code, text = ralnode(f"{words} --help")
     assert code == 0
-    assert not re.search(r"leftovers|--qr|--into|--out|--rounds|--sources|new planner|^  list |See also", text, re.M)
+    assert not re.search(
+        r"\[]|leftovers|--qr|--into|--out|--rounds|--sources|new planner|^  list |See also", text, re.M
+    )
 
 
 def test_a_new_planner_plans_for_a_pool_from_a_file(ralnode, tmp_path):

@@ -9,7 +9,7 @@ import typer
 from ralnode.cli.context import global_options
 from ralnode.core.files import HIDDEN
 from ralnode.names.merging import read_news
-from ralnode.names.rows import NEVER, entry_of
+from ralnode.names.rows import NEVER, Kind, entry_of
 from ralnode.node.identity.backup.archive import Contents
 
 
@@ -20,5 +20,7 @@ def backup_keys(ctx: typer.Context, contents: Contents) -> dict[str, int]:
     if not contents.names:
         return {"source_count": contents.about.file_count}
     news = read_news(contents.names, max(contents.about.made_unix_ms, time.time_ns() // 1_000_000))
-    names = {entry_of(row.path) for row, _ in news.rows() if row.ended == NEVER}
-    return {"source_count": sum(not name.startswith(HIDDEN) for name in names)}
+    rows = [row for row, _ in news.rows() if row.ended == NEVER]
+    unmigrated_count = contents.about.file_count - sum(row.content.kind is not Kind.FOLDER for row in rows)
+    names = {entry_of(row.path) for row in rows}
+    return {"source_count": unmigrated_count + sum(not name.startswith(HIDDEN) for name in names)}
