@@ -80,13 +80,14 @@ def command(
         nodes.notes += unreadable_notes(layout)
     if is_json:
         show_json(Installed(program.build, reports, nodes.notes))
-        return
-    if not (reports or nodes.notes):
+    elif not (reports or nodes.notes or nodes.faults):
         typer.echo(f"ralnode {program.version} is already installed by its Debian package; there is nothing to do")
     elif not (dry_run or now or is_packaged):
         typer.echo("to start it now and at every boot: systemctl enable --now ralnode")
-    for note in nodes.notes:
+    for note in () if is_json else nodes.notes:
         typer.echo(f"! {clean(note)}")
+    if nodes.faults:
+        raise LocalError("; ".join(f"{unit} keeps its earlier folders: {why}" for unit, why in nodes.faults.items()))
 
 
 def _plan(layout: Layout, choice: Choice) -> Plan:

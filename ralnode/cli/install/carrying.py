@@ -17,8 +17,8 @@ from ralnode.cli.install.layout import USER, Layout
 from ralnode.cli.install.step import Plan, Step, never
 from ralnode.cli.install.usernodes import UserNode
 from ralnode.cli.install.usersettings import carry_settings
-from ralnode.node.identity.data_dir_record import write_record
-from ralnode.node.identity.identity import KEY_FILE
+from ralnode.node.identity.data_dir_record import DataDirRecord, write_record
+from ralnode.node.identity.identity import KEY_FILE, stored_id
 from ralnode.node.identity.last_start import (
     DEFAULT_SLOT,
     WAITING_SLOT,
@@ -51,12 +51,18 @@ def plan_nodes(layout: Layout, choice: Choice) -> Plan:
     plan = Plan()
     for config in layout.configs:
         unit = layout.unit_of(config)
+        if file := _overriding_drop_in(layout, unit):
+            note = f"{file} changes how {unit} starts, so install moves no node there. For that: ralnode move-data"
+            if config == layout.config and choice.folder:
+                raise RefusedError(note)
+            plan.notes.append(note)
+            continue
         try:
             target, found = _find_service_node(layout, config)
         except (ConfigError, LocalError) as error:
             if config == layout.config and (choice.folder or not layout.state_dir(unit).exists()):
                 raise
-            plan.notes.append(f"the data folder of {unit} was left as it is: {error}")  # and an upgrade goes on
+            plan.faults[unit] = error
             continue
         if config == layout.config and (node := _choose_user_node(layout, found, choice, plan)):
             found = node.folder
@@ -76,7 +82,7 @@ def plan_nodes(layout: Layout, choice: Choice) -> Plan:
 def hold_service(layout: Layout) -> Path | None:
     """Keep a new service from founding a pool until `install` has run, if a user has a node. Returns its folder."""
     nodes, state = usernodes.find_all(layout), layout.state_dir("ralnode")
-    if not nodes or _find_service_node(layout, layout.config)[1]:
+    if not nodes or _overriding_drop_in(layout, "ralnode") or _find_service_node(layout, layout.config)[1]:
         return None
     _record(layout, state, WAITING_SLOT, nodes[0].folder)
     return nodes[0].folder
@@ -90,13 +96,16 @@ def _record(layout: Layout, state: Path, slot: str, data_dir: Path) -> None:
     write_record(file, asdict(LastStart(str(data_dir))))
 
 
+def _overriding_drop_in(layout: Layout, unit: str) -> Path | None:
+    folders = {layout.drop_in_dir(unit), layout.drop_in_dir(re.sub(r"@.*", "@", unit))}
+    files = sorted(file for folder in folders for file in folder.glob("*.conf"))
+    return next((file for file in files if _OVERRIDE.search(file.read_text(errors="replace"))), None)
+
+
 def _find_service_node(layout: Layout, config: Path) -> tuple[Path, Path | None]:
     """Return the folder where a unit's node should be, and the one where it is."""
     unit = layout.unit_of(config)
     state = layout.state_dir(unit)
-    for file in layout.drop_in_dir(unit).glob("*.conf"):
-        if _OVERRIDE.search(file.read_text(errors="replace")):
-            raise ConfigError(f"{file} changes how the node is started. To move it, use ralnode move-data")
     target = state
     if config.exists():  # checked whole: a misspelt data_dir must not move the node back to /var/lib
         target = load_config({"STATE_DIRECTORY": str(state)}, path=config).node.data_dir or state
@@ -170,6 +179,8 @@ def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan
             units.systemctl("stop", unit)
         move_node(source, target, account.owner(layout))
         _record(layout, layout.state_dir(unit), DEFAULT_SLOT, target)
+        if node := stored_id(target):  # its disk may be missing at the very next start
+            DataDirRecord(target, layout.state_dir(unit)).note(node)
 
     what = f"move the node from {source} to {target}"
     if source == target:

@@ -69,6 +69,8 @@ def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: 
     """Write the drop-ins, and restart the units that were `running` if their program or folders have changed."""
     changed = set(nodes.moved)
     for unit, step in datafolder.steps(layout):
+        if unit in nodes.faults:
+            continue
         if not step.is_done():
             changed.add(unit)
         yield step
@@ -85,7 +87,7 @@ def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: 
         has_restarted = is_upgrade and units.show(unit, "ActiveState") == "active"
         if (f"{unit}.service" in running or was_interrupted) and not has_restarted:
             yield Step(f"restart {unit} with its new folders", never, partial(units.restart, unit))
-    if start:
+    if start and "ralnode" not in nodes.faults:
         yield Step("start ralnode.service, now and at every boot", never, units.start_now_and_at_boot)
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import typer
 
+from ralnode.api import RalnodeError
 from ralnode.api.files import atomic_write
 
 
@@ -27,6 +28,8 @@ class Plan:
     steps: list[Step] = field(default_factory=list)
     moved: list[str] = field(default_factory=list)
     """Units whose node the steps move."""
+    faults: dict[str, RalnodeError] = field(default_factory=dict)
+    """Units whose node cannot be found or moved. Their drop-ins stay as they are, while an upgrade goes on."""
     notes: list[str] = field(default_factory=list)
     """For the user, at the end."""
 

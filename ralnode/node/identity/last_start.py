@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from ralnode.api import ConfigError
 from ralnode.node.identity.data_dir_record import FOLDER, TEMPORARY, DataDirRecord, state_folder, write_record
-from ralnode.node.identity.move_marker import is_occupied, locate, move_command
+from ralnode.node.identity.move_marker import is_occupied, locate, move_command, read_marker
 from ralnode.node.settings.config import SYSTEM_DATA_DIR, Config, default_data_dir, usual_files
 
 SERVICE_USER: Final = "ralnode"
@@ -104,7 +104,7 @@ def find_node(folders: Iterable[Path], state: Path) -> Path | None:
 def service_folders(state: Path, guesses: Iterable[Path] = ()) -> list[Path]:
     """List where a service may have its node. `guesses` count only for release 0.1.0, which recorded no starts."""
     if last := read_start(record_path(state, DEFAULT_SLOT)):
-        return [Path(last.data_dir)]
+        return [Path(last.data_dir), *([state] if read_marker(state) else [])]
     waiting = read_start(record_path(state, WAITING_SLOT))
     return [*guesses, *(Path(each.data_dir) for each in all_starts(state) if each != waiting), state]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from ralnode.api import ConfigError, RefusedError, UnavailableError
-from ralnode.cli.install import access
+from ralnode.cli.install import access, datafolder
 from ralnode.cli.install.carrying import Choice, hold_service, plan_nodes
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.placing import placing
@@ -45,11 +45,11 @@ class Machine:
         return node
 
     def install(self, choice: Choice = ANNA, *, steps: int = 99, dry_run: bool = False) -> str:
-        """Carry out at most so many steps, and return the notes."""
+        """Carry out at most so many steps, and return the notes and faults."""
         plan = plan_nodes(self.layout, choice)
         reports = carry_out(placing(self.layout, self._program, plan, start=False), dry_run=dry_run)
         list(zip(range(steps), reports, strict=False))
-        return "\n".join(plan.notes)
+        return "\n".join([*plan.notes, *map(str, plan.faults.values())])
 
     def configure(self, line: str) -> None:
         self.layout.config_dir.mkdir(exist_ok=True)
@@ -112,6 +112,27 @@ def test_the_node_follows_every_change_of_data_dir_but_no_typo(machine: Machine)
         assert machine.service_node() == me
     machine.configure(f'datadir = "{machine.disk}"')
     assert "unknown key" in machine.install()
+    assert stored_id(machine.disk) == me
+    assert datafolder.allowed_folders(machine.layout, "ralnode") == [machine.disk]
+
+
+def test_a_disk_that_is_missing_at_the_first_start_after_a_move_founds_no_pool(machine: Machine) -> None:
+    machine.run_by_hand()
+    machine.install()
+    machine.configure(f'data_dir = "{machine.disk}"')
+    machine.install()
+    machine.disk.rename(machine.disk.with_name("unmounted"))
+    assert "not mounted" in machine.install()
+    with pytest.raises(ConfigError, match="not mounted"):
+        machine.service_node()
+
+
+def test_a_unit_that_names_its_own_data_folder_is_left_alone(machine: Machine) -> None:
+    me = machine.run_by_hand(f'[node]\ndata_dir = "{machine.disk}"')
+    machine.install()
+    machine.configure("")
+    (machine.layout.drop_in_dir("ralnode") / "own.conf").write_text(f"Environment=RALNODE_DATA_DIR={machine.disk}")
+    assert "own.conf" in machine.install()
     assert stored_id(machine.disk) == me
 
 
