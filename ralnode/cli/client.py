@@ -167,17 +167,22 @@ def _answer(connection: HTTPConnection) -> HTTPResponse:
 
 
 def _lines(response: HTTPResponse) -> Iterator[dict[str, Any]]:
+    """Yield the objects of an NDJSON answer. Not by `readline`, which takes a broken stream for a complete one."""
+    rest = b""
     while True:
         try:
-            line = response.readline(LINE_BYTES_MAX)
+            data = response.read1(READ_BYTES)
         except (OSError, HTTPException) as error:
             raise _gone(error) from error
-        if not line:
+        *lines, rest = (rest + (data or b"\n")).split(b"\n")
+        if len(rest) > LINE_BYTES_MAX:
+            raise _gone(ValueError("a line of its answer is too long"))
+        for table in map(_json, filter(None, lines)):
+            if is_error(table):
+                raise error_of(table)
+            yield table
+        if not data:
             return
-        table = _json(line)
-        if is_error(table):
-            raise error_of(table)
-        yield table
 
 
 def _some(response: HTTPResponse) -> bytes:

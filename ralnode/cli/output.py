@@ -32,7 +32,7 @@ def show(ctx: typer.Context, answer: T, human: Callable[[T], RenderableType]) ->
 
 def show_json(answer: Any) -> None:
     """One line, for programs."""
-    typer.echo(json.dumps(to_jsonable(answer), ensure_ascii=False))
+    typer.echo(json.dumps(to_jsonable(answer), ensure_ascii=False).encode("utf-8", "backslashreplace").decode())
 
 
 def console() -> Console:

@@ -367,7 +367,11 @@ class Engine:
             is_settling=now.seconds < self._settled_at,
             alarm=self._alarm(now),
         )
-        return self._status.make(facts)
+        status = self._status.make(facts)
+        if names := sorted(map(self._name, self._turned_away)):
+            advice = f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline."
+            return replace(status, sentence=f"{status.sentence} {advice}")
+        return status
 
     def _alarm(self, now: Instant) -> str:
         if self._catalogue.is_outdated(self.me.id):

@@ -50,7 +50,7 @@ class Answer:
 
     async def line(self, value: Mapping[str, Any]) -> None:
         """One line of NDJSON."""
-        await self.send(json.dumps(value, ensure_ascii=False).encode() + b"\n")
+        await self.send(json.dumps(value, ensure_ascii=False).encode("utf-8", "backslashreplace") + b"\n")
 
     async def end(self, data: bytes = b"") -> None:
         await self._send({"type": "http.response.body", "body": data, "more_body": False})
