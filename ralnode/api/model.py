@@ -142,6 +142,8 @@ class Entry:
     root: Root = b""
     """Of a single file, or of a folder that came by its CID; a CID for others is made when somebody asks."""
     priority: int = 0
+    other_copies: tuple[int, ...] = ()
+    """Other numbers of copies that files or folders in it ask for."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -124,6 +124,12 @@ class EntryStatus:
     changed_unix_ms: int
     root: str = ""
     """CID of a single file, or of a folder that came by its CID."""
+    other_copies: tuple[int, ...] = ()
+    """Other numbers of copies that files or folders in it ask for."""
+
+    @property
+    def most_copies(self) -> int:
+        return max((self.copies, *self.other_copies))
 
     @property
     def needs_attention(self) -> bool:

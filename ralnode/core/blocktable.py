@@ -7,7 +7,7 @@ several files share are one row, with the most copies and the highest priority t
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -194,6 +194,26 @@ class BlockTable:
 
     def leaves_of(self, root: Root) -> Keys:
         return self._files[root].keys
+
+    def freed_by(self, roots: Sequence[Root], node_count: int) -> Rows:
+        """Return the bytes, of all copies, that each of these files frees if they are dropped in this order."""
+        keys = [self._files[root].keys if root in self._files else NO_KEYS for root in roots]
+        rows, _ = self.rows(np.concatenate([NO_KEYS, *keys]))
+        files = np.repeat(np.arange(len(roots)), [len(each) for each in keys])
+        rows, last, counts = np.unique(rows[::-1], return_index=True, return_counts=True)
+        sizes = self._blocks.sizes[rows].astype(np.int64) * np.minimum(self._blocks.copies[rows], min(node_count, 255))
+        return np.bincount(files[::-1][last], sizes * (counts == self._references[rows]), len(roots)).astype(np.int64)
+
+    def only_of(self, rows: Rows, is_chosen: Callable[[Root], bool]) -> npt.NDArray[np.bool_]:
+        """Tell for each of these blocks whether all files that have it are chosen ones."""
+        found = np.zeros(len(rows), bool)
+        if len(rows):
+            numbers, places = np.unique(self._file_of[rows], return_inverse=True)
+            found = np.array([is_chosen(self._roots[number]) for number in numbers.tolist()])[places]
+        if found.any():
+            others = [self.leaves_of(root) for root in self.all_files_with(rows[found]) if not is_chosen(root)]
+            found &= ~within(self._blocks.keys[rows], distinct(np.concatenate([NO_KEYS, *others])))
+        return found
 
     def files_with(self, rows: Rows, limit: int) -> list[Root]:
         """At most `limit` files that have some of these blocks; of a block that several share, one of them."""

@@ -141,7 +141,7 @@ class Engine:
         )
         self._fetcher = Fetcher(self._table, rng)
         self._letting_go = LettingGo(me.id, self._table, rng)
-        self._reports = Reports(self._table)
+        self._reports = Reports(self._table, self._files.is_trash)
         self._room = Room()
         self._interiors = Interiors(rng)
         self._rounds = Rounds(me.id, self._membership, options.rounds, rng)
@@ -798,6 +798,8 @@ class Engine:
         taken = self._files.take(event)
         known = {each.root: each for each in event.blocks}
         self._say_what_changed(before, event, now)
+        for note in event.notes[:_SAID_MAX]:
+            self._say(now, "warning", note)
         for root, found in known.items():
             source = self._files.get(root)
             if source is not None:
@@ -858,13 +860,20 @@ class Engine:
     def _let_unused_go(self) -> list[Effect]:
         """What only files had that are gone: it becomes cache, since another node may know of a file that has it, or is deleted when a
         user has said so. While the interior nodes of a file are missing here, that very file may have these blocks."""
-        if not self._has_dropped or not self.is_listed() or self._files.is_lost:
+        if not self._has_dropped or not self._knows_blocks_in_use() or self._files.is_lost:
             return []
         self._has_dropped = False
         erased = self._table.take_unused(is_erased=True)
         unused = self._table.take_unused(is_erased=False)
         effects: list[Effect] = [self._letting_go.erase(erased)] if len(erased) else []
         return [*effects, self._letting_go.of_no_file(unused)] if len(unused) else effects
+
+    def _knows_blocks_in_use(self) -> bool:
+        """Tell whether every file is listed, apart from trash whose interior nodes no machine that is online has."""
+        if self._listing or not self._interiors.count:
+            return not self._listing
+        unreachable = self._interiors.nowhere() if self._membership.live_others() else self._interiors.wanted()
+        return len(unreachable) == self._interiors.count and all(map(self._files.is_trash, unreachable))
 
     def _copies_listed(self, event: ev.CopiesListed, now: Instant) -> list[Effect]:
         """Whatever was interrupted has left copies of no file. Should the table of names have been lost, the others still have it: until
@@ -875,7 +884,7 @@ class Engine:
             and not self._files.is_lost
             and (not others or any(self._marks.get(node) == self._files.mark for node in others))
         )
-        if not self.is_listed() or not is_whole:
+        if not self._knows_blocks_in_use() or not is_whole:
             self._look_at = now.seconds + _RETRY_SECONDS
             return []
         unused = self._table.of_no_file(event.keys)

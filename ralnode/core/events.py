@@ -111,6 +111,8 @@ class NamesChanged:
     """The table was lost, and has not come back from another node within 30 days: blocks of no file may belong to one until then."""
     blocks: tuple[Listed, ...] = ()
     """Of which of these the blocks are known: of all that was added here."""
+    notes: tuple[str, ...] = ()
+    """Lines for the event log."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-SUPPORTED: Final[frozenset[str]] = frozenset()
+PATH_POLICY: Final = "path policy"
+"""Settings of files and folders (names/policy.py). A node without it would plan other copies, and keep other trash."""
+SUPPORTED: Final = frozenset({PATH_POLICY})
 """By this release. A name is never removed or given another meaning."""
 FEATURES_MAX: Final = 22
 FEATURE_BYTES_MAX: Final = 16

@@ -108,6 +108,11 @@ class Files:
     def get(self, root: Root) -> Source | None:
         return self._by_root.get(root)
 
+    def is_trash(self, root: Root) -> bool:
+        """Tell whether only deleted files and old versions have this content."""
+        source = self._by_root.get(root)
+        return source is not None and not source.entries and root not in self._parts
+
     def all(self) -> Collection[Source]:
         """Also what is only in the trash."""
         return self._by_root.values()

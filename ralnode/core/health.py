@@ -32,6 +32,7 @@ from ralnode.core.blocktable import ABSENT, BlockTable, Rows
 from ralnode.core.files import Files
 from ralnode.core.membership import LIVE
 from ralnode.core.reports import DISK_FULL, Copies
+from ralnode.core.room import storable_bytes
 from ralnode.core.sentence import Outlook, Rescue, sentence
 
 _COPYING_BYTES_PER_SECOND: Final = 10_000
@@ -191,11 +192,12 @@ class StatusMaker:
             is_folder=entry.is_folder,
             changed_unix_ms=entry.changed_unix_ms,
             root=facts.root_text(entry.root) if entry.root else "",
+            other_copies=entry.other_copies,
         )
 
     def _health(self, facts: Facts, away: _Away, entry: Entry, lacking: _Lacking) -> Health:
-        name, copies = entry.name, facts.copies
-        was_whole = self._files.changed_at(name) <= self._whole_turn and entry.copies <= len(self._whole_holders)
+        name, copies, wanted = entry.name, facts.copies, max((entry.copies, *entry.other_copies))
+        was_whole = self._files.changed_at(name) <= self._whole_turn and wanted <= len(self._whole_holders)
         if name in away.unreadable or name in lacking.nowhere:
             return Health.CHECKING if facts.is_settling else Health.UNAVAILABLE
         if facts.checking or (lacking.is_unsure and (was_whole or not copies.is_counted)):
@@ -214,7 +216,7 @@ class StatusMaker:
         if copies.unplaced_bytes:
             is_certain = facts.now.seconds >= (self._lacks_room_since or 0.0) + _CERTAIN_SECONDS
             return Health.NO_ROOM if is_certain else Health.MOVING if was_whole else Health.UNCOPIED
-        return Health.TOO_FEW_MACHINES if entry.copies > len(facts.holders) else Health.HEALTHY
+        return Health.TOO_FEW_MACHINES if wanted > len(facts.holders) else Health.HEALTHY
 
     def _has_lost_nodes(self, facts: Facts) -> bool:
         """Whether nodes that had copies when all was well are dead now, or were forgotten."""
@@ -340,19 +342,13 @@ def _overall(entries: Sequence[EntryStatus], facts: Facts) -> Health:
 
 
 def _storable(facts: Facts, nodes: Sequence[NodeStatus]) -> int:
-    """The most data D for which sum(min(free, D)) >= copies * D: every copy of a block lies on another node. Copies without a
-    place have the first claim on that room."""
+    """Return how much more content fits. Copies without a place have the first claim on the free room."""
     free = [
         max(0, min(shown.free_bytes, node.info.room_bytes - node.info.report.planned_bytes))
         for node, shown in zip(facts.nodes, nodes, strict=True)
         if node.liveness in LIVE and not node.info.draining
     ]
-    low, high = 0, sum(free)
-    while low < high:
-        middle = (low + high + 1) // 2
-        fits = sum(min(each, middle) for each in free) >= facts.default_copies * middle
-        low, high = (middle, high) if fits else (low, middle - 1)
-    return max(0, low - facts.copies.unplaced_bytes)
+    return max(0, storable_bytes(free, facts.default_copies) - facts.copies.unplaced_bytes)
 
 
 def _seconds_left(missing_bytes: int, nodes: Sequence[NodeStatus], bytes_per_second: float) -> float | None:

@@ -6,7 +6,7 @@ that of all blocks: then each copy of each block is on the node that the plan na
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -54,7 +54,8 @@ class Copies:
 class Reports:
     """Makes this node's report, and reads everybody's."""
 
-    def __init__(self, table: BlockTable) -> None:
+    def __init__(self, table: BlockTable, is_trash: Callable[[Root], bool] = lambda _root: False) -> None:
+        self._is_trash = is_trash
         self._table = table
 
     def mine(
@@ -64,13 +65,18 @@ class Reports:
         unreadable: Sequence[Root] = (),
     ) -> Report:
         """`digest`: of the plan in force; `nowhere`: keys of missing blocks that nobody reachable has; `unreadable`: files of which
-        nobody reachable has the interior nodes."""
+        nobody reachable has the interior nodes. Trash that nobody has is left out: no file waits for it."""
         table, figures = self._table, self._table.figures()
-        files = list(unreadable[:FILES_MAX])
+        files = [root for root in unreadable if not self._is_trash(root)][:FILES_MAX]
         nowhere_count = nowhere_files = len(files)
         if figures.missing_count:
             missing = table.missing()
             lost = missing[within(table.blocks.keys[missing], np.asarray(nowhere, np.uint64))]
+            if (is_trash := table.only_of(lost, self._is_trash)).any():
+                missing, lost = np.setdiff1d(missing, lost[is_trash], assume_unique=True), lost[~is_trash]
+                figures = figures._replace(
+                    missing_count=len(missing), missing_bytes=int(table.blocks.sizes[missing].sum())
+                )
             nowhere_count += len(lost)
             files += table.files_with(lost, FILES_MAX - len(files))
             nowhere_files = len(files)

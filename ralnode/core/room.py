@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from ralnode.api import Instant, Usage, limits
@@ -58,3 +59,13 @@ def lacking_bytes(rooms: list[int], block_bytes: int, copy_bytes: int) -> int:
     """How much of `copy_bytes` (all copies of all blocks, which are `block_bytes` without repeats) finds no place: no node keeps a
     block twice."""
     return max(0, copy_bytes - sum(min(room, block_bytes) for room in rooms))
+
+
+def storable_bytes(rooms: Sequence[int], copies: float) -> int:
+    """Return the most content D for which sum(min(room, D)) >= copies * D: each copy of a block needs another node."""
+    low, high = 0, sum(rooms)
+    while low < high:
+        middle = (low + high + 1) // 2
+        fits = sum(min(each, middle) for each in rooms) >= copies * middle
+        low, high = (middle, high) if fits else (low, middle - 1)
+    return low

@@ -68,10 +68,10 @@ def sentence(outlook: Outlook, awaited: Sequence[str] = (), unanswered: Sequence
     if health is Health.MOVING:
         return f"Moving files{_way(outlook)}{_amount(outlook)} All of them keep their copies meanwhile."
     if health in (Health.REPAIRING, Health.UNCOPIED):
-        return _copying(outlook, _named(concerned), max(entry.copies for entry in concerned))
+        return _copying(outlook, _named(concerned), max(entry.most_copies for entry in concerned))
     if outlook.drained:
         return f"Everything on {listed(outlook.drained, 'and')} is safe on other machines. You can switch it off."
-    kinds = {entry.copies for entry in entries}
+    kinds = {copies for entry in entries for copies in (entry.copies, *entry.other_copies)}
     where = _machines(kinds.pop()) if len(kinds) == 1 else "as many machines as you chose"
     whole = "All your files are" if len(entries) > 1 else f"Your {'folder' if entries[0].is_folder else 'file'} is"
     return f"{whole} stored on {where}." + (" There is no room for more." if health is Health.FULL else "")
@@ -99,7 +99,7 @@ def _no_room(outlook: Outlook) -> str:
 
 def _too_few(outlook: Outlook, concerned: Sequence[EntryStatus]) -> str:
     """Nothing can be copied until another machine is on."""
-    count, copies = outlook.machine_count, max(entry.copies for entry in concerned)
+    count, copies = outlook.machine_count, max(entry.most_copies for entry in concerned)
     switch_on = f"Switch on {listed(outlook.offline, 'or')}, or add a machine." if outlook.offline else ""
     if count > 1:
         only = f"Only {count} machines are online: {_named(concerned)} {'has' if len(concerned) == 1 else 'have'}"

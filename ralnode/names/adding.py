@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from ralnode.api import NodeInfo, OccupiedError, RefusedError, numbered_paths
+from ralnode.api.policy import PolicyChange
+from ralnode.core.files import HIDDEN
 from ralnode.names.looking import Looking
 from ralnode.names.rows import Content, Kind, entry_of, joined
 from ralnode.names.writing import Writing
@@ -50,12 +52,15 @@ class Place:
     """From where they are, as `machine_mark` and `/home/ann/photos`."""
     copies: int = 2
     priority: int = 0
+    """Both as they will be in force there. They change no setting."""
     replaces: bool = False
     """Whatever is there; of what came from elsewhere nothing stays."""
     mirrors: bool = False
     """What is there and not among the new files goes into the trash."""
     keeps_both: bool = False
     """Of a single file: it gets a number in its name rather than replace other content."""
+    asked: PolicyChange = field(default_factory=dict)
+    """Settings that the user has given with this write."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +80,8 @@ def add(writing: Writing, files: Sequence[NewFile], place: Place) -> Outcome:
     writing.check_name(path)
     if place.keeps_both:
         path = next(each for each in numbered_paths(path) if _is_free_for(writing, each, files[0]))
+    if path.startswith(HIDDEN) or not ("/" in path or place.asked or writing.policies.along(path)):
+        writing.claim(entry_of(path), place.copies, place.priority)
     before = dict(writing.seen_below(path))
     top = table.shown_at(path)
     if top is not None:
@@ -123,14 +130,19 @@ def add(writing: Writing, files: Sequence[NewFile], place: Place) -> Outcome:
         and bool(place.origin)
         and Looking(writing.table).origin(path) != place.origin
     )
-    origin = "" if "/" in path else place.origin
+    origin = place.origin
     if (named or left) and not place.replaces:  # the same from elsewhere
         origin = Looking(writing.table).origin(path) or origin
     if place.mirrors or is_other:
         for name in left:
             writing.delete(name)
-    if "/" not in path or not writing.has_options(entry_of(path)):
-        writing.set_options(entry_of(path), place.copies, place.priority, origin)
+    if "/" not in path:
+        writing.set_origin(path, origin)
+    if copies := place.asked.get("copies"):  # for every file of this write, whatever its folders had
+        for below, settings in writing.policies.within(path).items():
+            if below != path and settings.get("copies", copies) < copies:
+                writing.set_policy(below, {"copies": None})
+    writing.set_policy(path, place.asked)
     return Outcome(path, new, changed, same, len(left), replaced + (len(left) if place.mirrors or is_other else 0))
 
 

@@ -259,24 +259,9 @@ class Looking:
         for path, rows in found.items():
             there = _together(rows)
             is_folder = any(row.path != path for row in there)
-            size_bytes, until = sum(row.content.size_bytes for row in there), min(row.until for row in there)
+            size_bytes, until = sum(row.content.size_bytes for row in there), min(row.kept_until for row in there)
             gone.append(Deleted(path, is_folder, len(there), size_bytes, rows[0].ended, until))
         return sorted(gone, key=lambda each: each.deleted_ms, reverse=True)[:limit]
-
-    def until_free(self, size_bytes: int, latest_ms: int) -> int:
-        """To what date the clock of the trash must move so that at least so much is kept no longer; 0 if that would be after
-        `latest_ms`."""
-        found = self.table.db.execute(
-            "SELECT max(until) AS last, max(size) FROM rows WHERE root != x'' GROUP BY root HAVING max(ended) < ? ORDER BY last",
-            (NEVER,),
-        )
-        for until, size in found:
-            size_bytes -= size
-            if until > latest_ms:
-                return 0
-            if size_bytes <= 0:
-                return int(until)
-        return 0
 
     def trash_bytes(self) -> int:
         """What is kept for old versions and deleted files alone."""

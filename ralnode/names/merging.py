@@ -18,6 +18,7 @@ from ralnode.core.files import HIDDEN
 from ralnode.dag.cid import is_hash
 from ralnode.dag.dagcbor import decode_plain
 from ralnode.names.clashing import resolve
+from ralnode.names.policy import POLICIES, path_in
 from ralnode.names.rows import (
     AHEAD_MS_MAX,
     DAY_MS,
@@ -275,6 +276,7 @@ class _Merge:
         self._lost: list[Row] = []
         """Live here until now."""
         self._paths: set[str] = set()
+        self._policy_paths: set[str] = set()
 
     def run(self) -> None:
         for row, changes in self._news.rows():
@@ -291,6 +293,13 @@ class _Merge:
         writing.expire(writing.expired)
         self._table.set_value("clock", self._latest)
         writing.touched.roots |= resolve(self._table, self._paths)
+        if self._policy_paths:
+            writing.policy_changed(self._policy_paths)
+
+    def _note(self, row: Row) -> None:
+        self._paths.add(row.path)
+        if row.path.startswith(POLICIES):
+            self._policy_paths.add(path_in(row.facts))
 
     def _take(self, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
         writing, table, writer = self._writing, self._table, self._table.number_of(theirs.id.writer)
@@ -300,7 +309,7 @@ class _Merge:
             return  # let go here
         row = theirs if mine is None else join(mine, theirs)
         key = (writer, row.id.number)
-        self._paths.add(row.path)
+        self._note(row)
         if mine is None:
             name = split(row.path)[1] if row.ended == NEVER else None
             times = (row.born, row.ended, row.until, int(row.is_beside))
@@ -319,7 +328,8 @@ class _Merge:
             self._lost.append(mine)
         if mine.content.root and not row.content.root:
             self._table.db.execute(f"UPDATE rows SET {BLANK} WHERE writer = ? AND number = ?", key)
-            writing.touched.erased.update({mine.content.root} if not mine.path.startswith(HIDDEN) else ())
+            if not row.is_beside and not mine.path.startswith(HIDDEN):  # see `Row.is_beside`
+                writing.touched.erased.add(mine.content.root)
         writing.touched.roots.update({mine.content.root} - {b""})
         writing.touched.entries.add(self._table.entry(row.path.partition("/")[0]))
         self._table.db.execute(
@@ -342,7 +352,7 @@ class _Merge:
                 row = self._table.by_id(Id(self._table.writer_of(place), number))
                 if row is None:
                     continue
-                self._paths.add(row.path)
+                self._note(row)
                 writing.touched.roots.update({row.content.root} - {b""})
                 writing.touched.entries.add(self._table.entry(row.path.partition("/")[0]))
                 if row.ended == NEVER and _is_file(row):
@@ -350,24 +360,29 @@ class _Merge:
             writing.drop([(place, number) for number in gone])
 
     def _take_options(self) -> None:
+        """Take the later default options of each top-level name. Of two written at once, the larger copy count wins."""
         table, writing = self._table, self._writing
+        their_seen = {place: each[2] for place, each in zip(self._places, self._news.writers, strict=True)}
         for name, copies, priority, origin, said, place, number in self._news.entries:
-            entry = table.entry(name)
-            before = table.db.execute(
-                "SELECT copies, priority, said, writer FROM entries WHERE id = ?", (entry,)
-            ).fetchone()
-            writer = self._places[place]
-            if (said, self._news.writers[place][0]) <= (before[2], table.writer_of(before[3]) if before[3] else b""):
-                continue
-            table.db.execute(
-                "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = ? WHERE id = ?",
-                (copies, priority, origin, said, writer, number, entry),
-            )
-            writing.touched.entries.add(entry)
-            if before[:2] != (copies, priority):
-                writing.touched.roots.update(
-                    root for (root,) in table.db.execute("SELECT root FROM rows WHERE entry = ?", (entry,)) if root
+            options = [copies, priority, origin]
+            entry, writer = table.entry(name), self._news.writers[place][0]
+            query = "SELECT copies, priority, origin, said, writer, number FROM entries WHERE id = ?"
+            *mine, my_said, my_writer, my_number = table.db.execute(query, (entry,)).fetchone()
+            is_later = (said, writer) > (my_said, table.writer_of(my_writer) if my_writer else b"")
+            if is_later:
+                table.db.execute(
+                    "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = ? WHERE id = ?",
+                    (*options, said, self._places[place], number, entry),
                 )
+                writing.touched.entries.add(entry)
+                if mine[:2] != options[:2]:
+                    roots = table.db.execute("SELECT root FROM rows WHERE entry = ?", (entry,))
+                    writing.touched.roots.update(root for (root,) in roots if root)
+            winner: list[Any] = options if is_later else mine
+            most = max(mine[0], copies)
+            is_concurrent = my_number > their_seen.get(my_writer, 0) and number > self._seen.get(writer, 0)
+            if is_concurrent and most > winner[0]:  # as a change of its own, which earlier releases follow too
+                writing.set_options(name, most, winner[1], winner[2])
 
 
 def _is_file(row: Row) -> bool:

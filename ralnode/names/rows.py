@@ -27,8 +27,14 @@ KEEP_MS: Final = 30 * DAY_MS
 STALE_MS: Final = 7 * DAY_MS
 """What others have deleted longer ago than this, and is still here, goes into the trash from today."""
 AHEAD_MS_MAX: Final = KEEP_MS - STALE_MS
-"""So far the clock of the trash may be ahead of the date: deleted files stay for a week, however short of room the pool is."""
+"""So far the clock of the trash may be ahead of the date: 636bb0d moves it to make room."""
 NEVER: Final = 1 << 62
+HOLD_MS: Final = 365_000 * DAY_MS
+"""Added to `until` while a row is held. A thousand years, so that earlier releases keep the row and can print the date."""
+REWRITTEN_MS: Final = 1
+INTERMEDIATE_MS: Final = DAY_MS + 2
+"""A `keep` is whole seconds. A version that a gateway replaced is kept a millisecond more, by which it is recognised;
+once it is neither the first nor the latest of its day, it is kept for exactly this long."""
 
 PATH_BYTES_MAX: Final = 1024
 FACTS_BYTES_MAX: Final = 2048
@@ -125,7 +131,21 @@ class Row:
     until: int = NEVER
     """Until when it is kept after its end, by the clock of the trash; written by whoever ends it."""
     is_beside: bool = False
-    """It stood beside another file of this name when that was deleted: it never takes the plain name again."""
+    """It stood beside another file of this name when that was deleted: it never takes the plain name again. On a
+    blank row: it went to make room, so its blocks become cache instead of being deleted."""
+
+    @property
+    def is_held(self) -> bool:
+        return HOLD_MS <= self.until < NEVER
+
+    @property
+    def kept_until(self) -> int:
+        """Return `until` as it is once a hold is released."""
+        return self.until - HOLD_MS if self.is_held else self.until
+
+    @property
+    def is_intermediate(self) -> bool:
+        return self.kept_until - self.ended == INTERMEDIATE_MS
 
     @property
     def sameness(self) -> tuple[int, bytes, bytes]:
@@ -148,11 +168,6 @@ def join(one: Row, other: Row) -> Row:
 def _fullness(content: Content) -> bytes:
     """Once deleted for good there is nothing in it, and that stays so."""
     return content.root
-
-
-def keep_for(born: int, ended: int, *, deleted: bool) -> int:
-    """Deleted files, and versions that were there at a midnight (UTC): 30 days. What came and went within a day: a day."""
-    return KEEP_MS if deleted or ended // DAY_MS > born // DAY_MS else DAY_MS
 
 
 def check_options(copies: Any, priority: Any, origin: Any) -> tuple[int, int, str]:
@@ -200,6 +215,11 @@ def joined(folder: str, name: str) -> str:
 def entry_of(path: str) -> str:
     """The name at the top of the pool that it belongs to."""
     return path.partition("/")[0]
+
+
+def is_within(path: str, folder: str) -> bool:
+    """Tell whether a path is this folder or lies below it. "" is the whole pool."""
+    return not folder or path == folder or path.startswith(folder + "/")
 
 
 def folders_above(path: str) -> list[str]:

@@ -9,6 +9,7 @@ import hashlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -20,9 +21,10 @@ from ralnode.core.files import HIDDEN
 from ralnode.names.keys import KEYS, keys_in
 from ralnode.names.looking import Looking
 from ralnode.names.merging import merge, news_for, read_news
-from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer, joined, node_of
+from ralnode.names.policy import Policies
+from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer, entry_of, joined, node_of
 from ralnode.names.table import FILE, Table
-from ralnode.names.writing import Touched, Writing
+from ralnode.names.writing import DEFAULT_RULES, Touched, Writing
 
 T = TypeVar("T")
 _SOURCES: Final = (
@@ -40,6 +42,7 @@ class Names:
     def __init__(self, place: Path | str | Table, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> None:
         self.table = place if isinstance(place, Table) else Table(place)
         self.looking = Looking(self.table)
+        self.rules = DEFAULT_RULES
         self._machine = machine
         self._beside: dict[int, set[str]] = {}
         """Names that were told of what stands beside an entry."""
@@ -51,7 +54,7 @@ class Names:
                 self.table.set_value("is_used", 1)
                 self.table.set_value("lost", lost_ms)
             self.table.db.execute("DELETE FROM writers WHERE seen = 0")  # starts without a change
-            self.table.forget_writers()
+            self.table.clear_caches()
 
     @classmethod
     def in_folder(cls, folder: Path, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> Names:
@@ -94,7 +97,7 @@ class Names:
                     raise
                 except Exception as error:
                     self.table.db.execute("ROLLBACK TO work")
-                    self.table.forget_writers()
+                    self.table.clear_caches()
                     results.append(error)
                 self.table.db.execute("RELEASE work")
             changed = self._changed(touched)
@@ -121,7 +124,7 @@ class Names:
 
     def _writing(self, now_ms: int) -> Writing:
         self.table.number_of(self._me, self._machine)
-        return Writing(self.table, self._me, now_ms)
+        return Writing(self.table, self._me, now_ms, self.rules)
 
     def _look_whether_found(self) -> None:
         """Another node has told of files that are older than the loss: it knows what was known here."""
@@ -188,7 +191,8 @@ class Names:
         db.executemany("INSERT INTO roots VALUES(?)", [(root,) for root in touched.roots])
         found = self._sources("roots t CROSS JOIN rows r ON r.root = t.root")
         gone = tuple(sorted(touched.roots - {source.root for source in found}))
-        return self._told_of(found, gone, frozenset(touched.erased.intersection(gone)), touched.entries)
+        told = self._told_of(found, gone, frozenset(touched.erased.intersection(gone)), touched.entries)
+        return replace(told, notes=tuple(touched.notes)) if touched.notes else told
 
     def _told_of(
         self, sources: Iterable[Source], gone: tuple[Root, ...], erased: frozenset[Root], entries: Iterable[int]
@@ -214,14 +218,25 @@ class Names:
         found: list[Source] = []
         shared: dict[tuple[str, ...], tuple[str, ...]] = {}
         group: list[Any] = []
+        policies = Policies(self.table)
         for row in self.table.db.execute(_SOURCES.format(roots=roots)):
             if group and group[-1][0] != row[0]:
                 found.append(self._source(group, shared))
                 group = []
-            group.append(row)
+            group.append(self._with_policy(row, policies))
         if group:
             found.append(self._source(group, shared))
         return found
+
+    def _with_policy(self, row: Sequence[Any], policies: Policies) -> Sequence[Any]:
+        """Replace an entry's default options by the most that any of its paths with this content asks for."""
+        name = entry_of(joined(row[2], row[3]))
+        if not policies.in_entry(name):
+            return row
+        query = "SELECT DISTINCT parent, name FROM rows INDEXED BY by_root WHERE root = ? AND root != x''"
+        paths = (joined(*each) for each in self.table.db.execute(query, row[:1]))
+        found = [policies.at(path, *row[13:15]) for path in paths if entry_of(path) == name]
+        return (*row[:13], max(each.copies for each in found), max(each.priority for each in found))
 
     def _source(self, rows: Sequence[Any], shared: dict[tuple[str, ...], tuple[str, ...]]) -> Source:
         root, kind, parent, name, size, leaves, leaf_bytes, interiors, interior_bytes, born, writer = rows[-1][:11]
@@ -252,6 +267,12 @@ class Names:
         if found is None:
             return []
         name, file_count, size_bytes, copies, priority, born, ended = found
+        policies = Policies(self.table)
+        policy = policies.at(name, copies, priority)
+        copies, priority, other_copies = policy.copies, policy.priority, set[int]()
+        for path, settings in policies.in_entry(name).items():
+            if settings.get("copies", copies) not in (copies, *other_copies) and self.table.exists(path):
+                other_copies.add(settings["copies"])
         beside: dict[str, Entry] = {}
         query = "SELECT shown, size, born, root, kind FROM rows WHERE parent = '' AND name = ? AND shown != name"
         for shown, size, at, root, kind in self.table.db.execute(query, (name,)):
@@ -267,7 +288,17 @@ class Names:
         root = top.content.root if top is not None else b""
         size_bytes -= sum(each.size_bytes for each in beside.values())
         changed_ms = max(born, ended or 0)
-        entry = Entry(name, size_bytes, file_count - len(beside), copies, changed_ms, is_folder, root, priority)
+        entry = Entry(
+            name,
+            size_bytes,
+            file_count - len(beside),
+            copies,
+            changed_ms,
+            is_folder,
+            root,
+            priority,
+            tuple(sorted(other_copies)),
+        )
         return [(name, entry), *others]
 
     # --- transactions -----------------------------------------------------------------------------------------------
@@ -283,7 +314,7 @@ class Names:
         except BaseException as error:
             if db.in_transaction:
                 db.execute("ROLLBACK")
-            self.table.forget_writers()
+            self.table.clear_caches()
             if self._me != numbers[0]:  # only then: `tell` may have raised `_told` meanwhile, in another thread
                 self._me, self._at_start, self._told = numbers
             if isinstance(error, sqlite3.Error):

@@ -72,6 +72,13 @@ _ANY_BELOW: Final = (
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
+def within(path: str) -> tuple[str, dict[str, str]]:
+    """Return the condition, and its values, for rows at or below a path. "" is the whole pool."""
+    parent, name = split(path)
+    where = f"((r.parent = :parent AND r.name = :name) OR {BELOW})" if path else "1"
+    return where, {"parent": parent, "name": name, "path": path}
+
+
 class DamagedError(LocalError):
     """The file is no table of names any more."""
 
@@ -102,6 +109,10 @@ class Table:
             raise
         self._writers: dict[Writer, int] = {}
         self._writer_of: dict[int, Writer] = {}
+        self.policy_cache: tuple[int, dict[str, dict[str, dict[str, int]]]] = (-1, {})
+        """For policy.py: a revision, and its settings by top-level name and path."""
+        self.usage_bounds: dict[str, int] = {}
+        """For folders with a quota: what they use at most, so that few writes have to add up their rows."""
 
     def _prepare(self, path: Path) -> None:
         self.db.execute("PRAGMA journal_mode = WAL")
@@ -138,8 +149,10 @@ class Table:
             self._writers[writer] = number
         return self._writers[writer]
 
-    def forget_writers(self) -> None:
-        """After a transaction that was taken back."""
+    def clear_caches(self) -> None:
+        """Forget what was read in a transaction that is rolled back."""
+        self.policy_cache = (-1, {})
+        self.usage_bounds.clear()
         self._writers.clear()
         self._writer_of.clear()
 
@@ -209,6 +222,10 @@ class Table:
         if not path:
             return self.db.execute("SELECT 1 FROM rows WHERE shown IS NOT NULL LIMIT 1").fetchone() is not None
         return self.db.execute(_ANY_BELOW, {"path": path}).fetchone() is not None
+
+    def exists(self, path: str) -> bool:
+        """Tell whether people see a file or folder at this path."""
+        return self.kind_at(path) is not None or self.has_below(path)
 
     def entry(self, name: str) -> int:
         """The number of an entry; made when it is new."""

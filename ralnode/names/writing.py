@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
 from ralnode.api import BadNameError, NotFoundError, OccupiedError, RefusedError, Root, UsageError
+from ralnode.api.policy import PolicyChange, check_policy_change
+from ralnode.api.quantities import format_size
 from ralnode.core.files import HIDDEN
+from ralnode.names import policy, retention
 from ralnode.names.clashing import resolve_one
 from ralnode.names.looking import Looking
+from ralnode.names.policy import Policies
 from ralnode.names.rows import (
     DAY_MS,
+    HOLD_MS,
+    INTERMEDIATE_MS,
     KEEP_MS,
     NEVER,
+    REWRITTEN_MS,
     Content,
     Id,
     Kind,
@@ -23,10 +31,10 @@ from ralnode.names.rows import (
     check_path,
     entry_of,
     folders_above,
-    keep_for,
+    is_within,
     split,
 )
-from ralnode.names.table import BELOW, Table
+from ralnode.names.table import BELOW, Table, within
 
 BLANK = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
 _INSERT = f"INSERT INTO rows VALUES({', '.join('?' * 19)})"
@@ -40,18 +48,34 @@ class Touched:
     erased: set[Root] = field(default_factory=set)
     """Deleted for good."""
     entries: set[int] = field(default_factory=set)
+    notes: list[str] = field(default_factory=list)
+    """Lines for the event log."""
 
     def add(self, other: Touched) -> None:
         self.roots |= other.roots
         self.erased |= other.erased
         self.entries |= other.entries
+        self.notes += other.notes
+
+
+@dataclass(frozen=True, slots=True)
+class WriteRules:
+    """What a node's configuration, and the releases in its pool, mean for its changes."""
+
+    default_copies: int = 2
+    has_path_policy: Callable[[], bool] = lambda: True
+
+
+DEFAULT_RULES = WriteRules()
 
 
 class Writing:
     """Within a transaction that the caller has begun; `finish` gives the change its number."""
 
-    def __init__(self, table: Table, me: Writer, now_ms: int) -> None:
+    def __init__(self, table: Table, me: Writer, now_ms: int, rules: WriteRules = DEFAULT_RULES) -> None:
         self.table = table
+        self.policies = Policies(table)
+        self._rules = rules
         self.touched = Touched()
         clock, self.expired = table.values("clock", "expired")
         self.clock: int = max(clock + 1, now_ms)
@@ -63,7 +87,11 @@ class Writing:
         self._said: set[int] = set()
         """Entries whose options are new."""
         self._ended_roots: set[Root] = set()
-        self._with_options: set[str] = set()
+        self._claimed: set[str] = set()
+        """Top-level names that have their default options."""
+        self._is_restoring = False
+        self._emptied: set[str] = set()
+        """Paths that were there when this change began, and may be gone now."""
         self._entries: dict[str, int] = {}
         self._folders: set[str] = set()
         """Found to be folders, or free, in this change."""
@@ -75,7 +103,7 @@ class Writing:
         db = self.table.db
         db.executemany("INSERT INTO changes VALUES(?, ?, ?, ?)", [(self._me, last, *row) for row in self._changed])
         db.executemany(
-            "UPDATE entries SET said = ?, writer = ?, number = ? WHERE id = ?",
+            "UPDATE entries SET said = max(?, min(said, 1 << 62) + 1), writer = ?, number = ? WHERE id = ?",
             [(self.clock, self._me, last, entry) for entry in self._said],
         )
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last, self._me))
@@ -86,30 +114,57 @@ class Writing:
     def put(
         self, path: str, content: Content, facts: bytes = b"", *, keeps: bool = False, is_separate: bool = False
     ) -> Id:
-        """A new version of a file, or a new one. It replaces what is shown at this path and nothing else. `keeps`: what was there stays
-        for 30 days, however young it is. `is_separate`: it has nothing to do with the other files of this change.
+        """A new version of a file, or a new one. It replaces what is shown at this path and nothing else. `keeps`: what was there gets
+        its full time, however often the file is replaced today. `is_separate`: it has nothing to do with the other files of this change.
 
-        Returns the row that is shown there now. Raises, before it changes anything, BadNameError
+        Returns the row that is shown there now. Raises, before it changes anything, BadNameError, QuotaError
         and OccupiedError: a folder is there, or a file where a folder is needed."""
         self.check_name(path)
         before, count = self.table.shown_at(path), self.table.live_count(path)
         self.check_free(path, content.kind, before)
         if before is not None and (before.content, before.facts) == (content, facts):
             return before.id
+        self._admit(path, content)
         replaces_new = before is not None and before.content.root in self.touched.roots
         if is_separate and (replaces_new or content.root in self._ended_roots):
             # Content that ends under one name and begins under another at the same time counts as moved.
             self.clock += 1
         is_plain = count == 0 if before is None else count == 1 and before.path == path
         if before is not None:
-            self._end([before] if is_plain else self._twins(before), deleted=keeps)
-        self.put_new(path, content, facts)
+            self._replace([before] if is_plain else self._twins(before), content, is_rewrite=not keeps)
+        self._insert_live(path, content, facts)
         if not is_plain and self.table.live_count(path) > 1:
             self.touched.roots |= resolve_one(self.table, path)
         return Id(self._writer, self._number)
 
     def put_new(self, path: str, content: Content, facts: bytes = b"") -> None:
-        """Where nothing is, and no folder above is a file: the caller knows that."""
+        """Where nothing is, and no folder above is a file: the caller knows that. Raises QuotaError."""
+        self._admit(path, content)
+        self._insert_live(path, content, facts)
+
+    def _admit(self, path: str, content: Content) -> None:
+        """Apply the policy of a path to a file that is about to be written there. Raises QuotaError."""
+        along = {} if self._is_restoring else self.policies.along(path)
+        if along:
+            self.evict(retention.room_in_quotas(self.table, self.policies, path, content, self.clock), room_for=path)
+        self.claim(entry_of(path))
+        for where, settings in along.items():
+            # Settings outlive their folder, for its trash. A new one of that name must not get fewer copies by them.
+            if "copies" in settings and where not in self._emptied and not self.table.exists(where):
+                inherited = self.policies.for_write(split(where)[0], self._rules.default_copies)
+                if settings["copies"] < inherited.copies:
+                    self._write_settings(where, {"copies": None})
+
+    @contextmanager
+    def restoring(self) -> Iterator[None]:
+        """Put back files that the pool already has: they keep their options, and no quota refuses them."""
+        self._is_restoring = True
+        try:
+            yield
+        finally:
+            self._is_restoring = False
+
+    def _insert_live(self, path: str, content: Content, facts: bytes) -> None:
         self._number += 1
         self.insert((self._me, self._number), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
 
@@ -137,11 +192,17 @@ class Writing:
 
     def delete(self, path: str) -> None:
         """A file, or a folder with all that is in it; into the trash. Raises NotFoundError."""
+        self._remove(path)
+        where, values = within(path)
+        self.release(list(self.table.rows(f"{retention.HELD} AND {where}", **values)))
+
+    def _remove(self, path: str) -> None:
         found = self.table.shown_at(path)
         below = list(self.table.rows(f"r.ended = :never AND {BELOW}", path=path, never=NEVER))
         if found is None and not below:
             raise NotFoundError(f"there is no file or folder {path!r}. Nothing was changed")
-        self._end([*(self._twins(found) if found else ()), *below], deleted=True)
+        self._end([*(self._twins(found) if found else ()), *below])
+        self._emptied.update((path, *folders_above(path), *self.policies.within(path)))
         self._leave_beside([path, *folders_above(path)])
         self._folders.clear()
 
@@ -166,9 +227,15 @@ class Writing:
         if not moved:
             raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
         self.take_options_along(top.path if top else old, new)
-        self.delete(old)
+        self._remove(old)  # what it holds stays held: the file is not deleted
         for path, row in moved:
             self.put(path, row.content, row.facts, keeps=True)
+        is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)
+        for path, settings in self.policies.within(old).items():
+            if self.table.exists(target := new + path[len(old) :]):
+                self._write_settings(target, settings)
+            if is_folder:  # editors move a file away and write it anew; and `keep` still guards the versions here
+                self._write_settings(path, dict.fromkeys(sorted(settings.keys() - {"keep_seconds"})))
 
     def seen_below(self, folder: str) -> list[tuple[str, Row]]:
         """Everything in a folder, under the names that people see."""
@@ -188,16 +255,43 @@ class Writing:
             raise NotFoundError(f"there is no file or folder {path!r}, and none was deleted. Nothing was changed")
         rows += self._opened_for(path, {row.born for row in rows})
         rows += self._former(rows)
-        self._end([row for row in rows if row.ended == NEVER], deleted=True)
+        self._end([row for row in rows if row.ended == NEVER])
         self._blank(rows)
         self._leave_beside([path, *folders_above(path)])
         return [row.content.root for row in rows if row.content.root]
 
-    def empty_trash(self) -> int:
-        """All that has ended, for good. Returns how many versions of files."""
-        rows = list(self.table.rows(f"r.until < {NEVER} AND r.root != x''"))
+    def empty_trash(self, folder: str = "") -> int:
+        """Erase all that has ended at or below a path, held or not. Returns how many versions of files."""
+        where, values = within(folder)
+        rows = list(self.table.rows(f"{retention.ENDED} AND {where}", **values))
         self._blank(rows)
         return len(rows)
+
+    def evict(self, rows: Sequence[Row], room_for: str = "") -> None:
+        """Blank rows that retention.py lets go. Their blocks become cache: an undelete may be under way elsewhere."""
+        self._update(rows, f"{BLANK}, beside = 1")
+        sizes = {row.content.root: row.content.size_bytes for row in rows}
+        self.touched.roots.update(sizes)
+        if rows and room_for:
+            more = f" and {len(sizes) - 1:,} more" if len(sizes) > 1 else ""
+            self.touched.notes.append(
+                f"to make room for {room_for}, {format_size(sum(sizes.values()))} left the trash early: {rows[0].path}{more}"
+            )
+
+    def release(self, rows: Sequence[Row]) -> None:
+        """End the hold on these versions, for good."""
+        current = (self.table.by_id(row.id) for row in rows if row.is_held)
+        self._update([row for row in current if row and row.is_held], f"until = until - {HOLD_MS}")
+
+    def _shorten(self, rows: Iterable[Row], kept_ms: int) -> None:
+        """Keep these rows for at most so long after their end. Holds stay."""
+        longer = [row for row in rows if row.kept_until > row.ended + kept_ms + REWRITTEN_MS]
+        self._update(longer, f"until = ended + {kept_ms} + iif(until >= {HOLD_MS}, {HOLD_MS}, 0)")
+
+    def _update(self, rows: Sequence[Row], assignments: str) -> None:
+        keys = [self._key(row) for row in rows]
+        self.table.db.executemany(f"UPDATE rows SET {assignments} WHERE writer = ? AND number = ?", keys)
+        self._changed.update(keys)
 
     def _former(self, rows: Sequence[Row]) -> list[Row]:
         """Where they were before they were moved: there the old name has ended and the new one begun in one change."""
@@ -222,10 +316,8 @@ class Writing:
 
     def _blank(self, rows: Sequence[Row]) -> None:
         full = [row for row in rows if row.content.root]
-        self.table.db.executemany(
-            f"UPDATE rows SET {BLANK} WHERE writer = ? AND number = ?", [self._key(row) for row in full]
-        )
-        self._changed.update(map(self._key, full))
+        self._update(full, BLANK)
+        self.release(rows)
         self.touched.roots.update(row.content.root for row in full)
         self.touched.erased.update(row.content.root for row in full if not row.path.startswith(HIDDEN))
 
@@ -234,19 +326,68 @@ class Writing:
         for path, row in rows:
             if row.content.kind is Kind.DAG and self.table.has_below(path):
                 self.delete(path)  # it has become rows since
-            self.put(path, row.content, row.facts, keeps=True)
+            with self.restoring():
+                self.put(path, row.content, row.facts, keeps=True)
 
     # --- options ----------------------------------------------------------------------------------------------------
 
-    def has_options(self, name: str) -> bool:
-        """Whether anybody has set those of this entry."""
-        query = "SELECT 1 FROM entries WHERE name = ? AND said > 0"
-        if name not in self._with_options and self.table.db.execute(query, (name,)).fetchone():
-            self._with_options.add(name)
-        return name in self._with_options
+    def claim(self, name: str, copies: int = 0, priority: int = 0) -> None:
+        """Give a top-level name its default options if it is new: these, or this node's."""
+        is_exempt = self._is_restoring or (name.startswith(HIDDEN) and not copies)
+        if not (name in self._claimed or name in self._emptied or is_exempt or self.table.exists(name)):
+            self.set_options(name, copies or self._rules.default_copies, priority, "")
+        self._claimed.add(name)
+
+    def set_origin(self, name: str, origin: str) -> None:
+        """Record where a top-level name was added from."""
+        query = "SELECT copies, priority FROM entries WHERE id = ?"
+        copies, priority = self.table.db.execute(query, (self.table.entry(name),)).fetchone()
+        self.set_options(name, copies, priority, origin)
+
+    def set_policy(self, path: str, change: PolicyChange) -> None:
+        """Change settings of a path, as a user asks. Raises UsageError, and RefusedError in a pool with older releases."""
+        check_policy_change(change)
+        if not change:
+            return
+        top = self.table.shown_at(path)
+        path = top.path if top else path  # files that stand beside each other share their settings
+        before = self.policies.for_write(path, self._rules.default_copies)
+        if self._rules.has_path_policy() or before.set_at:
+            self._write_settings(path, change)
+        elif not policy.needs_no_feature(path, change, before):
+            raise RefusedError(f"a setting for {path} needs a newer ralnode on all machines. Nothing was changed")
+        elif "/" not in path:
+            copies = change.get("copies", before.copies) or self._rules.default_copies
+            self.set_options(
+                path, copies, change.get("priority", before.priority) or 0, Looking(self.table).origin(path)
+            )
+        if (keep_seconds := change.get("keep_seconds")) is not None:
+            where, values = within(path)
+            ended = self.table.rows(f"{retention.ENDED} AND {where}", **values)
+            governed = (row for row in ended if self.policies.at(row.path).set_at["keep_seconds"] == path)
+            self._shorten(governed, max(DAY_MS, keep_seconds * 1000, self.expired + DAY_MS - self.clock))
+
+    def _write_settings(self, path: str, change: PolicyChange) -> None:
+        for setting, value in change.items():
+            place = policy.row_path(path, setting)
+            self._end(self.table.live_at(place))
+            if value is not None:
+                self._insert_live(place, Content(Kind.FOLDER), policy.row_facts(path, value))
+        self.policy_changed([path])
+
+    def policy_changed(self, paths: Iterable[str]) -> None:
+        """Read the settings again, and mark the contents at and below these paths for the engine."""
+        self.table.set_value(policy.REVISION, self.table.value(policy.REVISION) + 1)
+        self.policies = Policies(self.table)
+        for where, values in map(within, paths):
+            for root, entry in self.table.db.execute(f"SELECT r.root, r.entry FROM rows r WHERE {where}", values):
+                self.touched.roots.add(root)
+                self.touched.entries.add(entry)
+        self.touched.roots.discard(b"")
 
     def set_options(self, name: str, copies: int, priority: int, origin: str) -> None:
-        """Of an entry. Two changes at once: the later counts. Raises UsageError."""
+        """Set the default options and the origin of a top-level name. Raises UsageError."""
+        self._claimed.add(name)
         try:
             check_options(copies, priority, origin)
         except ValueError as error:
@@ -271,8 +412,7 @@ class Writing:
         """Give a new top-level name the copies and priority of the path that its files come from."""
         old, new = entry_of(old), entry_of(new)
         found = self.table.db.execute("SELECT copies, priority FROM entries WHERE name = ?", (old,)).fetchone()
-        is_there = self.table.db.execute("SELECT 1 FROM entries WHERE name = ? AND file_count > 0", (new,)).fetchone()
-        if found and not is_there and old != new:
+        if found and old != new and new not in self._emptied and not self.table.exists(new):
             self.set_options(new, found[0], found[1], "")
 
     # --- time -------------------------------------------------------------------------------------------------------
@@ -326,14 +466,24 @@ class Writing:
             if (each.sameness, each.is_beside) == (row.sameness, row.is_beside)
         ]
 
-    def _end(self, rows: Sequence[Row], *, deleted: bool) -> None:
-        """`deleted`: they are kept for 30 days; else as `keep_for` says."""
+    def _replace(self, rows: Sequence[Row], content: Content, *, is_rewrite: bool) -> None:
+        """End the rows of a file that gets a new version, by rules 3 and 4 of retention.py."""
+        old, path = rows[0].content.root, rows[0].path
+        is_other = bool(old and content.root) and old != content.root and not path.startswith(HIDDEN)
+        # 636bb0d may have moved the date of the trash ahead: a day from now would then be over at once.
+        if is_rewrite and is_other and self.expired <= self.clock:
+            parent, name = split(path)
+            where = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND (r.until - r.ended) % 1000 = {REWRITTEN_MS}"
+            day = self.clock // DAY_MS * DAY_MS
+            today = list(self.table.rows(f"{where} ORDER BY r.ended, r.number", parent=parent, name=name, day=day))
+            self._shorten(today[1:], INTERMEDIATE_MS)
+        self._end(rows, (HOLD_MS if is_other else 0) + (REWRITTEN_MS if is_rewrite else 0))
+
+    def _end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:
+        """End live rows. Each stays for a day at least, since its end needs time to get round."""
         ended = []
         for row in rows:
-            kept_ms = keep_for(row.born, self.clock, deleted=deleted)
-            if row.path.startswith(HIDDEN):
-                kept_ms = DAY_MS
-            until = max(self.clock + kept_ms, self.expired + DAY_MS)  # an end needs time to get round
+            until = max(self.clock + self._kept_ms(row.path), self.expired + DAY_MS) + extra_ms
             ended.append((self.clock, until, *self._key(row)))
             self._touch(row.path, row.content.root)
             self._ended_roots.add(row.content.root)
@@ -343,12 +493,17 @@ class Writing:
         )
         self._changed.update(map(self._key, rows))
 
+    def _kept_ms(self, path: str) -> int:
+        if path.startswith(HIDDEN):
+            return DAY_MS
+        return max(DAY_MS, self.policies.at(path).keep_seconds * 1000) if self.policies.along(path) else KEEP_MS
+
     def keep_in_trash(self, rows: Sequence[Row], latest_ms: int) -> None:
         """What others have removed long ago, and was still here: from today on it can be brought back for 30 days. `latest_ms`: no change is
         known that is later."""
         for row in rows:
             self._number += 1
-            times = row.born, latest_ms, max(latest_ms, self.expired) + KEEP_MS, 0
+            times = row.born, latest_ms, max(latest_ms, self.expired) + max(KEEP_MS, self._kept_ms(row.path)), 0
             self.insert((self._me, self._number), row.path, row.content, row.facts, times, None)
 
     def insert(
@@ -366,6 +521,8 @@ class Writing:
             content.leaf_count, content.leaf_bytes, content.interior_count, content.interior_bytes, facts, *times, shown,
         )  # fmt: skip
         self.table.db.execute(_INSERT, values)
+        for folder in self.table.usage_bounds:
+            self.table.usage_bounds[folder] += content.size_bytes if is_within(path, folder) else 0
 
     def _touch(self, path: str, root: Root) -> int:
         """Returns the entry's number."""
@@ -387,9 +544,9 @@ class Writing:
         late = "SELECT writer, number, entry, root FROM rows WHERE born > :limit OR (ended > :limit AND ended < :never)"
         found = db.execute(late, {"limit": limit_ms, "never": NEVER}).fetchall()
         db.executemany(
-            "UPDATE rows SET born = min(born, ?), ended = iif(ended = ?, ended, min(ended, ?)), until = iif(until = ?, until, min(until, ?)) "
+            "UPDATE rows SET born = min(born, ?), ended = iif(ended = ?, ended, min(ended, ?)), until = iif(until = ?, until, until - max(0, ended - ?)) "
             "WHERE writer = ? AND number = ?",
-            [(now_ms, NEVER, now_ms, NEVER, now_ms + KEEP_MS, *row[:2]) for row in found],
+            [(now_ms, NEVER, now_ms, NEVER, now_ms, *row[:2]) for row in found],
         )
         self._changed.update(row[:2] for row in found)
         self.touched.entries.update(row[2] for row in found)

@@ -57,11 +57,13 @@ from ralnode.core.events import (
     ReadersChosen,
     Stopping,
 )
+from ralnode.core.features import PATH_POLICY
 from ralnode.core.fields import INT_MAX
 from ralnode.dag.cid import short_keys
 from ralnode.names.adding import Outcome
 from ralnode.names.store import Names, move_aside
 from ralnode.names.table import DamagedError
+from ralnode.names.writing import WriteRules
 from ralnode.node import limits
 from ralnode.node.add.before import Before
 from ralnode.node.add.growing import GrowingAdds
@@ -118,6 +120,7 @@ from ralnode.node.tree.folders import Folders
 from ralnode.node.tree.items import Items
 from ralnode.node.tree.keeper import Keeper
 from ralnode.node.tree.keys import ProgramKeys
+from ralnode.node.tree.policies import PathPolicies
 from ralnode.node.tree.pulling import Pulling
 from ralnode.node.tree.trash import Trash
 from ralnode.node.tree.tree import Tree
@@ -165,6 +168,7 @@ class Node:
     growing: GrowingAdds
     publisher: Publisher
     trash: Trash
+    policies: PathPolicies
     folders: Folders
     tree: Tree
     items: Items
@@ -312,6 +316,7 @@ class Node:
         await self._write_down(self.data.refill_ballast)
         await self.storage.measure()
         self._make_core()
+        names.rules = WriteRules(self.config.node.copies, lambda: PATH_POLICY in self.engine.active_features)
         self._make_jobs()
         await self.folders.load()
         saved = await self.storage.load_state(b"catalogue/")
@@ -466,7 +471,8 @@ class Node:
         self.tree = Tree(self.keeper, self.engine, self.finder, self.config.node.copies, clock, self.check_clock)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.tree)
         self.publisher = Publisher(self.storage, self.publishing, self.keeper, self.tree.copies.are_elsewhere)
-        self.trash = Trash(self.keeper, self.engine, clock)
+        self.trash = Trash(self.keeper, self.engine, clock, self.tree.copies.of)
+        self.policies = PathPolicies(self.tree, self.config.node.copies, self.require_feature)
         self.growing = GrowingAdds(
             self.storage, self.dag, self.engine, self.publisher.publish,
             lambda path: self.keeper.change(lambda writing: writing.erase(path)),
@@ -583,6 +589,7 @@ class Node:
         self.check_clock()
         try:
             await self.tree.prepare(added.place.path)
+            await self.policies.prepare(added.place.path, added.place.asked)
             await make_way(self.tree, added, self.say)
             return await self.publisher.publish(added)
         finally:

@@ -12,7 +12,7 @@ import pytest
 
 from ralnode.api import Facts, NotFoundError, PeerError, RefusedError, UsageError
 from ralnode.core import dagcbor
-from ralnode.names import store
+from ralnode.names import retention, store
 from ralnode.names.adding import NewFile, Outcome, Place, add
 from ralnode.names.merging import read_news
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, HOUR_MS, KEEP_MS, Content, Kind, decode_facts, encode_facts
@@ -95,14 +95,18 @@ def meet(one: Machine, other: Machine) -> None:
 # --- time -----------------------------------------------------------------------------------------------------------
 
 
-def test_a_version_of_yesterday_is_kept_for_a_month_and_one_of_today_for_a_day(attic: Machine) -> None:
-    attic.put("plan=first")
-    attic.now += DAY_MS
-    attic.put("plan=second", "plan=third")
+def test_of_a_days_versions_the_first_and_the_latest_are_kept_for_a_month_and_all_while_they_are_held(
+    attic: Machine,
+) -> None:
+    attic.put("plan=first", "plan=second", "plan=third", "plan=fourth")
     attic.names.tend(attic.now + DAY_MS, attic.now)
-    assert attic.kept("plan") == ["third", "first"]
-    attic.names.tend(attic.now + KEEP_MS, attic.now)
-    assert attic.kept("plan") == ["third"]
+    assert attic.kept("plan") == ["fourth", "third", "second", "first"]
+    (hold,) = retention.holds(attic.names.table)
+    attic.do("release", hold.released_by({root("third")}))
+    attic.names.tend(attic.now + DAY_MS, attic.now)
+    assert attic.kept("plan") == ["fourth", "third", "first"]
+    attic.names.tend(attic.now + 10 * KEEP_MS, attic.now)
+    assert attic.kept("plan") == ["fourth", "third"], "the current version is not confirmed"
 
 
 def test_what_was_deleted_is_kept_for_a_month_however_young(attic: Machine) -> None:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from threading import Lock
 from typing import NamedTuple, TypeAlias
 
 from ralnode.api import Facts
+from ralnode.api.policy import PolicyChange
 from ralnode.dag.build import Built
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.walk import Dag
@@ -37,12 +38,14 @@ class AddOptions:
     """Where it lies, as `attic:/home/ann/photos`: what was added from there before gets new versions."""
     replaces: bool = False
     mirrors: bool = False
+    asked: PolicyChange = field(default_factory=dict)
+    """Settings that the user has given with this write."""
 
     @property
     def place(self) -> Place:
         path = f"{self.to.strip('/')}/{self.name}" if self.to.strip("/") else self.name
         origin = "".join(each if each.isprintable() else "\ufffd" for each in self.origin)
-        return Place(path, origin, self.copies, self.priority, self.replaces, self.mirrors)
+        return Place(path, origin, self.copies, self.priority, self.replaces, self.mirrors, asked=self.asked)
 
 
 class Stamp(NamedTuple):

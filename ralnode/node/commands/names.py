@@ -176,7 +176,7 @@ def _version(version: Version) -> answers.VersionLine:
         path=row.path,
         born_unix_ms=row.born,
         ended_unix_ms=0 if row.ended == NEVER else row.ended,
-        kept_until_unix_ms=0 if row.until == NEVER else row.until,
+        kept_until_unix_ms=0 if row.until == NEVER else row.kept_until,
         what=version.what,
         size_bytes=row.content.size_bytes,
         machine=version.machine,

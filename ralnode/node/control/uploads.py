@@ -90,6 +90,7 @@ class AddQuery:
         return AddOptions(
             self.name, profile, self.link, copies=copies, priority=priority, to=self.to, origin=f"{machine}{self.origin}" if self.origin else "",
             replaces=self.replace, mirrors=self.mirror,
+            asked={name: value for name in ("copies", "priority") if (value := getattr(self, name)) is not None},
         )  # fmt: skip
 
 

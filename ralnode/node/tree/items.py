@@ -35,7 +35,7 @@ from ralnode.api.limits import MIB
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
 from ralnode.names.looking import Looking, Seen
-from ralnode.names.rows import Content, Id, Kind, Row, clamp_time, decode_facts, encode_facts, entry_of, joined
+from ralnode.names.rows import Content, Id, Kind, Row, clamp_time, decode_facts, encode_facts, joined
 from ralnode.names.writing import Writing
 from ralnode.node.add.publishing import Publisher, content_of
 from ralnode.node.add.small import SmallFiles
@@ -292,8 +292,6 @@ class _NewFile(NamedTuple):
             writing.check_name(path)
             _check(_item_at(Looking(writing.table), path), path, self.only_if)
         row = writing.put(path, content, self.encoded_facts, is_separate=True)
-        if not writing.has_options(entry_of(path)):
-            writing.set_options(entry_of(path), self.copies, self.priority, "")
         return Item(path, False, content.size_bytes, self.facts, content.root, _version(row))
 
 

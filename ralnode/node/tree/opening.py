@@ -80,8 +80,9 @@ def _open(writing: Writing, folder: str, root: Root, files: Sequence[NewFile]) -
         return  # somebody else has changed it meanwhile
     writing.take_options_along(found.path, folder)
     writing.delete(folder)
-    for file in files:
-        writing.put(joined(folder, file.path) if file.path else folder, file.content, file.facts)
+    with writing.restoring():
+        for file in files:
+            writing.put(joined(folder, file.path) if file.path else folder, file.content, file.facts)
 
 
 async def _entries(root: Root, get: Get) -> AsyncIterator[Made]:

@@ -1,54 +1,138 @@
-"""The clock of the trash: a date that all nodes share. What was to be kept until then is gone. See names/trash.py."""
+"""`Trash`: applies the rules of names/retention.py as time passes, copies are confirmed, and room runs out."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Final
 
-from ralnode.api import Instant, RalnodeError
+import numpy as np
+
+from ralnode.api import Instant, Liveness, RalnodeError, Root
+from ralnode.core.blocktable import wanted_bytes
 from ralnode.core.engine import Engine
-from ralnode.names.looking import Looking
-from ralnode.names.rows import AHEAD_MS_MAX
+from ralnode.core.room import storable_bytes
+from ralnode.names import retention
+from ralnode.names.rows import Content, Kind
 from ralnode.names.trash import date_due
+from ralnode.names.writing import Writing
 from ralnode.node.tree.keeper import Keeper
 
-_LOOK_SECONDS: Final = 60.0
+_LOOK_SECONDS: Final = 15.0
 
 
 class Trash:
-    """`run` is an essential service."""
+    """`run` is an essential service. `count_copies` asks on how many machines each content is whole.
 
-    def __init__(self, keeper: Keeper, engine: Engine, clock: Callable[[], Instant]) -> None:
+    Sizes are those of all copies together. Nothing goes while this machine's clock may be wrong.
+    """
+
+    def __init__(
+        self,
+        keeper: Keeper,
+        engine: Engine,
+        clock: Callable[[], Instant],
+        count_copies: Callable[[Iterable[Root]], Awaitable[Mapping[Root, int]]],
+    ) -> None:
         self._keeper = keeper
         self._engine = engine
         self._clock = clock
+        self._count_copies = count_copies
         self._began = clock().seconds
+        self._lock = asyncio.Lock()
+        self._lacked_room = False
 
     async def run(self) -> None:
-        """Never returns."""
+        """Tend the trash until cancelled."""
         while True:
             await asyncio.sleep(_LOOK_SECONDS)
-            try:
+            with suppress(RalnodeError):  # the disk, or a peer: it is tried again
                 await self.look()
-            except RalnodeError:
-                continue  # the disk: it is tried again
+                await self._make_room_for_repair()
 
     async def look(self) -> None:
+        """Release holds, and let go of what is kept no longer."""
         now = self._clock()
-        date = date_due(self._engine.files, self._engine.agreeing(now), now, now.seconds - self._began)
-        if date is not None:
+        agreeing = self._engine.agreeing(now)
+        if agreeing is None:
+            return
+        await self.release_holds()
+        if (date := date_due(self._engine.files, agreeing, now, now.seconds - self._began)) is not None:
             await self._keeper.tend(date)
+        if await self._keeper.look(lambda looking: retention.overdue(looking.table, now.unix_ms)):
+            await self._keeper.remove(lambda writing: writing.evict(retention.overdue(writing.table, now.unix_ms)))
 
-    async def make_room(self, size_bytes: int) -> bool:
-        """Lets go of the oldest deleted files and versions, so that at least so much is free. False, and nothing has changed, when only what
-        was deleted within a week would do, or this machine's clock may be wrong."""
+    async def release_holds(self) -> None:
+        """Release the versions whose successors have as many copies as the members, online or not, allow."""
+        holds = await self._keeper.look(lambda looking: retention.holds(looking.table))
+        if not holds:
+            return
+        engine = self._engine
+        counts = await self._count_copies({row.content.root for hold in holds for row in hold.versions})
+        members = sum(not each.draining and engine.liveness(each.id) is not Liveness.LEFT for each in engine.nodes())
+        confirmed = {
+            root
+            for root, count in counts.items()
+            if (source := engine.files.get(root)) and count >= max(1, min(source.copies, members))
+        }
+        if rows := [row for hold in holds for row in hold.released_by(confirmed)]:
+            await self._keeper.remove(lambda writing: writing.release(rows))
+
+    async def reclaimable_bytes(self, path: str = "") -> int:
+        """Return the most that `make_room` could free now for a write to this path."""
+        return int(self._freed_by(await self._victims(path)).sum())
+
+    async def make_room(self, size_bytes: int, path: str = "") -> bool:
+        """Let the oldest trash go that frees this much for a write to `path`. False, with nothing gone, if none would."""
+        async with self._lock:
+            await self.look()
+            victims = await self._victims(path)
+            freed = self._freed_by(victims)
+            count = int(np.searchsorted(np.cumsum(freed), max(1, size_bytes))) + 1
+            if count > len(victims):
+                return False
+            chosen, now_ms = {victim.root for victim in victims[:count]}, self._clock().unix_ms
+
+            def evict(writing: Writing) -> bool:
+                still = [each for each in retention.victims(writing.table, now_ms, path) if each.root in chosen]
+                if len(still) == len(chosen):  # else one was brought back, or given a `keep`, meanwhile
+                    writing.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
+                return len(still) == len(chosen)
+
+            return await self._keeper.remove(evict)
+
+    async def check_quotas(self, path: str, size_bytes: int) -> None:
+        """Raise QuotaError if new content of this size could not be named `path`. Nothing goes before it is named."""
+        content = Content(Kind.FILE, size_bytes=size_bytes)
+        await self._keeper.change(
+            lambda writing: retention.room_in_quotas(writing.table, writing.policies, path, content, writing.clock)
+        )
+
+    def advice(self) -> str:
+        """Return the sentence for a refused write that says how large the trash is and what empties it."""
+        return retention.trash_advice(self._engine.files.trash_bytes)
+
+    async def _victims(self, path: str) -> Sequence[retention.Victim]:
         now = self._clock()
-        if self._engine.agreeing(now) is None:
-            return False
-        latest_ms = now.unix_ms + AHEAD_MS_MAX
-        until_ms = await self._keeper.look(partial(Looking.until_free, size_bytes=size_bytes, latest_ms=latest_ms))
-        if until_ms:
-            await self._keeper.tend(until_ms)
-        return until_ms > 0
+        if not self._engine.files.trash_bytes or self._engine.agreeing(now) is None:
+            return []
+        return await self._keeper.look(lambda looking: retention.victims(looking.table, now.unix_ms, path))
+
+    def _freed_by(self, victims: Sequence[retention.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
+        made = self._engine.made
+        return self._engine.table.freed_by([each.root for each in victims], max(1, len(made.holders)) if made else 1)
+
+    async def _make_room_for_repair(self) -> None:
+        """Free the room that copies have lacked for two looks. Nodes that do so at once choose the same rows."""
+        engine = self._engine
+        made, copies = engine.made, engine.copies()
+        lacks_room = bool(copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
+        is_lasting, self._lacked_room = lacks_room and self._lacked_room, lacks_room
+        if is_lasting and made is not None and len(blocks := made.view.blocks):
+            self._lacked_room = False
+            # Where one disk is much larger than the others, a byte less on it helps no copy to a place.
+            total_bytes = wanted_bytes(blocks, len(made.holders))
+            mean_copies = total_bytes / wanted_bytes(blocks, 1)
+            fitting_bytes = mean_copies * storable_bytes([node.room_bytes for node in made.view.nodes], mean_copies)
+            await self.make_room(max(copies.unplaced_bytes, total_bytes - int(fitting_bytes)))

@@ -41,8 +41,7 @@ async def make_way(tree: Tree, added: Added, log_event: Callable[[str, str], Non
         with suppress(RefusedError, UnavailableError):  # it has names that no row can have, or cannot be listed now
             if not single:
                 await tree.opening.above(f"{place.path}/")
-            copies, priority = tree.options_at(place.path)
-            await tree.change(lambda writing: writing.set_options(place.path, copies, priority, place.origin))
+            await tree.change(lambda writing: writing.set_origin(place.path, place.origin))
             return
     new = await tree.change(partial(_rename, path=place.path))
     log_event("info", f"{place.path} was added again; the one from before the upgrade is now called {new}")

@@ -2,10 +2,12 @@
 
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 from named_files import Machine, MakeMachine
 
 from ralnode.api import Instant
+from ralnode.core.blocktable import BlockTable, Leaves
 from ralnode.names.rows import DAY_MS
 from ralnode.node.tree.trash import Trash
 
@@ -17,8 +19,9 @@ class Bench:
         self.machine = machine
         self.others: int | None = 0
         """How many machines agree on the date; None: this one's clock is wrong, or that is not known yet."""
-        engine = SimpleNamespace(files=machine.files, agreeing=lambda now: self.others)
-        self.trash = Trash(machine.keeper, engine, lambda: machine.now)  # type: ignore[arg-type]
+        engine = SimpleNamespace(files=machine.files, agreeing=lambda now: self.others, made=None, table=BlockTable())
+        self.table = engine.table
+        self.trash = Trash(machine.keeper, engine, lambda: machine.now, None)  # type: ignore[arg-type]
 
     def pass_days(self, days: float, *, running: float | None = None) -> None:
         seconds, unix_ms = self.machine.now
@@ -41,6 +44,8 @@ async def bench(attic: Machine) -> Bench:
     made = Bench(attic)
     made.others = 1
     await attic.put("film")
+    (film,) = attic.files.all()
+    made.table.put(film, Leaves.of(np.ones(1, np.uint64), np.ones(1, np.uint32)), np.zeros(1, np.uint8))
     assert await made.date() == made.today
     made.others = 0
     return made

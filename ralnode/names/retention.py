@@ -1,0 +1,152 @@
+"""Which deleted files and old versions may go, and which must stay. Only reads the table.
+
+1. A row that ends is kept for its path's `keep`.
+2. To make room, trash older than a week may go, but not under a `keep` that a user has set.
+3. Of the versions that a gateway replaced on one UTC day, those between the first and the latest get a day, and may go
+   earlier to make room for the same file.
+4. A replaced row is held until a later version has its copies, or the file is deleted. That overrides the rules above.
+5. Making room blanks rows, and never moves the date of the trash.
+6. A quota counts a folder's files and its trash, and makes room only there.
+
+Holds and rule 3 are encoded in `until` (rows.py), which all releases merge by taking the minimum.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from ralnode.api import Root
+from ralnode.api.policy import QuotaError
+from ralnode.api.quantities import format_size
+from ralnode.names.policy import Policies
+from ralnode.names.rows import DAY_MS, HOLD_MS, NEVER, STALE_MS, Content, Row, split
+from ralnode.names.table import Table, within
+
+ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
+HELD: Final = f"r.until < {NEVER} AND r.until >= {HOLD_MS}"
+
+
+class Victim(NamedTuple):
+    """A content that may go to make room, and the rows that name it."""
+
+    root: Root
+    size_bytes: int
+    rows: Sequence[Row]
+
+
+class Hold(NamedTuple):
+    """The held versions of one file, and all its versions that still have content."""
+
+    held: Sequence[Row]
+    versions: Sequence[Row]
+
+    def released_by(self, confirmed: set[Root]) -> list[Row]:
+        """Return the rows of which a later version is among the confirmed contents, or no later version is left."""
+        last = max((row.born for row in self.versions), default=0)
+        safe = max((row.born for row in self.versions if row.content.root in confirmed), default=0)
+        return [row for row in self.held if row.ended <= safe or row.ended > last]
+
+
+def holds(table: Table) -> list[Hold]:
+    """Return all files that have held versions."""
+    by_path: dict[str, list[Row]] = {}
+    for row in table.rows(HELD):
+        by_path.setdefault(row.path, []).append(row)
+    where = "r.parent = :parent AND r.name = :name AND r.root != x''"
+    return [
+        Hold(held, list(table.rows(where, parent=split(path)[0], name=split(path)[1])))
+        for path, held in by_path.items()
+    ]
+
+
+def overdue(table: Table, now_ms: int) -> list[Row]:
+    """Return the rows whose time is up under a `keep` of less than a day, which the date of the trash cannot tell."""
+    policies, found = Policies(table), {}
+    for path, settings in policies.within("").items():
+        if settings.get("keep_seconds", NEVER) * 1000 < DAY_MS:
+            where, values = within(path)
+            since_ms = now_ms - settings["keep_seconds"] * 1000
+            for row in table.rows(f"{ENDED} AND r.ended <= :since AND {where}", since=since_ms, **values):
+                if not row.is_held and policies.at(row.path).set_at["keep_seconds"] == path:
+                    found[row.id] = row
+    return list(found.values())
+
+
+def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list[Victim]:
+    """Return the contents that may go to make room for a write to `path`, in the order in which they should.
+
+    With a `folder`, only its rows count. A content is left out if any row that must stay names it too.
+    """
+    policies, due = Policies(table), {row.id for row in overdue(table, now_ms)}
+
+    def rank(row: Row) -> int:
+        if row.id in due or (row.path == path and row.is_intermediate):
+            return 0
+        is_old = row.ended <= now_ms - STALE_MS and "keep_seconds" not in policies.at(row.path).set_at
+        return row.ended if is_old else NEVER
+
+    where, values = within(folder)
+    by_root: dict[Root, list[Row]] = {}
+    for row in table.rows(f"{ENDED} AND {where} ORDER BY r.ended", **values):
+        if not row.is_held and rank(row) < NEVER:
+            by_root.setdefault(row.content.root, []).append(row)
+    found = [
+        Victim(root, rows[0].content.size_bytes, rows)
+        for root, rows in by_root.items()
+        if len(rows) == _count_rows(table, root, folder, len(rows) + 1)
+    ]
+    return sorted(found, key=lambda victim: max(map(rank, victim.rows)))
+
+
+def usage(table: Table, folder: str) -> tuple[int, int]:
+    """Return the bytes that count against a folder's quota, and how many of them are trash. Equal contents count once."""
+    where, values = within(folder)
+    total, trash = table.db.execute(
+        f"SELECT total(size), total(size * (ended < {NEVER})) FROM (SELECT max(r.size) AS size, max(r.ended) AS ended "
+        f"FROM rows r WHERE {where} GROUP BY +r.root)",
+        values,
+    ).fetchone()
+    return int(total), int(trash)
+
+
+def room_in_quotas(table: Table, policies: Policies, path: str, content: Content, now_ms: int) -> list[Row]:
+    """Return the trash that must go for this content to fit every quota over `path`. Raises QuotaError if it cannot.
+
+    For the connection that writes, which keeps an upper bound of each folder's usage.
+    """
+    found: list[Row] = []
+    for folder, settings in reversed(policies.along(path).items()):
+        quota_bytes = settings.get("quota_bytes")
+        if not quota_bytes or table.usage_bounds.get(folder, NEVER) + content.size_bytes <= quota_bytes:
+            continue
+        if not content.size_bytes or (content.root and _count_rows(table, content.root, folder, 1)):
+            continue
+        used_bytes, trash_bytes = usage(table, folder)
+        table.usage_bounds[folder] = used_bytes
+        lacking_bytes, going = used_bytes + content.size_bytes - quota_bytes, {row.content.root for row in found}
+        candidates = victims(table, now_ms, path, folder) if lacking_bytes > 0 else []
+        for victim in sorted(candidates, key=lambda victim: victim.root not in going):
+            if lacking_bytes > 0:
+                found += victim.rows
+                lacking_bytes -= victim.size_bytes
+        if lacking_bytes > 0:
+            raise QuotaError(
+                f"{path} ({format_size(content.size_bytes)}) does not fit the quota of {folder}: {format_size(used_bytes)} "
+                f"of {format_size(quota_bytes)} are used. Nothing was changed. {trash_advice(trash_bytes, folder)}"
+                f"To raise the quota: ralnode set {shlex.quote(folder)} --quota SIZE"
+            )
+    return found
+
+
+def trash_advice(trash_bytes: int, folder: str = "") -> str:
+    """Return the sentence for a refusal that says how large the trash is and what empties it; empty without trash."""
+    command = f"ralnode rm --trash {shlex.quote(folder)}" if folder else "ralnode rm --trash"
+    return f"The trash holds {format_size(trash_bytes)}; `{command}` frees it. " if trash_bytes else ""
+
+
+def _count_rows(table: Table, root: Root, folder: str, limit: int) -> int:
+    where, values = within(folder)
+    rows = f"SELECT 1 FROM rows r INDEXED BY by_root WHERE r.root = :root AND r.root != x'' AND {where} LIMIT {limit}"
+    return int(table.db.execute(f"SELECT count(*) FROM ({rows})", {"root": root, **values}).fetchone()[0])

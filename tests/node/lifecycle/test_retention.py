@@ -1,0 +1,71 @@
+"""Retention on whole nodes: holds, trash that gives way to a repair, and trash that no machine has."""
+
+import hashlib
+
+import pytest
+from home_nodes import Home, add, know_each_other, until
+from name_tables import content
+
+from ralnode.api import Health
+from ralnode.names import retention
+from ralnode.names.rows import Content, Kind
+from ralnode.node.tree import trash
+
+pytestmark = pytest.mark.slow
+QUICK = {"node.repair_grace": "2s", "node.repair_grace_last_copy": "1s"}
+
+
+def is_healthy(*nodes):
+    return all(node.status().health is Health.HEALTHY and node.engine.copies().is_whole for node in nodes)
+
+
+async def held(node):
+    await node.trash.release_holds()
+    return len(await node.keeper.look(lambda looking: retention.holds(looking.table)))
+
+
+async def test_a_version_is_held_while_a_member_that_is_off_lacks_its_successor(tmp_path):
+    home = Home(tmp_path)
+    async with home.node("attic") as attic:
+        async with home.node("cellar") as cellar:
+            await until(lambda: know_each_other(attic, cellar))
+            await add(attic, tmp_path / "one", 1000, name="plan")
+        await add(attic, tmp_path / "two", 1000, name="plan", replaces=True)
+        assert await held(attic) == 1
+        async with home.node("cellar") as cellar:
+            await until(lambda: len(cellar.engine.files) == 2 and is_healthy(attic, cellar))
+            assert await held(attic) == 0
+
+
+async def test_trash_older_than_a_week_gives_way_to_a_repair(tmp_path, monkeypatch):
+    monkeypatch.setattr(trash, "_LOOK_SECONDS", 0.5)
+    monkeypatch.setattr(retention, "STALE_MS", 0)
+    home = Home(tmp_path)
+    async with home.node("a", "60 MB", **QUICK) as a, home.node("b", "60 MB", **QUICK) as b:
+        async with home.node("c", "60 MB", **QUICK) as c:
+            await until(lambda: know_each_other(a, b, c))
+            await add(a, tmp_path / "film", 24_000_000)
+            for number in range(6):
+                await add(b, tmp_path / f"old{number}", 5_000_000)
+                await b.api.command("rm", {"path": f"old{number}"})
+            await until(lambda: len(a.engine.files) == 7 and is_healthy(a, b, c), 90)
+        await until(lambda: len(a.engine.made.holders) == 2 and is_healthy(a, b), 90)
+        kept = {source.name for source in a.engine.files.all()}
+        assert {"film", "old5"} <= kept
+        assert "old0" not in kept
+        assert any("left the trash early: old0" in line.text for node in (a, b) for line in node.status().events)
+
+
+async def test_trash_that_no_machine_has_stops_neither_freeing_nor_a_green_status(tmp_path):
+    home = Home(tmp_path)
+    async with home.node("attic") as attic, home.node("cellar") as cellar:
+        await until(lambda: know_each_other(attic, cellar))
+        large = Content(
+            Kind.FILE, b"\x01\x70\x12\x20" + hashlib.sha256(b"").digest(), 2 << 20, 2 << 20, 2, 2 << 20, 1, 100
+        )
+        await attic.keeper.change(lambda w: (w.put("lost/large", large), w.put("lost/small", content(1))))
+        await attic.api.command("rm", {"path": "lost"})
+        await add(attic, tmp_path / "film", 30_000_000)
+        await until(lambda: "film" in cellar.engine.files.entries and is_healthy(attic, cellar))
+        await attic.api.command("rm", {"path": "film", "now": True})
+        await until(lambda: not any(node.storage.usage().block_count for node in (attic, cellar)))
