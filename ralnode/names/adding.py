@@ -10,9 +10,9 @@ from typing import Final
 from ralnode.api import NodeInfo, OccupiedError, RefusedError, numbered_paths
 from ralnode.api.policy import PolicyChange
 from ralnode.core.files import HIDDEN
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Content, Kind, entry_of, joined
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 
 MARK_END: Final = " "
 
@@ -74,7 +74,7 @@ class Outcome:
     removed_count: int = 0
 
 
-def add(writing: Writing, files: Sequence[NewFile], place: Place) -> Outcome:
+def add(writing: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
     """Raises RefusedError when something else is there, UsageError for names that cannot be."""
     table, path = writing.table, place.path
     writing.check_name(path)
@@ -128,11 +128,11 @@ def add(writing: Writing, files: Sequence[NewFile], place: Place) -> Outcome:
         place.replaces
         and "/" not in path
         and bool(place.origin)
-        and Looking(writing.table).origin(path) != place.origin
+        and ReadTransaction(writing.table).origin(path) != place.origin
     )
     origin = place.origin
     if (named or left) and not place.replaces:  # the same from elsewhere
-        origin = Looking(writing.table).origin(path) or origin
+        origin = ReadTransaction(writing.table).origin(path) or origin
     if place.mirrors or is_other:
         for name in left:
             writing.delete(name)
@@ -146,13 +146,13 @@ def add(writing: Writing, files: Sequence[NewFile], place: Place) -> Outcome:
     return Outcome(path, new, changed, same, len(left), replaced + (len(left) if place.mirrors or is_other else 0))
 
 
-def _is_free_for(writing: Writing, path: str, file: NewFile) -> bool:
+def _is_free_for(writing: WriteBatch, path: str, file: NewFile) -> bool:
     """Nothing is there, or the same content."""
     row = writing.table.shown_at(path)
     return not writing.table.has_below(path) if row is None else row.content.root == file.content.root
 
 
-def _check_known(writing: Writing, named: Sequence[tuple[str, NewFile]]) -> None:
+def _check_known(writing: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> None:
     """Raises RefusedError: somebody has deleted one for good meanwhile, and its blocks are going."""
     query = "SELECT 1 FROM rows WHERE root = ? AND root != x'' LIMIT 1"
     for name, file in named:
@@ -160,7 +160,7 @@ def _check_known(writing: Writing, named: Sequence[tuple[str, NewFile]]) -> None
             raise RefusedError(f"{name} was deleted for good while it was added. Nothing was changed. Add it again")
 
 
-def _check(writing: Writing, place: Place, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]) -> None:
+def _check(writing: WriteBatch, place: Place, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]) -> None:
     if "/" in place.path:  # into a folder: only what is there already as it is, or what is new
         other = next((name for name, file in named if before.get(name, file.content.root) != file.content.root), "")
         if other:
@@ -168,7 +168,7 @@ def _check(writing: Writing, place: Place, before: dict[str, bytes], named: Sequ
                 f"{other} is there already, with other content. Nothing was changed. To replace it: --replace"
             )
         return
-    origin = Looking(writing.table).origin(place.path)
+    origin = ReadTransaction(writing.table).origin(place.path)
     is_same = len(named) == len(before) and all(before.get(name) == file.content.root for name, file in named)
     if is_same or is_same_origin(origin, place.origin):
         return

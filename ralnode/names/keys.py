@@ -9,10 +9,10 @@ from typing import Final
 from ralnode.api import Facts, NotFoundError, RefusedError
 from ralnode.core.events import GivenKey
 from ralnode.core.files import HIDDEN
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Content, Kind, decode_facts, encode_facts, joined
 from ralnode.names.table import Table
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 
 KEYS: Final = f"{HIDDEN}keys"
 KEYS_MAX: Final = 256
@@ -20,14 +20,14 @@ KEYS_MAX: Final = 256
 
 def keys_in(table: Table) -> dict[str, GivenKey]:
     found: dict[str, GivenKey] = {}
-    for name, row in islice(sorted(Looking(table).files_in(KEYS).items()), KEYS_MAX):
+    for name, row in islice(sorted(ReadTransaction(table).files_in(KEYS).items()), KEYS_MAX):
         meta = decode_facts(row.facts).meta
         if meta.keys() >= set(GivenKey._fields):
             found[name] = GivenKey(**{field: meta[field] for field in GivenKey._fields})
     return found
 
 
-def add_key(writing: Writing, name: str, key: GivenKey) -> None:
+def add_key(writing: WriteBatch, name: str, key: GivenKey) -> None:
     """Raises RefusedError."""
     there = keys_in(writing.table)
     if name in there:
@@ -37,7 +37,7 @@ def add_key(writing: Writing, name: str, key: GivenKey) -> None:
     writing.put(joined(KEYS, name), Content(Kind.FOLDER), encode_facts(Facts(meta=key._asdict())))
 
 
-def remove_key(writing: Writing, name: str) -> None:
+def remove_key(writing: WriteBatch, name: str) -> None:
     """Raises NotFoundError."""
     if name not in keys_in(writing.table):
         raise NotFoundError(f"there is no token {name[:80]!r}; see: ralnode token list")

@@ -17,7 +17,7 @@ _TOGETHER_MS: Final = 60_000
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class DirEntry:
     """A file or folder as people see it."""
 
     path: str
@@ -55,16 +55,16 @@ class Deleted:
     until_ms: int
 
 
-class Looking:
+class ReadTransaction:
     """May use a connection of its own, beside the one that writes."""
 
     def __init__(self, table: Table) -> None:
         self.table = table
 
-    def stat(self, path: str) -> Seen | None:
+    def stat(self, path: str) -> DirEntry | None:
         """None: nothing is there."""
         found = self.table.shown_at(path) if path else None
-        return Seen(path, found) if found is not None or not path or self.table.has_below(path) else None
+        return DirEntry(path, found) if found is not None or not path or self.table.has_below(path) else None
 
     def everything(self, folder: str = "") -> Iterator[tuple[str, Row]]:
         """All files in a folder at any depth, and folders that somebody made, by the names that people see; in the order of paths."""
@@ -95,17 +95,17 @@ class Looking:
             yield path, found
         yield from self.everything(path)
 
-    def page(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Seen]:
+    def page(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[DirEntry]:
         """What is in a folder, from `start` on, itself included, in the byte order of `name` for files and `name/` for folders.
         A page costs what it returns, not what the folder holds."""
         with closing(self._in_order(folder, start)) as items:
             return list(islice((each for each in items if not each.path.startswith(HIDDEN)), limit))
 
-    def _in_order(self, folder: str, start: str) -> Generator[Seen, None, None]:
+    def _in_order(self, folder: str, start: str) -> Generator[DirEntry, None, None]:
         """`a/` comes after `a-b`: a folder waits until no name follows that comes before it."""
         name, _, rest = start.partition("/")
         start = name + "0" if rest else start  # "0" comes after "/"
-        waiting: list[Seen] = []
+        waiting: list[DirEntry] = []
         for cut, char in enumerate(start):
             if cut and (char < "/" or start[cut:] == "/"):
                 seen = self.stat(joined(folder, start[:cut]))
@@ -120,14 +120,14 @@ class Looking:
                     waiting.append(seen)
         yield from reversed(waiting)
 
-    def _files(self, folder: str, start: str) -> Generator[Seen, None, None]:
+    def _files(self, folder: str, start: str) -> Generator[DirEntry, None, None]:
         """And folders with a row, in the order of their names."""
         query = f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.parent = ? AND r.shown >= ? ORDER BY r.shown"
         with closing(self.table.db.execute(query, (folder, start))) as rows:
             for name, *row in rows:
-                yield Seen(joined(folder, name), self.table.row(row))
+                yield DirEntry(joined(folder, name), self.table.row(row))
 
-    def _folders(self, folder: str, start: str) -> Generator[Seen, None, None]:
+    def _folders(self, folder: str, start: str) -> Generator[DirEntry, None, None]:
         """Those with something in them, in the order of their names, some twice: one look into the index each."""
         prefix = f"{folder}/" if folder else ""
         at, end = prefix + start, f"{folder}0" if folder else None
@@ -135,13 +135,13 @@ class Looking:
         query = f"SELECT parent FROM rows WHERE shown IS NOT NULL AND {condition} ORDER BY parent LIMIT 1"
         while found := self.table.db.execute(query, (at, end) if end else (at,)).fetchone():
             path = prefix + found[0][len(prefix) :].partition("/")[0]
-            yield Seen(path, None)
+            yield DirEntry(path, None)
             at = path + "\x01" if found[0] == path else path + "0"  # `a-b` comes between `a` and `a/c`
 
-    def find(self, folder: str, words: str, limit: int) -> list[Seen]:
+    def find(self, folder: str, words: str, limit: int) -> list[DirEntry]:
         """Files and folders at any depth whose names have all these words, in large or small letters."""
         wanted = words.casefold().split()
-        found: dict[str, Seen] = {}  # a folder that somebody made has a row, and those above what is in it
+        found: dict[str, DirEntry] = {}  # a folder that somebody made has a row, and those above what is in it
         known = {folder, *folders_above(folder)}
         names = self.table.db.execute(
             f"SELECT r.parent, r.shown FROM rows r WHERE r.shown IS NOT NULL AND {BELOW if folder else EVERYWHERE}",

@@ -40,7 +40,7 @@ from ralnode.names.rows import (
     split,
 )
 from ralnode.names.table import COLUMNS, Table
-from ralnode.names.writing import BLANK, Writing
+from ralnode.names.writing import BLANK, WriteBatch
 
 T = TypeVar("T")
 VERSION: Final = 1
@@ -255,13 +255,13 @@ def _runs(value: Any) -> list[tuple[int, int]]:
 # --- taking it in -----------------------------------------------------------------------------------------------------
 
 
-def merge(writing: Writing, news: News) -> None:
+def merge(writing: WriteBatch, news: News) -> None:
     """All that either has, less what one of them has let go."""
     _Merge(writing, news).run()
 
 
 class _Merge:
-    def __init__(self, writing: Writing, news: News) -> None:
+    def __init__(self, writing: WriteBatch, news: News) -> None:
         self._writing = writing
         self._table = writing.table
         self._news = news

@@ -19,12 +19,12 @@ from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.core.events import NamesChanged
 from ralnode.core.files import HIDDEN
 from ralnode.names.keys import KEYS, keys_in
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.merging import merge, news_for, read_news
 from ralnode.names.policy import Policies
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer, entry_of, joined, node_of
 from ralnode.names.table import FILE, Table
-from ralnode.names.writing import DEFAULT_RULES, Touched, Writing
+from ralnode.names.writing import DEFAULT_RULES, Touched, WriteBatch
 
 T = TypeVar("T")
 _SOURCES: Final = (
@@ -41,7 +41,7 @@ class Names:
 
     def __init__(self, place: Path | str | Table, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> None:
         self.table = place if isinstance(place, Table) else Table(place)
-        self.looking = Looking(self.table)
+        self.looking = ReadTransaction(self.table)
         self.rules = DEFAULT_RULES
         self._machine = machine
         self._beside: dict[int, set[str]] = {}
@@ -71,7 +71,9 @@ class Names:
 
     # --- changes ----------------------------------------------------------------------------------------------------
 
-    def write(self, works: Sequence[Callable[[Writing], T]], now_ms: int) -> tuple[list[T | Exception], NamesChanged]:
+    def write(
+        self, works: Sequence[Callable[[WriteBatch], T]], now_ms: int
+    ) -> tuple[list[T | Exception], NamesChanged]:
         """Several changes with one wait for the disk. One that raises an error leaves nothing behind, and the others count; an error of the
         disk takes them all back. Raises LocalError."""
         if len(works) == 1:  # a savepoint would copy every page that changes, soon into a temporary file
@@ -103,7 +105,7 @@ class Names:
             changed = self._changed(touched)
         return results, changed
 
-    def change(self, work: Callable[[Writing], T], now_ms: int) -> tuple[T, NamesChanged]:
+    def change(self, work: Callable[[WriteBatch], T], now_ms: int) -> tuple[T, NamesChanged]:
         """One change. Raises what `work` raises; then nothing was changed."""
         with self._transaction():
             writing = self._writing(now_ms)
@@ -122,9 +124,9 @@ class Names:
             self._look_whether_found()
             return self._changed(writing.touched)
 
-    def _writing(self, now_ms: int) -> Writing:
+    def _writing(self, now_ms: int) -> WriteBatch:
         self.table.number_of(self._me, self._machine)
-        return Writing(self.table, self._me, now_ms, self.rules)
+        return WriteBatch(self.table, self._me, now_ms, self.rules)
 
     def _look_whether_found(self) -> None:
         """Another node has told of files that are older than the loss: it knows what was known here."""
@@ -136,7 +138,7 @@ class Names:
         """Moves the clock of the trash, and dates own rows again that a wrong clock had put into the future. Only while this machine's
         clock is known to be right."""
 
-        def work(writing: Writing) -> None:
+        def work(writing: WriteBatch) -> None:
             if self.table.value("clock") > now_ms + CLOCK_AHEAD_MS_MAX:
                 writing.redate(now_ms + CLOCK_AHEAD_MS_MAX, now_ms)
             if (

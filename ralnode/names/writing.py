@@ -1,4 +1,4 @@
-"""What a node does to its own table: one `Writing` is one change, with one number that the others can ask for."""
+"""What a node does to its own table: one `WriteBatch` is one change, with one number that the others can ask for."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ralnode.api.quantities import format_size
 from ralnode.core.files import HIDDEN
 from ralnode.names import policy, retention
 from ralnode.names.clashing import resolve_one
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.policy import Policies
 from ralnode.names.rows import (
     DAY_MS,
@@ -69,7 +69,7 @@ class WriteRules:
 DEFAULT_RULES = WriteRules()
 
 
-class Writing:
+class WriteBatch:
     """Within a transaction that the caller has begun; `finish` gives the change its number."""
 
     def __init__(self, table: Table, me: Writer, now_ms: int, rules: WriteRules = DEFAULT_RULES) -> None:
@@ -239,7 +239,7 @@ class Writing:
 
     def seen_below(self, folder: str) -> list[tuple[str, Row]]:
         """Everything in a folder, under the names that people see."""
-        return list(Looking(self.table).everything(folder))
+        return list(ReadTransaction(self.table).everything(folder))
 
     def erase(self, path: str) -> list[Root]:
         """For good, with all versions and what is in the trash: the blocks are free at once, the rows stay as long as any other so that
@@ -359,7 +359,7 @@ class Writing:
         elif "/" not in path:
             copies = change.get("copies", before.copies) or self._rules.default_copies
             self.set_options(
-                path, copies, change.get("priority", before.priority) or 0, Looking(self.table).origin(path)
+                path, copies, change.get("priority", before.priority) or 0, ReadTransaction(self.table).origin(path)
             )
         if (keep_seconds := change.get("keep_seconds")) is not None:
             where, values = within(path)

@@ -38,9 +38,9 @@ from ralnode.api.limits import COPIES_MAX, FORBIDDEN_IN_NAMES
 from ralnode.core.questions import is_question
 from ralnode.dag import cid
 from ralnode.names.adding import NewFile, Place, add
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import joined, split
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.add import Added, AddOptions, UploadFile
 from ralnode.node.add.ingest import uploaded_totals
 from ralnode.node.add.model import FILE, UploadEntry
@@ -48,10 +48,10 @@ from ralnode.node.blocks.finder import Wanted
 from ralnode.node.blocks.read_groups import find_blocks
 from ralnode.node.commands.registry import Origin, answer, dispatch
 from ralnode.node.limits import CHANGES_SECONDS_MIN
+from ralnode.node.namespace.sync import is_request
 from ralnode.node.node import Node
 from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import PluginSet
-from ralnode.node.tree.pulling import is_request
 
 
 def new_node(
@@ -170,7 +170,7 @@ class Api:
     async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
         node, options = self._node, self._options(content)
         node.check_clock()
-        there = await node.tree.look(partial(Looking.stat, path=options.place.path))
+        there = await node.tree.look(partial(ReadTransaction.stat, path=options.place.path))
         if there is not None and there.is_folder:
             raise RefusedError(f"{options.place.path} is a folder here; choose another name. Nothing was stored")
         entry = UploadEntry(
@@ -196,7 +196,7 @@ class Api:
     async def name(self, root: Root, path: str, *, replace: bool = False) -> bool:
         place = Place(path, copies=self._node.config.node.copies, replaces=replace)
 
-        def work(writing: Writing) -> Root | None:
+        def work(writing: WriteBatch) -> Root | None:
             rows = (row for form in _forms(root) for row in writing.table.rows("r.root = :root LIMIT 1", root=form))
             found = next(rows, None)
             if found is None:

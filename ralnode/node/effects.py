@@ -14,7 +14,7 @@ from ralnode.node.blocks.inventory import Inventory
 from ralnode.node.loop.exchange import Exchanges
 from ralnode.node.loop.planning import Planning
 from ralnode.node.loop.saving import Saver
-from ralnode.node.tree.pulling import Pulling
+from ralnode.node.namespace.sync import NamespaceSync
 
 LEVELS: Final = {"info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 
@@ -30,7 +30,7 @@ class Dispatcher:
         fetches: Fetches,
         inventory: Inventory,
         send: Callable[[SendDatagram], None],
-        pulling: Pulling,
+        pulling: NamespaceSync,
         fail: Callable[[BaseException], None],
         log: logging.Logger,
     ) -> None:

@@ -104,6 +104,9 @@ from ralnode.node.metrics import cluster, process
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
 from ralnode.node.metrics.table import sample
+from ralnode.node.namespace.db import NamespaceDb
+from ralnode.node.namespace.folders import Folders
+from ralnode.node.namespace.sync import NamespaceSync
 from ralnode.node.process.logs import logger
 from ralnode.node.process.memory import HeapTrimmer
 from ralnode.node.process.notify import Notifier, StoreProbe
@@ -116,12 +119,9 @@ from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import Offer, PluginSet
 from ralnode.node.settings.roles import MISSING_ROLE_EFFECT
 from ralnode.node.settings.settings import engine_options, info_of, settings_of
-from ralnode.node.tree.folders import Folders
 from ralnode.node.tree.items import Items
-from ralnode.node.tree.keeper import Keeper
 from ralnode.node.tree.keys import ProgramKeys
 from ralnode.node.tree.policies import PathPolicies
-from ralnode.node.tree.pulling import Pulling
 from ralnode.node.tree.trash import Trash
 from ralnode.node.tree.tree import Tree
 from ralnode.node.upgrade.format1 import Format1Upgrade
@@ -160,9 +160,9 @@ class Node:
     dag: DagIndex
     exchanges: Exchanges
     inventory: Inventory
-    keeper: Keeper
+    keeper: NamespaceDb
     """The names of files."""
-    pulling: Pulling
+    pulling: NamespaceSync
 
     # What people's commands use.
     growing: GrowingAdds
@@ -308,7 +308,7 @@ class Node:
         self._format1 = Format1Upgrade(self.storage, self.data, self.say)
         await self._format1.load()
         names = await asyncio.to_thread(self._open_names)
-        self.keeper = Keeper(names, self.data.path, clock, lambda event: self.core_loop.turn([event]))
+        self.keeper = NamespaceDb(names, self.data.path, clock, lambda event: self.core_loop.turn([event]))
         closing("the table of names", self.keeper.close, limits.STORE_STOP_SECONDS)
         if self._format1.is_due:
             me = NodeInfo(self.identity.id, self.settings.name, 0)
@@ -447,7 +447,7 @@ class Node:
             self.storage, self.transport, self.dag, self.inbox, self._tasks, self.publishing, self.say, stored,
         )  # fmt: skip
         self.saver = Saver(self.storage, self.say)
-        self.pulling = Pulling(
+        self.pulling = NamespaceSync(
             self.keeper, self.transport, self.inbox, self._tasks, lambda: self.engine.active_features
         )
         self.effects = Dispatcher(

@@ -11,7 +11,7 @@ from ralnode.api import PeerError, RefusedError
 from ralnode.core import events as ev
 from ralnode.names.store import Names
 from ralnode.names.trash import date_due
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.testing.world import Machine, Shell
 
 T = TypeVar("T")
@@ -27,7 +27,7 @@ class SimulatedNames:
 
     # --- what its user does -----------------------------------------------------------------------------------------
 
-    def change(self, work: Callable[[Writing], T], blocks: Sequence[ev.Listed] = ()) -> T:
+    def change(self, work: Callable[[WriteBatch], T], blocks: Sequence[ev.Listed] = ()) -> T:
         """Durable on return, and known to the engine. Raises RalnodeError, nothing changed."""
         fault = self._node.engine.clock_fault(self._node.now)
         if fault:

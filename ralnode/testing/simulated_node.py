@@ -39,7 +39,7 @@ from ralnode.dag import cid
 from ralnode.names.adding import NewFile, Place, add
 from ralnode.names.rows import Content as Version
 from ralnode.names.rows import Kind
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.testing.contents import Content
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.simulated_disk import SimulatedDisk
@@ -373,7 +373,7 @@ class SimulatedNode:
             world.unsure.discard(source.root)
         return is_added
 
-    def write(self, work: Callable[[Writing], object], added: Sequence[Source] = ()) -> bool:
+    def write(self, work: Callable[[WriteBatch], object], added: Sequence[Source] = ()) -> bool:
         """A change of names; False when it is refused. `added`: files that have come with it."""
         try:
             self.names.change(work, [self.listed(source) for source in added])
@@ -389,7 +389,7 @@ class SimulatedNode:
     def erase(self, path: str) -> bool:
         """For good, with all its versions."""
 
-        def erase(writing: Writing) -> None:
+        def erase(writing: WriteBatch) -> None:
             roots = writing.erase(path)
             self.world.erased.update(roots)
             self.world.unsure.update(roots)

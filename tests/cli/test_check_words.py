@@ -13,7 +13,7 @@ from ralnode.api import CheckStatus, ClusterStatus, EntryStatus, Health, Livenes
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.render import files, status
 from ralnode.node.commands.answers import AddedAnswer, LogAnswer, VersionLine
-from ralnode.node.tree.times import parse_time
+from ralnode.node.namespace.times import parse_time
 
 HOUR_MS = 3_600_000
 STATUS = ClusterStatus("", Health.HEALTHY, "id", "g", "p", "", True, (), (), 0, 0, None, (), 100 * HOUR_MS, "1")

@@ -15,7 +15,7 @@ from ralnode.node.loop.exchange import Exchanges
 from ralnode.node.loop.inbox import Inbox
 from ralnode.node.loop.planning import Planning
 from ralnode.node.loop.saving import Saver
-from ralnode.node.tree.pulling import Pulling
+from ralnode.node.namespace.sync import NamespaceSync
 
 HERE = Address("192.0.2.1", 1)
 
@@ -34,7 +34,7 @@ class Recorder:
             fetches=bench.fetches(),
             inventory=bench.inventory(),
             send=lambda effect: self.log.append(effect.data.decode()),
-            pulling=Pulling(None, bench.transport, bench.inbox, bench.tasks),  # type: ignore[arg-type]
+            pulling=NamespaceSync(None, bench.transport, bench.inbox, bench.tasks),  # type: ignore[arg-type]
             fail=lambda error: self.log.append(f"{type(error).__name__}: {error}"),
             log=logging.getLogger("ralnode.test"),
         )

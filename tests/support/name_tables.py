@@ -7,7 +7,7 @@ from ralnode.dag import cid
 from ralnode.names.policy import Policies
 from ralnode.names.rows import DAY_MS, Content, Kind
 from ralnode.names.store import Names
-from ralnode.names.writing import WriteRules, Writing
+from ralnode.names.writing import WriteBatch, WriteRules
 
 
 def content(label, size_bytes=100):
@@ -17,7 +17,7 @@ def content(label, size_bytes=100):
 
 
 class Node:
-    """Any method of `Writing` can be called on it, as one change."""
+    """Any method of `WriteBatch` can be called on it, as one change."""
 
     def __init__(self, pool, number, copies):
         self.pool = pool
@@ -28,7 +28,7 @@ class Node:
         """By root, as the engine would have heard."""
 
     def __getattr__(self, name):
-        return lambda *arguments, **options: self.change(lambda w: getattr(Writing, name)(w, *arguments, **options))
+        return lambda *arguments, **options: self.change(lambda w: getattr(WriteBatch, name)(w, *arguments, **options))
 
     def change(self, work):
         self.pool.now += 1

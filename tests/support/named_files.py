@@ -14,7 +14,7 @@ from ralnode.core.events import Event, NamesChanged
 from ralnode.core.files import Files
 from ralnode.names.rows import Content, Kind
 from ralnode.names.store import Names
-from ralnode.node.tree.keeper import Keeper
+from ralnode.node.namespace.db import NamespaceDb
 
 START = Instant(1000.0, 1_800_000_000_000)
 
@@ -23,7 +23,7 @@ START = Instant(1000.0, 1_800_000_000_000)
 class Machine:
     id: NodeId
     names: Names
-    keeper: Keeper
+    keeper: NamespaceDb
     files: Files = field(default_factory=Files)
     """As the engine knows them."""
     told: list[NamesChanged] = field(default_factory=list)
@@ -61,7 +61,7 @@ async def machines(folder: Path) -> AsyncIterator[MakeMachine]:
         (folder / name).mkdir()
         me = hashlib.sha256(name.encode()).digest()
         names = Names.in_folder(folder / name, me, name, bytes(4))
-        keeper = Keeper(names, folder / name, lambda: machine.now, lambda event: machine.tell(event))
+        keeper = NamespaceDb(names, folder / name, lambda: machine.now, lambda event: machine.tell(event))
         machine = Machine(me, names, keeper)
         machine.tell(names.everything())
         made.append((machine, asyncio.create_task(keeper.run())))

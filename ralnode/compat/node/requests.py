@@ -8,7 +8,7 @@ from typing import Any, NoReturn
 
 from ralnode.api import RefusedError, UsageError
 from ralnode.compat.node.roots import resolve_source
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Kind
 from ralnode.node.node import Node
 
@@ -35,7 +35,7 @@ async def refuse_add_path(_request: object) -> NoReturn:
     raise RefusedError("the node no longer opens a path for its clients; use: ralnode add --link PATH")
 
 
-def _find_block(looking: Looking, folder: str, index: int) -> tuple[str, int]:
+def _find_block(looking: ReadTransaction, folder: str, index: int) -> tuple[str, int]:
     """Find the file that has a folder's block number `index`, counted depth first, and the number within that file."""
     start = 0
     for path, row in sorted(looking.below(folder), key=lambda each: each[0].encode().split(b"/")):

@@ -9,10 +9,10 @@ from typing import Final
 
 from ralnode.api import Root
 from ralnode.dag.profile import V1_2025
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Content, Kind, Row, decode_facts, joined, split
 from ralnode.node.add.model import FILE, AddOptions, Item
-from ralnode.node.tree.keeper import Keeper
+from ralnode.node.namespace.db import NamespaceDb
 
 _SETTLED_MS: Final = 2000
 """What was written to more recently may be written to again without its date changing."""
@@ -22,7 +22,7 @@ class Before:
     """For one add. Remembers the folder that it was asked about last."""
 
     def __init__(
-        self, keeper: Keeper, whole: Callable[[Iterable[Root]], Awaitable[set[Root]]], options: AddOptions
+        self, keeper: NamespaceDb, whole: Callable[[Iterable[Root]], Awaitable[set[Root]]], options: AddOptions
     ) -> None:
         """`whole`: those of which every block is a copy on some machine."""
         self._keeper = keeper
@@ -37,14 +37,14 @@ class Before:
         if item.kind != FILE or not item.stamp.mtime_ns:
             return None
         if self._is_known is None:
-            origin = await self._keeper.look(partial(Looking.origin, path=self._place.path))
+            origin = await self._keeper.look(partial(ReadTransaction.origin, path=self._place.path))
             self._is_known = origin == self._place.origin
         if not self._is_known:
             return None
         inner = b"/".join(item.path).decode("utf-8", "replace")
         folder, name = split(joined(self._place.path, inner) if inner else self._place.path)
         if folder != self._folder:
-            files = await self._keeper.look(partial(Looking.files_in, folder=folder))
+            files = await self._keeper.look(partial(ReadTransaction.files_in, folder=folder))
             roots = {row.content.root for row in files.values() if row.content.kind is Kind.FILE}
             whole = await self._whole(roots) if roots else roots
             self._folder, self._files = folder, {key: row for key, row in files.items() if row.content.root in whole}

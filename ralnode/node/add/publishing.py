@@ -18,11 +18,11 @@ from ralnode.dag.node import FsNode
 from ralnode.dag.walk import Dag
 from ralnode.names.adding import NewFile, Outcome, add
 from ralnode.names.rows import Content, Kind, encode_facts
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, Item, Made, Stamp
 from ralnode.node.blocks.listing import all_keys, aside, count_of, keep_all, list_files
 from ralnode.node.blocks.publishing import Publishing
-from ralnode.node.tree.keeper import Keeper
+from ralnode.node.namespace.db import NamespaceDb
 
 T = TypeVar("T")
 
@@ -73,7 +73,11 @@ class Publisher:
     """`are_elsewhere`: whether other machines have blocks that have left this one meanwhile."""
 
     def __init__(
-        self, storage: Storage, publishing: Publishing, keeper: Keeper, are_elsewhere: Callable[[Keys], Awaitable[bool]]
+        self,
+        storage: Storage,
+        publishing: Publishing,
+        keeper: NamespaceDb,
+        are_elsewhere: Callable[[Keys], Awaitable[bool]],
     ) -> None:
         self._storage = storage
         self._publishing = publishing
@@ -87,7 +91,7 @@ class Publisher:
         files = await asyncio.to_thread(new_files, added.files)
         return await self.name(added.place.path, dags, lambda writing: add(writing, files, added.place))
 
-    async def name(self, path: str, dags: Sequence[tuple[Root, Dag]], work: Callable[[Writing], T]) -> T:
+    async def name(self, path: str, dags: Sequence[tuple[Root, Dag]], work: Callable[[WriteBatch], T]) -> T:
         """Makes copies of what is stored of these, and then the change of names by which somebody sees it. Raises what `work` raises, and
         UnavailableError as `publish`."""
         count = count_of([dag for _, dag in dags])

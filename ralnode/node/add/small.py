@@ -15,9 +15,9 @@ from ralnode.api import BadNameError, Block, ChangedError, Item, Keys, OccupiedE
 from ralnode.core.blocktable import COPY, Leaves
 from ralnode.core.events import Listed
 from ralnode.dag import cid as cids
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks.publishing import Publishing
-from ralnode.node.tree.keeper import Keeper, resolve_all
+from ralnode.node.namespace.db import NamespaceDb, resolve_all
 
 _GROUP_FILES_MAX: Final = 64
 """Less than 64 MiB, which the store takes at once. The content is in memory anyway: each file has a request that waits."""
@@ -27,14 +27,14 @@ _WAIT_SECONDS_MAX: Final = 0.005
 
 class _File(NamedTuple):
     block: Block
-    name: Callable[[Writing], Item]
+    name: Callable[[WriteBatch], Item]
     done: asyncio.Future[Item]
 
 
 class SmallFiles:
     """`run` is an essential service."""
 
-    def __init__(self, storage: Storage, publishing: Publishing, keeper: Keeper) -> None:
+    def __init__(self, storage: Storage, publishing: Publishing, keeper: NamespaceDb) -> None:
         self._storage = storage
         self._publishing = publishing
         self._keeper = keeper
@@ -42,7 +42,7 @@ class SmallFiles:
         self._wanted_count = 1
         self._enough = asyncio.Event()
 
-    def put(self, block: Block, name: Callable[[Writing], Item]) -> asyncio.Future[Item]:
+    def put(self, block: Block, name: Callable[[WriteBatch], Item]) -> asyncio.Future[Item]:
         """Done when both are durable. `name` may raise BadNameError, ChangedError or OccupiedError before it has changed anything; the
         block is stored then. Any other error is that of the whole group: after StorageFullError this file alone may still fit."""
         done: asyncio.Future[Item] = asyncio.get_running_loop().create_future()
@@ -90,7 +90,7 @@ class SmallFiles:
             return await self._keeper.change(partial(_name_all, [file.name for file in group]), _listed(blocks, keys))
 
 
-def _name_all(names: Sequence[Callable[[Writing], Item]], writing: Writing) -> list[Item | Exception]:
+def _name_all(names: Sequence[Callable[[WriteBatch], Item]], writing: WriteBatch) -> list[Item | Exception]:
     results: list[Item | Exception] = []
     for name in names:
         try:

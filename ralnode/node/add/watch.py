@@ -30,7 +30,7 @@ from ralnode.node.add.seed_index import Look, Seeded, SeedIndex, list_entries, l
 from ralnode.node.add.tree import text_of
 from ralnode.node.blocks.index import DagIndex
 from ralnode.node.limits import DELETE_BLOCKS_MAX
-from ralnode.node.tree.keeper import Keeper
+from ralnode.node.namespace.db import NamespaceDb
 
 SETTLE_SECONDS: Final = 2.0
 """An entry that was written to this recently may still be growing: it is looked at again before it is added."""
@@ -54,7 +54,7 @@ class Publisher(Protocol):
     dag: DagIndex
     ingest: Ingest
     engine: Engine
-    keeper: Keeper
+    keeper: NamespaceDb
 
     async def publish(self, added: Added) -> Outcome: ...
 

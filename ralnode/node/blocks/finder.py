@@ -34,7 +34,7 @@ from ralnode.core.sentence import listed
 from ralnode.dag import cid as cids
 from ralnode.node.blocks.streams import with_limits
 from ralnode.node.limits import AVOIDED_SECONDS, SILENCE_SECONDS_MAX
-from ralnode.node.tree.folders import Folders
+from ralnode.node.namespace.folders import Folders
 
 _ASKED_AT_ONCE_MAX: Final = 16
 """Of the live peers, when the plan does not say who has a block. In a larger cluster the others follow if these do not."""

@@ -16,13 +16,13 @@ from ralnode.dag.errors import DagError, MissingBlockError, PathError
 from ralnode.dag.listing import list_directory
 from ralnode.dag.path import Resolved, resolve, split_path
 from ralnode.dag.unixfs import Kind as NodeKind
-from ralnode.names.looking import Looking, Seen
+from ralnode.names.looking import DirEntry, ReadTransaction
 from ralnode.names.rows import Kind, Row, decode_facts, folders_above, split
 from ralnode.node.blocks.finder import BlockFinder, Wanted
 from ralnode.node.blocks.recent import RecentFiles
+from ralnode.node.namespace.db import NamespaceDb
+from ralnode.node.namespace.times import parse_time
 from ralnode.node.settings.options import suggest
-from ralnode.node.tree.keeper import Keeper
-from ralnode.node.tree.times import parse_time
 
 _PAGE: Final = 1000
 _FAR_READS_MAX: Final = 4
@@ -50,7 +50,7 @@ class ReadAhead:
 class Reader:
     """Opens what a reference names."""
 
-    def __init__(self, finder: BlockFinder, engine: Engine, keeper: Keeper, clock: Callable[[], Instant]) -> None:
+    def __init__(self, finder: BlockFinder, engine: Engine, keeper: NamespaceDb, clock: Callable[[], Instant]) -> None:
         self._finder = finder
         self._engine = engine
         self._keeper = keeper
@@ -73,7 +73,7 @@ class Reader:
         if seen is not None:
             return await self.opened(Present(self._keeper), seen)
         for folder in reversed(folders_above(path)):
-            above = await self._keeper.look(partial(Looking.stat, path=folder))
+            above = await self._keeper.look(partial(ReadTransaction.stat, path=folder))
             if above is not None:
                 if above.row is not None and above.row.content.kind is Kind.DAG:
                     return await self.dag(above.row.content.root, path[len(folder) + 1 :], path)
@@ -105,14 +105,14 @@ class Reader:
         """Says what there is instead, as near as possible."""
         path = reference.strip("/")
         for missing in (*folders_above(path), path):
-            if await self._keeper.look(partial(Looking.stat, path=missing)) is None:
+            if await self._keeper.look(partial(ReadTransaction.stat, path=missing)) is None:
                 break
         folder, name = split(missing)
-        seen = await self._keeper.look(partial(Looking.page, folder=folder))
+        seen = await self._keeper.look(partial(ReadTransaction.page, folder=folder))
         near = suggest(name[:200], [each.name for each in seen]) if seen else ""
         return NotFoundError(f"no file or folder is called {reference[:200]!r}{near} (`ralnode ls` shows all)")
 
-    async def opened(self, tree: Present | Past, seen: Seen) -> Reading:
+    async def opened(self, tree: Present | Past, seen: DirEntry) -> Reading:
         row = seen.row
         if row is None or row.content.kind is Kind.FOLDER:
             return FolderReading(self, tree, seen)
@@ -167,13 +167,13 @@ class Reader:
 class Present:
     """The tree as it is now."""
 
-    def __init__(self, keeper: Keeper) -> None:
+    def __init__(self, keeper: NamespaceDb) -> None:
         self._keeper = keeper
 
-    async def list(self, folder: str) -> AsyncIterator[Seen]:
+    async def list(self, folder: str) -> AsyncIterator[DirEntry]:
         start = ""
         while True:
-            page = await self._keeper.look(partial(Looking.page, folder=folder, start=start, limit=_PAGE))
+            page = await self._keeper.look(partial(ReadTransaction.page, folder=folder, start=start, limit=_PAGE))
             for seen in page:
                 yield seen
             if len(page) < _PAGE:
@@ -192,10 +192,10 @@ class Past:
                 self._folders.setdefault(above, {})[path] = None
                 path = above
 
-    def stat(self, path: str) -> Seen:
-        return Seen(path, self._rows.get(path))
+    def stat(self, path: str) -> DirEntry:
+        return DirEntry(path, self._rows.get(path))
 
-    async def list(self, folder: str) -> AsyncIterator[Seen]:
+    async def list(self, folder: str) -> AsyncIterator[DirEntry]:
         for path in sorted(self._folders.get(folder, ())):
             yield self.stat(path)
 
@@ -210,7 +210,7 @@ class FolderReading:
     mtime_ms = 0
     is_executable = False
 
-    def __init__(self, reader: Reader, tree: Present | Past, seen: Seen) -> None:
+    def __init__(self, reader: Reader, tree: Present | Past, seen: DirEntry) -> None:
         self.name = seen.name
         self._reader = reader
         self._tree = tree
@@ -238,7 +238,7 @@ class LinkReading:
     size_bytes = 0
     is_executable = False
 
-    def __init__(self, seen: Seen, facts: Facts) -> None:
+    def __init__(self, seen: DirEntry, facts: Facts) -> None:
         self.name = seen.name
         self.target = facts.target
         self.mtime_ms = facts.mtime_ms

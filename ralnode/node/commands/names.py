@@ -12,7 +12,7 @@ import numpy as np
 from ralnode.api import Keys, Listed, UsageError
 from ralnode.core.keysets import distinct
 from ralnode.dag import cid
-from ralnode.names.looking import Looking, Seen, Version
+from ralnode.names.looking import DirEntry, ReadTransaction, Version
 from ralnode.names.rows import NEVER, Kind, decode_facts
 from ralnode.node.blocks.sample import sample_map
 from ralnode.node.commands import answers
@@ -29,7 +29,7 @@ async def entries(node: Node, _params: Nothing) -> answers.EntriesAnswer:
 async def list_folder(node: Node, params: ListParams) -> answers.FolderAnswer:
     """A page costs what it returns, not what the folder holds; of a folder that came by its CID, also what comes before."""
     path = params.path.strip("/")
-    seen = await node.tree.look(partial(Looking.stat, path=path))
+    seen = await node.tree.look(partial(ReadTransaction.stat, path=path))
     if seen is None or (seen.row is not None and seen.row.content.kind is Kind.DAG):
         return replace(await _list_dag(node, path, params), is_fixed=seen is None)
     if not seen.is_folder:
@@ -37,7 +37,7 @@ async def list_folder(node: Node, params: ListParams) -> answers.FolderAnswer:
     return await node.tree.look(partial(_folder, path=path, params=params))
 
 
-def _folder(looking: Looking, path: str, params: ListParams) -> answers.FolderAnswer:
+def _folder(looking: ReadTransaction, path: str, params: ListParams) -> answers.FolderAnswer:
     """In the thread of the table, since there may be many."""
     *found, last = [*looking.page(path, params.start, params.limit + 1), None]
     if len(found) > params.limit:
@@ -49,12 +49,12 @@ def _folder(looking: Looking, path: str, params: ListParams) -> answers.FolderAn
 async def find(node: Node, params: FindParams) -> answers.FolderAnswer:
     """Files and folders at any depth, by words in their names; named from this folder on."""
     path = params.path.strip("/")
-    found = await node.tree.look(partial(Looking.find, folder=path, words=params.words, limit=params.limit))
+    found = await node.tree.look(partial(ReadTransaction.find, folder=path, words=params.words, limit=params.limit))
     lines = (replace(_line(seen), path=seen.path[len(path) :].lstrip("/")) for seen in found)
     return answers.FolderAnswer(path, is_folder=True, entries=tuple(lines))
 
 
-def _line(seen: Seen) -> answers.ListingLine:
+def _line(seen: DirEntry) -> answers.ListingLine:
     if seen.row is None:
         return answers.ListingLine(seen.name, "", kind="directory")
     content, facts = seen.row.content, decode_facts(seen.row.facts)
@@ -143,7 +143,7 @@ async def remove(node: Node, params: RemoveParams) -> answers.RemovedAnswer:
 
 async def empty_trash(node: Node, _params: Nothing) -> answers.RemovedAnswer:
     """Whatever is kept of deleted files, and all old versions, for good."""
-    size_bytes = await node.tree.look(Looking.trash_bytes)
+    size_bytes = await node.tree.look(ReadTransaction.trash_bytes)
     return answers.RemovedAnswer("", await node.tree.empty_trash(), size_bytes, is_for_good=True)
 
 
@@ -188,7 +188,7 @@ def _version(version: Version) -> answers.VersionLine:
 async def trash(node: Node, params: PathParams) -> answers.TrashAnswer:
     """What was deleted and can be brought back: at the top, or in a folder."""
     path = params.path.strip("/")
-    found, size_bytes = await node.tree.deleted(path, _LINES_MAX), await node.tree.look(Looking.trash_bytes)
+    found, size_bytes = await node.tree.deleted(path, _LINES_MAX), await node.tree.look(ReadTransaction.trash_bytes)
     lines = (
         answers.DeletedLine(each.path, each.is_folder, each.file_count, each.size_bytes, each.deleted_ms, each.until_ms)
         for each in found

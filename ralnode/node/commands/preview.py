@@ -10,7 +10,7 @@ from functools import partial
 from ralnode.api import RefusedError, Usage, UsageError
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.core.engine import Engine
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.node.blocks.capacity import refusal as capacity_refusal
 from ralnode.node.commands.answers import ChangePreview
 from ralnode.node.commands.leaving import lacking_room, live_nodes
@@ -38,7 +38,7 @@ async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
         what = f"Deletes {path} from all machines, at once." if now else f"Moves {path} to the trash for 30 days."
         return ChangePreview(path, (what,), ("This cannot be undone.",) if now else ())
     if now:  # also what is in the trash already
-        rows = await node.tree.look(partial(Looking.versions_below, path=path.strip("/")))
+        rows = await node.tree.look(partial(ReadTransaction.versions_below, path=path.strip("/")))
         if not rows:
             raise await node.tree.reader.unknown(path)
         size_bytes = sum({row.content.root: row.content.size_bytes for row in rows}.values())

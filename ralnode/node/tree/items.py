@@ -34,9 +34,9 @@ from ralnode.api import (
 from ralnode.api.limits import MIB
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
-from ralnode.names.looking import Looking, Seen
+from ralnode.names.looking import DirEntry, ReadTransaction
 from ralnode.names.rows import Content, Id, Kind, Row, clamp_time, decode_facts, encode_facts, joined
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.add.publishing import Publisher, content_of
 from ralnode.node.add.small import SmallFiles
 from ralnode.node.add.staging import Staging
@@ -109,7 +109,7 @@ class Items:
         return await self._tree.look(partial(_page, folder=folder, start=start, limit=limit))
 
     async def versions(self, path: str) -> Sequence[Item]:
-        rows = await self._tree.look(partial(Looking.versions_at, path=path))
+        rows = await self._tree.look(partial(ReadTransaction.versions_at, path=path))
         if not rows or path.startswith(HIDDEN):
             raise NotFoundError(f"there is no file {path[:200]!r}, and no old version of one")
         return [_item(path, row) for row in rows]
@@ -173,7 +173,7 @@ class Items:
         item = await self.stat(path)
         data = _encode(self._completed(Facts(facts.mtime_ms) if item.is_folder else facts))
 
-        def work(writing: Writing) -> Item:
+        def work(writing: WriteBatch) -> Item:
             before, row = _there(writing, path), writing.table.shown_at(path)
             if before.is_folder != item.is_folder:
                 raise ChangedError(f"{path} has been replaced meanwhile. Nothing was changed")
@@ -188,9 +188,9 @@ class Items:
         await self._tree.prepare(path)
         data = _encode(self._completed(NO_FACTS))
 
-        def work(writing: Writing) -> Item:
+        def work(writing: WriteBatch) -> Item:
             writing.check_name(path)
-            there = _item_at(Looking(writing.table), path)
+            there = _item_at(ReadTransaction(writing.table), path)
             if there is None:
                 writing.put(path, _FOLDER, data)
             elif not there.is_folder:
@@ -204,7 +204,7 @@ class Items:
     async def delete(self, path: str, only_if: Condition = ANY, *, with_content: bool = True) -> None:
         await self.stat(path)
 
-        def work(writing: Writing) -> None:
+        def work(writing: WriteBatch) -> None:
             _check(_there(writing, path), path, only_if)
             row = writing.table.shown_at(path)
             if not with_content and (
@@ -228,13 +228,17 @@ class Items:
         await self._tree.prepare(new)
         data = None if facts is None else _encode(self._completed(facts, source.facts.etag))
 
-        def work(writing: Writing) -> tuple[Item, Root]:
+        def work(writing: WriteBatch) -> tuple[Item, Root]:
             _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
             if source.is_folder:
                 _copy_folder(writing, source.path, new, is_deep=is_deep)
                 return _there(writing, new), b""
             row = next(
-                (row for row in Looking(writing.table).versions_at(source.path) if _version(row.id) == source.version),
+                (
+                    row
+                    for row in ReadTransaction(writing.table).versions_at(source.path)
+                    if _version(row.id) == source.version
+                ),
                 None,
             )
             if row is None:
@@ -252,7 +256,7 @@ class Items:
         source = await self.stat(old)
         await self._tree.prepare(new)
 
-        def work(writing: Writing) -> Item:
+        def work(writing: WriteBatch) -> Item:
             _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
             writing.move(old, new)
             return _there(writing, new)
@@ -285,19 +289,19 @@ class _NewFile(NamedTuple):
     copies: int
     priority: int
 
-    def write(self, content: Content, writing: Writing) -> Item:
+    def write(self, content: Content, writing: WriteBatch) -> Item:
         """Raises BadNameError, ChangedError and OccupiedError before it changes anything."""
         path = self.path
         if self.only_if != ANY:
             writing.check_name(path)
-            _check(_item_at(Looking(writing.table), path), path, self.only_if)
+            _check(_item_at(ReadTransaction(writing.table), path), path, self.only_if)
         row = writing.put(path, content, self.encoded_facts, is_separate=True)
         return Item(path, False, content.size_bytes, self.facts, content.root, _version(row))
 
 
-def _there(writing: Writing, path: str) -> Item:
+def _there(writing: WriteBatch, path: str) -> Item:
     """Raises NotFoundError."""
-    found = _item_at(Looking(writing.table), path)
+    found = _item_at(ReadTransaction(writing.table), path)
     if found is None:
         raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")
     return found
@@ -308,10 +312,10 @@ def _check(there: Item | None, path: str, only_if: Condition) -> None:
         raise ChangedError(f"something else is at {path} than expected. Nothing was changed")
 
 
-def _make_free(writing: Writing, path: str, only_if: Condition, *, is_folder: bool, replaces: bool) -> None:
+def _make_free(writing: WriteBatch, path: str, only_if: Condition, *, is_folder: bool, replaces: bool) -> None:
     """For what is copied or moved there: a file replaces a file, and nothing else is replaced unless that is wanted."""
     writing.check_name(path)
-    there = _item_at(Looking(writing.table), path)
+    there = _item_at(ReadTransaction(writing.table), path)
     _check(there, path, only_if)
     if there is not None and (there.is_folder or is_folder):
         if not replaces:
@@ -319,7 +323,7 @@ def _make_free(writing: Writing, path: str, only_if: Condition, *, is_folder: bo
         writing.delete(path)
 
 
-def _copy_folder(writing: Writing, old: str, new: str, *, is_deep: bool) -> None:
+def _copy_folder(writing: WriteBatch, old: str, new: str, *, is_deep: bool) -> None:
     if new == old or new.startswith(old + "/"):
         raise RefusedError(f"{old} cannot be copied into itself. Nothing was changed")
     _there(writing, old)
@@ -333,12 +337,12 @@ def _copy_folder(writing: Writing, old: str, new: str, *, is_deep: bool) -> None
 # --- how rows look to programs ----------------------------------------------------------------------------------------
 
 
-def _item_at(looking: Looking, path: str) -> Item | None:
+def _item_at(looking: ReadTransaction, path: str) -> Item | None:
     seen = None if path.startswith(HIDDEN) else looking.stat(path)
     return _shown(seen) if seen is not None else None
 
 
-def _page(looking: Looking, folder: str, start: str, limit: int) -> Sequence[Item]:
+def _page(looking: ReadTransaction, folder: str, start: str, limit: int) -> Sequence[Item]:
     found: list[Item] = []
     while len(found) < limit:
         page = looking.page(folder, start, limit)
@@ -349,7 +353,7 @@ def _page(looking: Looking, folder: str, start: str, limit: int) -> Sequence[Ite
     return found[:limit]
 
 
-def _shown(seen: Seen) -> Item | None:
+def _shown(seen: DirEntry) -> Item | None:
     """None: a link."""
     if seen.row is not None and seen.row.content.kind is Kind.LINK:
         return None

@@ -9,7 +9,7 @@ from ralnode.api.policy import Policy, PolicyChange, check_policy_change
 from ralnode.core.features import PATH_POLICY
 from ralnode.names.policy import Policies, needs_no_feature
 from ralnode.names.rows import Content, Kind
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.tree.tree import Tree
 
 
@@ -35,7 +35,7 @@ class PathPolicies:
             await self._tree.stat(path)
         await self.prepare(path, change)
 
-        def work(writing: Writing) -> None:
+        def work(writing: WriteBatch) -> None:
             if not writing.table.exists(path):
                 if not makes_folder:
                     raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")

@@ -16,8 +16,8 @@ from ralnode.core.room import storable_bytes
 from ralnode.names import retention
 from ralnode.names.rows import Content, Kind
 from ralnode.names.trash import date_due
-from ralnode.names.writing import Writing
-from ralnode.node.tree.keeper import Keeper
+from ralnode.names.writing import WriteBatch
+from ralnode.node.namespace.db import NamespaceDb
 
 _LOOK_SECONDS: Final = 15.0
 
@@ -30,7 +30,7 @@ class Trash:
 
     def __init__(
         self,
-        keeper: Keeper,
+        keeper: NamespaceDb,
         engine: Engine,
         clock: Callable[[], Instant],
         count_copies: Callable[[Iterable[Root]], Awaitable[Mapping[Root, int]]],
@@ -94,7 +94,7 @@ class Trash:
                 return False
             chosen, now_ms = {victim.root for victim in victims[:count]}, self._clock().unix_ms
 
-            def evict(writing: Writing) -> bool:
+            def evict(writing: WriteBatch) -> bool:
                 still = [each for each in retention.victims(writing.table, now_ms, path) if each.root in chosen]
                 if len(still) == len(chosen):  # else one was brought back, or given a `keep`, meanwhile
                     writing.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")

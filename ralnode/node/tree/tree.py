@@ -9,15 +9,15 @@ from typing import TypeVar
 from ralnode.api import Instant, Reading, RefusedError, UsageError
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
-from ralnode.names.looking import Deleted, Looking, Seen, Version
+from ralnode.names.looking import Deleted, DirEntry, ReadTransaction, Version
 from ralnode.names.rows import Row, entry_of, joined, split
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks.copies import Copies
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.reading import Reader
-from ralnode.node.tree.keeper import Keeper
-from ralnode.node.tree.opening import Opening
-from ralnode.node.tree.times import parse_time
+from ralnode.node.namespace.db import NamespaceDb
+from ralnode.node.namespace.times import parse_time
+from ralnode.node.tree.expander import DagExpander
 
 T = TypeVar("T")
 
@@ -30,7 +30,7 @@ class Tree:
 
     def __init__(
         self,
-        keeper: Keeper,
+        keeper: NamespaceDb,
         engine: Engine,
         finder: BlockFinder,
         copies: int,
@@ -43,26 +43,26 @@ class Tree:
         self._now = now
         self.check_clock = check_clock
         self.reader = Reader(finder, engine, keeper, now)
-        self.opening = Opening(finder, keeper)
+        self.opening = DagExpander(finder, keeper)
         self.copies = Copies(engine, finder)
 
     # --- questions --------------------------------------------------------------------------------------------------
 
     @property
     def change_count(self) -> int:
-        """See `Keeper.change_count`."""
+        """See `NamespaceDb.change_count`."""
         return self._keeper.change_count
 
-    async def look(self, question: Callable[[Looking], T]) -> T:
+    async def look(self, question: Callable[[ReadTransaction], T]) -> T:
         return await self._keeper.look(question)
 
     async def open(self, reference: str) -> Reading:
         """See `Reader.open`."""
         return await self.reader.open(reference)
 
-    async def stat(self, path: str) -> Seen:
+    async def stat(self, path: str) -> DirEntry:
         """The error says what there is instead."""
-        seen = await self.look(partial(Looking.stat, path=path.strip("/")))
+        seen = await self.look(partial(ReadTransaction.stat, path=path.strip("/")))
         if seen is None or not seen.path:
             raise await self.reader.unknown(path)
         return seen
@@ -73,14 +73,14 @@ class Tree:
 
     async def versions(self, path: str, limit: int) -> Sequence[Version]:
         """Of a file, or of all that is or was in a folder; the newest first."""
-        found = await self.look(partial(Looking.history, path=path, limit=limit))
+        found = await self.look(partial(ReadTransaction.history, path=path, limit=limit))
         if not found:
             raise await self.reader.unknown(path)
         return found
 
     async def deleted(self, path: str, limit: int) -> Sequence[Deleted]:
         """What can be brought back, of what was in this folder."""
-        return await self.look(partial(Looking.deleted, folder=path, limit=limit))
+        return await self.look(partial(ReadTransaction.deleted, folder=path, limit=limit))
 
     def options_at(self, path: str) -> tuple[int, int]:
         """Copies and priority of the entry that this is in; for a new one, as configured."""
@@ -89,18 +89,18 @@ class Tree:
 
     # --- changes ----------------------------------------------------------------------------------------------------
 
-    async def change(self, work: Callable[[Writing], T]) -> T:
+    async def change(self, work: Callable[[WriteBatch], T]) -> T:
         """Of names alone. Raises what `work` raises."""
         self.check_clock()
         return await self._keeper.change(work)
 
-    async def remove(self, work: Callable[[Writing], T]) -> T:
+    async def remove(self, work: Callable[[WriteBatch], T]) -> T:
         """Remove names, also on a full disk. Raises what `work` raises, which may run more than once."""
         self.check_clock()
         return await self._keeper.remove(work)
 
     async def prepare(self, path: str) -> None:
-        """Before something is written there: see `Opening.above`."""
+        """Before something is written there: see `DagExpander.above`."""
         check_not_hidden(path)
         await self.opening.above(path)
 
@@ -108,28 +108,30 @@ class Tree:
         """Into the trash, for 30 days. Returns what people saw there."""
         await self.opening.above(path, must_exist=True)
         rows = await self.below((await self.stat(path)).path)
-        await self.remove(partial(Writing.delete, path=path))
+        await self.remove(partial(WriteBatch.delete, path=path))
         return rows
 
     async def erase(self, path: str) -> Sequence[Row]:
         """For good, with all versions and what was deleted there before. Returns these."""
         await self.opening.above(path, must_exist=True)
-        rows = await self.look(partial(Looking.versions_below, path=path))
-        await self.remove(partial(Writing.erase, path=path))
+        rows = await self.look(partial(ReadTransaction.versions_below, path=path))
+        await self.remove(partial(WriteBatch.erase, path=path))
         return rows
 
     async def empty_trash(self) -> int:
         """Returns how many versions of files went."""
-        return await self.remove(Writing.empty_trash)
+        return await self.remove(WriteBatch.empty_trash)
 
     async def bring_back(self, path: str) -> tuple[str, Sequence[Row]]:
         """What was deleted last at this path, or what was there at a time (`NAME@TIME`). Returns the path and what is there again."""
-        rows: Sequence[Row] = await self.look(partial(Looking.deleted_last, path=path))
-        if not rows and "@" in path and await self.look(partial(Looking.stat, path=path)) is None:
+        rows: Sequence[Row] = await self.look(partial(ReadTransaction.deleted_last, path=path))
+        if not rows and "@" in path and await self.look(partial(ReadTransaction.stat, path=path)) is None:
             path, _, when = path.rpartition("@")
-            rows = await self.look(partial(Looking.at, path=path, time_ms=parse_time(when, self._now().unix_ms)))
+            rows = await self.look(
+                partial(ReadTransaction.at, path=path, time_ms=parse_time(when, self._now().unix_ms))
+            )
         if not rows:
-            is_there = await self.look(partial(Looking.stat, path=path)) is not None
+            is_there = await self.look(partial(ReadTransaction.stat, path=path)) is not None
             raise RefusedError(
                 f"nothing was deleted in {path!r}. Its versions: ralnode log {path}; to bring one back: ralnode undelete {path}@TIME"
                 if is_there
@@ -145,14 +147,14 @@ class Tree:
         if not old:
             raise UsageError("the pool itself cannot be moved; say which file or folder. Nothing was changed")
         await self.opening.above(old, must_exist=True)
-        target = await self.look(partial(Looking.stat, path=new))
+        target = await self.look(partial(ReadTransaction.stat, path=new))
         if target is not None and target.is_folder:
             new = joined(new, split(old)[1])
-            target = await self.look(partial(Looking.stat, path=new))
+            target = await self.look(partial(ReadTransaction.stat, path=new))
         if target is not None and not replaces:
             raise RefusedError(f"{new} is there already. Nothing was changed. To replace it: --replace")
         await self.prepare(new)
-        await self.change(partial(Writing.move, old=old, new=new))
+        await self.change(partial(WriteBatch.move, old=old, new=new))
         return new
 
 

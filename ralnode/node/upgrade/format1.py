@@ -22,7 +22,7 @@ from ralnode.names.merging import batched
 from ralnode.names.rows import NEVER
 from ralnode.names.store import Names
 from ralnode.names.table import FILE
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.add import seed_index
 from ralnode.node.add.tree import text_of
 from ralnode.node.identity.data_dir import DataDir
@@ -110,7 +110,7 @@ class Format1Upgrade:
                 self._log_event("warning", f"{record.name!r} is now called {path_for(record.name)!r}")
 
 
-def _mark_as_lost(writing: Writing) -> None:
+def _mark_as_lost(writing: WriteBatch) -> None:
     """Keep blocks that belong to no known file, as after the loss of the whole table, until a peer sends its rows."""
     writing.table.set_value("lost", writing.clock)
 

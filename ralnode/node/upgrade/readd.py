@@ -14,12 +14,12 @@ from functools import partial
 from ralnode.api import RefusedError, Root, UnavailableError, numbered_paths, with_remark
 from ralnode.dag.profile import PROFILES
 from ralnode.names.adding import NewFile, is_same_origin
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Kind
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.add.model import Added
 from ralnode.node.add.publishing import new_files
-from ralnode.node.tree.folders import root_of
+from ralnode.node.namespace.folders import root_of
 from ralnode.node.tree.tree import Tree
 from ralnode.node.upgrade.rows import UNKNOWN_ORIGIN
 
@@ -52,8 +52,8 @@ def _roots(files: Sequence[NewFile]) -> set[Root]:
     return {root_of(files, profile) for profile in PROFILES.values()}
 
 
-def _rename(writing: Writing, path: str) -> str:
-    looking = Looking(writing.table)
+def _rename(writing: WriteBatch, path: str) -> str:
+    looking = ReadTransaction(writing.table)
     new = next(each for each in numbered_paths(with_remark(path, "before upgrade")) if looking.stat(each) is None)
     writing.move(path, new)
     return new

@@ -20,7 +20,7 @@ from ralnode.dag.cid import is_hash
 from ralnode.names.merging import news_for
 from ralnode.names.rows import NEVER, PATH_BYTES_MAX, Writer, entry_of
 from ralnode.names.table import MEMORY, Table
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.upgrade.catalogue import OldCatalogue, SourceRecord
 
 UNKNOWN_ORIGIN: Final = "format1 an earlier release"
@@ -51,7 +51,7 @@ def as_news(catalogue: OldCatalogue, me: NodeInfo, origins: Mapping[Root, str], 
     writer = me.id + blake2b(repr((live, sorted(origins.items()))).encode(), digest_size=4).digest()
     with closing(Table(MEMORY)) as table:
         own = table.number_of(writer, me.name)
-        writing = Writing(table, writer, 0)
+        writing = WriteBatch(table, writer, 0)
         for author, number in catalogue.known.items():
             info = catalogue.nodes.get(author)
             place = table.number_of(author + _TOKEN, info.name if info else author.hex()[:12])

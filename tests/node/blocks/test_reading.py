@@ -32,7 +32,7 @@ from ralnode.names.rows import Content, Kind
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.index import DagIndex
 from ralnode.node.blocks.reading import Reader
-from ralnode.node.tree.folders import Folders
+from ralnode.node.namespace.folders import Folders
 from ralnode.testing.content import build_tree, content
 from ralnode.testing.memory_storage import MemoryStorage
 

@@ -50,7 +50,7 @@ from ralnode.core.engine_options import EngineOptions
 from ralnode.dag import cid
 from ralnode.dag.profile import Profile
 from ralnode.names.rows import Content, Kind
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.add.growing import GrowingAdds
 from ralnode.node.add.ingest import Ingest
 from ralnode.node.add.publishing import Publisher
@@ -64,6 +64,7 @@ from ralnode.node.control.app import control_app
 from ralnode.node.control.fd_receiver import FdReceiver
 from ralnode.node.control.server import serve_control
 from ralnode.node.lists.lists import Lists
+from ralnode.node.namespace.folders import Folders
 from ralnode.node.node import Node
 from ralnode.node.settings.building import Named
 from ralnode.node.settings.choose import Chosen
@@ -72,7 +73,6 @@ from ralnode.node.settings.node_options import NodeOptions
 from ralnode.node.settings.plugin_find import Refused
 from ralnode.node.settings.plugins import PluginSet
 from ralnode.node.settings.roles import ROLES
-from ralnode.node.tree.folders import Folders
 from ralnode.node.tree.keys import ProgramKeys
 from ralnode.node.tree.tree import Tree
 from ralnode.testing.content import Blocks, build_file
@@ -98,7 +98,7 @@ def listed(root: Root, state: int) -> ev.Listed:
     return ev.Listed(root, SOURCES[root], np.full(len(SOURCES[root].keys), state, np.uint8))
 
 
-def put(writing: Writing, source: Source) -> None:
+def put(writing: WriteBatch, source: Source) -> None:
     content = Content(
         Kind.FILE, source.root, source.size_bytes, source.leaf_bytes + source.interior_bytes, source.leaf_count,
         source.leaf_bytes, source.interior_count, source.interior_bytes,

@@ -31,7 +31,7 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api.limits import MIB
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.add import AddOptions
 from ralnode.node.add.publishing import added_by_root
 from ralnode.node.node import Node
@@ -251,7 +251,7 @@ async def test_an_upload_gets_no_name_while_its_content_is_being_deleted(
 async def test_a_file_keeps_its_blocks_when_its_upload_is_cancelled_while_the_name_is_written(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    put, begun, go_on = Writing.put, threading.Event(), threading.Event()
+    put, begun, go_on = WriteBatch.put, threading.Event(), threading.Event()
 
     def slowly(*arguments: Any, **options: Any) -> Any:
         begun.set()
@@ -259,7 +259,7 @@ async def test_a_file_keeps_its_blocks_when_its_upload_is_cancelled_while_the_na
         return put(*arguments, **options)
 
     parts = [await node.api.tree.stage(pieces(Random(number).randbytes(1_500_000))) for number in range(2)]
-    monkeypatch.setattr(Writing, "put", slowly)
+    monkeypatch.setattr(WriteBatch, "put", slowly)
     putting = asyncio.create_task(node.api.tree.put("film", parts))
     await until(begun.is_set)
     putting.cancel()

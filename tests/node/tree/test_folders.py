@@ -15,9 +15,9 @@ from ralnode.dag import cid as cids
 from ralnode.dag import pb
 from ralnode.names.rows import DAY_MS, KEEP_MS, Content, Kind, encode_facts
 from ralnode.names.store import Names
-from ralnode.names.writing import Writing
-from ralnode.node.tree.folders import Folders
-from ralnode.node.tree.keeper import Keeper
+from ralnode.names.writing import WriteBatch
+from ralnode.node.namespace.db import NamespaceDb
+from ralnode.node.namespace.folders import Folders
 from ralnode.testing.memory_storage import MemoryStorage
 
 NOW_MS = 1_800_000_000_000
@@ -26,13 +26,13 @@ NOW_MS = 1_800_000_000_000
 @dataclass
 class Pool:
     storage: MemoryStorage
-    keeper: Keeper
+    keeper: NamespaceDb
     folders: Folders
 
     async def write(self, **files: str) -> None:
         """Path with `_` for `/` -> content."""
 
-        def work(writing: Writing) -> None:
+        def work(writing: WriteBatch) -> None:
             for path, text in files.items():
                 data = text.encode()
                 content = Content(Kind.FILE, cids.make(cids.RAW, data), len(data), len(data), 1, len(data))
@@ -53,7 +53,7 @@ class Pool:
 @asynccontextmanager
 async def opened(folder: Path, storage: MemoryStorage) -> AsyncIterator[Pool]:
     names = Names.in_folder(folder, bytes(32), "attic", b"1234")
-    keeper = Keeper(names, folder, lambda: Instant(0.0, NOW_MS), lambda _event: None)
+    keeper = NamespaceDb(names, folder, lambda: Instant(0.0, NOW_MS), lambda _event: None)
     running = asyncio.create_task(keeper.run())
     pool = Pool(storage, keeper, Folders(storage, keeper))
     await pool.folders.load()

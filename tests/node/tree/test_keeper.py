@@ -14,8 +14,8 @@ from ralnode.api import Instant, LocalError, PeerError, RefusedError, UsageError
 from ralnode.core.events import NamesChanged
 from ralnode.names.rows import KEEP_MS
 from ralnode.names.store import Names
-from ralnode.names.writing import Writing
-from ralnode.node.tree.keeper import Keeper
+from ralnode.names.writing import WriteBatch
+from ralnode.node.namespace.db import NamespaceDb
 
 
 async def test_changes_that_wait_for_the_disk_become_durable_together(attic: Machine) -> None:
@@ -28,7 +28,7 @@ async def test_changes_that_wait_for_the_disk_become_durable_together(attic: Mac
 
 @pytest.mark.parametrize("error", [RefusedError("no"), ZeroDivisionError("a bug")])
 async def test_a_change_that_fails_leaves_nothing_behind_and_the_others_whole(attic: Machine, error: Exception) -> None:
-    def fail(writing: Writing) -> None:
+    def fail(writing: WriteBatch) -> None:
         writing.delete("old")
         writing.put("half", writing.table.shown_at("other").content)  # type: ignore[union-attr]
         raise error
@@ -54,7 +54,7 @@ async def test_a_disk_that_takes_nothing_is_told_and_nothing_has_changed(
     told = len(attic.told)
     attic.names.table.db.execute(f"PRAGMA {trouble}")
 
-    def many(writing: Writing) -> None:
+    def many(writing: WriteBatch) -> None:
         for number in range(500):
             writing.put(f"folder/{number}", writing.table.shown_at("before").content)  # type: ignore[union-attr]
 
@@ -144,6 +144,6 @@ async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypa
 def test_a_keeper_that_cannot_open_its_readers_closes_the_table(tmp_path: Path) -> None:
     names = Names.in_folder(tmp_path, bytes(32), "attic", bytes(4))
     with pytest.raises(LocalError, match="cannot open"):
-        Keeper(names, tmp_path / "gone", lambda: START, print)
+        NamespaceDb(names, tmp_path / "gone", lambda: START, print)
     with pytest.raises(sqlite3.ProgrammingError, match="closed"):
         names.table.seen()

@@ -12,7 +12,7 @@ from ralnode.names.keys import KEYS_MAX, add_key, keys_in, remove_key
 from ralnode.names.rows import Content, Kind
 from ralnode.names.store import Names
 from ralnode.names.table import MEMORY
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 
 NOW = 1_760_000_000_000
 RESTIC = GivenKey("write", "backups", "salt")
@@ -43,7 +43,7 @@ def test_a_key_is_known_everywhere_until_somebody_removes_it() -> None:
 def test_keys_are_bounded_and_have_names_of_their_own() -> None:
     attic = node("a")
 
-    def many(writing: Writing) -> None:
+    def many(writing: WriteBatch) -> None:
         for number in range(KEYS_MAX):
             add_key(writing, f"key{number}", RESTIC)
 

@@ -11,7 +11,7 @@ from ralnode.names.adding import NewFile
 from ralnode.names.rows import Content, Kind
 from ralnode.names.store import Names
 from ralnode.names.table import MEMORY
-from ralnode.node.tree.opening import _open
+from ralnode.node.tree.expander import _open
 
 NOW_MS = 1_800_000_000_000
 ROOT = cids.make(cids.DAG_PB, b"folder")

@@ -12,8 +12,8 @@ from ralnode.core import dagcbor
 from ralnode.core.events import NamesPulled, PullNames
 from ralnode.node.loop.inbox import Inbox
 from ralnode.node.loop.tasks import Tasks
-from ralnode.node.tree import pulling as module
-from ralnode.node.tree.pulling import Pulling, decode_request, encode_request, is_request
+from ralnode.node.namespace import sync as module
+from ralnode.node.namespace.sync import NamespaceSync, decode_request, encode_request, is_request
 
 HERE = Address("192.0.2.1", 1)
 PEER = Peer(bytes(32), (HERE,))
@@ -35,7 +35,7 @@ class Side:
     def __init__(self, machine: Machine) -> None:
         self.machine, self.wire, self.inbox = machine, Wire(), Inbox()
         self.tasks = Tasks(lambda error: None)
-        self.pulling = Pulling(machine.keeper, self.wire, self.inbox, self.tasks)  # type: ignore[arg-type]
+        self.pulling = NamespaceSync(machine.keeper, self.wire, self.inbox, self.tasks)  # type: ignore[arg-type]
 
     async def pull(self) -> str:
         """Why it failed."""

@@ -5,7 +5,7 @@ from datetime import datetime
 import pytest
 
 from ralnode.api import NotFoundError
-from ralnode.node.tree.times import parse_time
+from ralnode.node.namespace.times import parse_time
 
 NOW = datetime(2026, 12, 17, 15, 30)
 

@@ -16,7 +16,7 @@ from ralnode.names.rows import WRITER_BYTES
 from ralnode.node.limits import SYNC_SECONDS_MAX
 from ralnode.node.loop.inbox import Inbox
 from ralnode.node.loop.tasks import Tasks
-from ralnode.node.tree.keeper import Keeper
+from ralnode.node.namespace.db import NamespaceDb
 
 VERSION: Final = 1
 """Each active feature raises it by one in requests, so that a node without the feature neither asks nor answers."""
@@ -47,12 +47,12 @@ def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
     return dict(_SEEN.iter_unpack(packed)), fields.integer(number, "the number"), fields.integer(offset, "the offset")
 
 
-class Pulling:
+class NamespaceSync:
     """Asks, for the engine, and answers."""
 
     def __init__(
         self,
-        keeper: Keeper,
+        keeper: NamespaceDb,
         transport: Transport,
         inbox: Inbox,
         tasks: Tasks,

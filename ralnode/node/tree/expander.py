@@ -18,21 +18,21 @@ from ralnode.dag.path import read_node, resolve, split_path
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.names.adding import NewFile
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Kind, folders_above, joined
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item, Made, Stamp
 from ralnode.node.add.publishing import new_files
 from ralnode.node.blocks.finder import BlockFinder, Wanted
-from ralnode.node.tree.keeper import Keeper
+from ralnode.node.namespace.db import NamespaceDb
 
 ENTRIES_MAX: Final = 1_000_000
 """A few blocks that link to each other again and again could lead to more files than there are atoms."""
 _FOLDERS: Final = (NodeKind.DIRECTORY, NodeKind.SHARD)
 
 
-class Opening:
-    def __init__(self, finder: BlockFinder, keeper: Keeper) -> None:
+class DagExpander:
+    def __init__(self, finder: BlockFinder, keeper: NamespaceDb) -> None:
         self._finder = finder
         self._keeper = keeper
 
@@ -66,7 +66,7 @@ class Opening:
         return await self._finder.get(Wanted(None, keys))
 
 
-def _dag_above(looking: Looking, path: str) -> tuple[str, Root] | None:
+def _dag_above(looking: ReadTransaction, path: str) -> tuple[str, Root] | None:
     for folder in folders_above(path):
         row = looking.table.shown_at(folder)
         if row is not None and row.content.kind is Kind.DAG:
@@ -74,7 +74,7 @@ def _dag_above(looking: Looking, path: str) -> tuple[str, Root] | None:
     return None
 
 
-def _open(writing: Writing, folder: str, root: Root, files: Sequence[NewFile]) -> None:
+def _open(writing: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]) -> None:
     found = writing.table.shown_at(folder)
     if found is None or found.content.root != root:
         return  # somebody else has changed it meanwhile

@@ -25,12 +25,12 @@ from ralnode.dag.build import Built, make_symlink
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.tree import TreeBuilder
 from ralnode.names.adding import NewFile
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Kind, decode_facts, joined
 from ralnode.names.table import BELOW, EVERYWHERE
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks.writer import GroupWriter
-from ralnode.node.tree.keeper import Keeper
+from ralnode.node.namespace.db import NamespaceDb
 
 
 class _Entry(NamedTuple):
@@ -52,7 +52,7 @@ _NONE: Final = np.empty(0, np.uint64)
 class Folders:
     """`load` first."""
 
-    def __init__(self, storage: Storage, keeper: Keeper) -> None:
+    def __init__(self, storage: Storage, keeper: NamespaceDb) -> None:
         self._storage = storage
         self._keeper = keeper
         self._made: Keys = _NONE
@@ -131,7 +131,7 @@ class Folders:
 # --- what is in a folder ----------------------------------------------------------------------------------------------
 
 
-def _now(looking: Looking, path: str) -> tuple[int, list[_Entry]]:
+def _now(looking: ReadTransaction, path: str) -> tuple[int, list[_Entry]]:
     """(the time in the table's clock, what is there)."""
     looking.table.db.execute("BEGIN")  # both of one moment
     try:
@@ -140,12 +140,12 @@ def _now(looking: Looking, path: str) -> tuple[int, list[_Entry]]:
         looking.table.db.execute("COMMIT")
 
 
-def _then(looking: Looking, path: str, time_ms: int) -> tuple[int, list[_Entry]]:
+def _then(looking: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[_Entry]]:
     found = _entries(looking, path, "r.name", f"r.born <= {time_ms} AND r.ended > {time_ms}")
     return time_ms, list({(entry.parent, entry.name): entry for entry in found}.values())
 
 
-def _entries(looking: Looking, path: str, name: str, condition: str) -> list[_Entry]:
+def _entries(looking: ReadTransaction, path: str, name: str, condition: str) -> list[_Entry]:
     """Everything in a folder, at any depth; the oldest first."""
     where = f"{condition} AND {BELOW if path else EVERYWHERE} ORDER BY r.born"
     query = f"SELECT r.parent, {name}, {_COLUMNS} FROM rows r WHERE {where}"  # noqa: S608 - constants and a number
@@ -182,18 +182,18 @@ def _build(path: str, entries: Sequence[_Entry], profile: Profile = V1_2025) -> 
 # --- what is remembered -----------------------------------------------------------------------------------------------
 
 
-def _remembered(looking: Looking) -> Keys:
+def _remembered(looking: ReadTransaction) -> Keys:
     found = looking.table.db.execute("SELECT key FROM folder_blocks").fetchall()
     return np.sort(np.array([key for (key,) in found], np.int64).view(np.uint64))
 
 
-def _places_of(looking: Looking, keys: Keys) -> list[tuple[str, int]]:
+def _places_of(looking: ReadTransaction, keys: Keys) -> list[tuple[str, int]]:
     """Path and time of the folders that these blocks are of."""
     query = "SELECT path, time FROM folder_blocks JOIN folders ON id = folder WHERE key = ?"
     return list({place: None for key in _signed(keys) for place in looking.table.db.execute(query, key)})
 
 
-def _remember(writing: Writing, path: str, time_ms: int, root: Root, keys: Keys) -> None:
+def _remember(writing: WriteBatch, path: str, time_ms: int, root: Root, keys: Keys) -> None:
     """Blocks that older folders have, too, are made as part of this one from now on."""
     db = writing.table.db
     folder = db.execute("INSERT INTO folders VALUES(NULL, ?, ?, ?)", (path, time_ms, root)).lastrowid
@@ -201,7 +201,7 @@ def _remember(writing: Writing, path: str, time_ms: int, root: Root, keys: Keys)
     db.execute("DELETE FROM folders WHERE id NOT IN (SELECT folder FROM folder_blocks)")
 
 
-def _forget(writing: Writing, keys: Keys) -> None:
+def _forget(writing: WriteBatch, keys: Keys) -> None:
     writing.table.db.executemany("DELETE FROM folder_blocks WHERE key = ?", _signed(keys))
 
 

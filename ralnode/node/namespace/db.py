@@ -1,4 +1,4 @@
-"""`Keeper`: the table of names in a thread of its own. The engine hears of every change in the order in which they became durable."""
+"""`NamespaceDb`: the table of names in a thread of its own. The engine hears of every change in the order in which they became durable."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from ralnode.api.ballast import BALLAST_FILES, Ballast
 from ralnode.api.database import database_error
 from ralnode.api.workers import Workers
 from ralnode.core.events import Event, Listed, NamesChanged
-from ralnode.names.looking import Looking
+from ralnode.names.looking import ReadTransaction
 from ralnode.names.store import Names
 from ralnode.names.table import FILE, Table
-from ralnode.names.writing import Writing
+from ralnode.names.writing import WriteBatch
 
 T = TypeVar("T")
 _AT_ONCE_MAX: Final = 256
@@ -27,12 +27,12 @@ _AT_ONCE_MAX: Final = 256
 
 
 class _Work(NamedTuple):
-    run: Callable[[Writing], Any]
+    run: Callable[[WriteBatch], Any]
     blocks: Sequence[Listed]
     done: asyncio.Future[Any]
 
 
-class Keeper:
+class NamespaceDb:
     """`run` is an essential service; `tell` hands an event to the engine at once."""
 
     def __init__(self, names: Names, folder: Path, clock: Callable[[], Instant], tell: Callable[[Event], None]) -> None:
@@ -41,7 +41,7 @@ class Keeper:
         self._names = names
         with ExitStack() as on_failure:
             on_failure.callback(names.close)
-            self._looking = Looking(on_failure.enter_context(closing(Table(folder / FILE, is_reader=True))))
+            self._looking = ReadTransaction(on_failure.enter_context(closing(Table(folder / FILE, is_reader=True))))
             self._telling = Table(folder / FILE, is_reader=True)
             on_failure.pop_all()
         self._ballast = Ballast(folder)
@@ -89,7 +89,7 @@ class Keeper:
             results = [error for _ in works]
         resolve_all([work.done for work in works], results)
 
-    async def change(self, work: Callable[[Writing], T], blocks: Sequence[Listed] = ()) -> T:
+    async def change(self, work: Callable[[WriteBatch], T], blocks: Sequence[Listed] = ()) -> T:
         """One change, durable on return, and known to the engine. `blocks`: of contents that have come with it. Raises what `work`
         raises, nothing changed, or LocalError."""
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
@@ -98,7 +98,7 @@ class Keeper:
         with _explained():
             return cast("T", await done)
 
-    async def remove(self, work: Callable[[Writing], T]) -> T:
+    async def remove(self, work: Callable[[WriteBatch], T]) -> T:
         """Make a change that removes files, also on a full disk. `work` may run more than once."""
         return await self._ballast.retry_when_full(partial(self.change, work))
 
@@ -141,7 +141,7 @@ class Keeper:
         async with self._lock:
             return await self._in(self._writer, self._names.seen)
 
-    async def look(self, question: Callable[[Looking], T]) -> T:
+    async def look(self, question: Callable[[ReadTransaction], T]) -> T:
         """Beside changes that are under way, and with all that were answered."""
         return await self._in(self._reader, partial(question, self._looking))
 
