@@ -119,6 +119,7 @@ from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import Offer, PluginSet
 from ralnode.node.settings.roles import MISSING_ROLE_EFFECT
 from ralnode.node.settings.settings import engine_options, info_of, settings_of
+from ralnode.node.tree.contents import ContentWriter
 from ralnode.node.tree.items import Items
 from ralnode.node.tree.keys import ProgramKeys
 from ralnode.node.tree.policies import PathPolicies
@@ -487,7 +488,8 @@ class Node:
             self.engine, self.publishing,
         )  # fmt: skip
         self._small_files = SmallFiles(self.storage, self.publishing, self.keeper)
-        self.items = Items(self.tree, self.staging, self._small_files, self.publisher, self.engine, clock)
+        contents = ContentWriter(self.tree, self.staging, self._small_files, self.publisher, self.engine, clock)
+        self.items = Items(self.tree, contents, self.engine, clock)
         self.verify_job = VerifyJob(lambda: self.storage)
         self.rotation = Rotation(self.identity, self.data, self.engine, self.request_reopening)
 
