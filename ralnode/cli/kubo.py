@@ -15,16 +15,16 @@ from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
 
 from ralnode.api import RefusedError, UnavailableError, UsageError
-from ralnode.dag import cid as cids
-from ralnode.names.rows import check_path
-from ralnode.node.add.pull.address import GatewayAddress
-from ralnode.node.add.pull.credentials import (
+from ralnode.api.credentials import (
     DENIED,
     access_denied,
     authorization_headers,
     redacted,
     without_credentials,
 )
+from ralnode.api.httpaddress import GatewayAddress
+from ralnode.dag import cid as cids
+from ralnode.names.rows import check_path
 
 ANSWER_SECONDS: Final = 60.0
 """Without a word. Kubo reads its whole list of pins before the first one with a name."""

@@ -11,11 +11,11 @@ from typing import Any, Final
 import typer
 
 from ralnode.api import RalnodeError, UsageError
+from ralnode.api.credentials import redacted, with_escaped_commas
 from ralnode.cli.client import NodeClient
 from ralnode.cli.progress import Meter, results
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025
-from ralnode.node.add.pull.credentials import redacted, with_escaped_commas
 from ralnode.node.commands.answers import AddedAnswer, AddProgress
 from ralnode.node.limits import SILENT_SECONDS
 

@@ -24,10 +24,10 @@ from typing import ClassVar
 import numpy as np
 
 from ralnode.api import ExplainingPlanner, Plan, Planner, View
+from ralnode.api.measures import copies_of, kept_bytes, planned, shares_of
 from ralnode.api.planning import my_room_bytes
 from ralnode.compat.api.plugins import adapt
 from ralnode.compat.testing.planner_contract import check_source_plans
-from ralnode.core.whatif.measures import copies_of, kept_bytes, planned, shares_of
 from ralnode.testing.planner_probe import described, fingerprint
 from ralnode.testing.planner_views import all_views, ample_view, large_view, node_id
 

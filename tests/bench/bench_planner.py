@@ -18,7 +18,7 @@ import numpy as np
 from pairs import Figure, report
 
 from ralnode.api import View
-from ralnode.core.whatif.measures import Movement, shares_of
+from ralnode.api.measures import Movement, shares_of
 from ralnode.testing.planner_views import make_blocks, make_view
 from ralnode_planner_rendezvous import RendezvousPlanner
 

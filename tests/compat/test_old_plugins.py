@@ -14,12 +14,12 @@ from home_nodes import Home, add, know_each_other, until, whole
 
 from ralnode import api
 from ralnode.api import BlockSet, Health, Plan, PluginError
+from ralnode.api.measures import copies_of, kept_bytes, shares_of
 from ralnode.api.planning import take
 from ralnode.compat.api.node import NodeAdapter
 from ralnode.compat.api.plugins import adapt
 from ralnode.compat.api.usage import PluginCode
 from ralnode.core.blocktable import add_sums, totals_of
-from ralnode.core.whatif.measures import copies_of, kept_bytes, shares_of
 from ralnode.node.settings.choose import check_tables, choose
 from ralnode.node.settings.config import load as load_config
 from ralnode.node.settings.plugin_find import Where

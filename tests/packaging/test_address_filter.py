@@ -7,8 +7,8 @@ from unittest.mock import Mock
 import pytest
 
 from ralnode.api import UnavailableError
+from ralnode.api.httpaddress import GatewayAddress
 from ralnode.cli.doctor.service import judge_filter
-from ralnode.node.add.pull.address import GatewayAddress
 from ralnode.node.add.pull.client import BlockingClient
 
 LIFT = "sudo systemctl set-property ralnode@disk-2 IPAddressAllow=any"

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from ralnode.api import Planner, PluginError
-from ralnode.core.whatif.measures import Movement, Shares, copies_of, kept_bytes, planned
+from ralnode.api.measures import Movement, Shares, copies_of, kept_bytes, planned
 from ralnode.core.whatif.scene import Machine, Scene
 
 

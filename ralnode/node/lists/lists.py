@@ -13,8 +13,8 @@ from urllib.parse import unquote, urlsplit
 
 from ralnode.api import LocalError, NotFoundError, UsageError
 from ralnode.api.files import atomic_write
+from ralnode.api.httpaddress import GatewayAddress
 from ralnode.names.rows import check_path
-from ralnode.node.add.pull.address import GatewayAddress
 from ralnode.node.lists.follower import Follower, Pool
 from ralnode.node.lists.model import Followed, ListStatus
 from ralnode.node.lists.reader import URLS

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, NotFoundError
-from ralnode.node.add.pull.address import GatewayAddress
+from ralnode.api.httpaddress import GatewayAddress
 from ralnode.node.add.pull.client import DOCUMENTS, BlockingClient
 from ralnode.node.lists.listfile import LIST_BYTES_MAX, FileList, decode
 

@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 
 from ralnode.api import Plan, View
+from ralnode.api.measures import Movement, copies_of
 from ralnode.core.whatif.comparing import compare
-from ralnode.core.whatif.measures import Movement, copies_of
 from ralnode.core.whatif.scene import (
     File,
     Scene,

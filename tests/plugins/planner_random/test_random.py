@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from ralnode.core.whatif.measures import copies_of, kept_bytes, shares_of
+from ralnode.api.measures import copies_of, kept_bytes, shares_of
 from ralnode.testing.planner_views import BLOCK_BYTES, joined, make_blocks, make_view
 from ralnode_planner_random import RandomPlanner, provide_planner
 

@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 from ralnode.api import PlanNode, View
+from ralnode.api.measures import copies_of, kept_bytes, shares_of
 from ralnode.api.mixing import distance, node_salt
-from ralnode.core.whatif.measures import copies_of, kept_bytes, shares_of
 from ralnode.testing.planner_views import BLOCK_BYTES, data_bytes, joined, make_blocks, make_nodes, make_view, node_id
 from ralnode_planner_rendezvous import RendezvousPlanner
 from ralnode_planner_rendezvous.scheme import Scheme

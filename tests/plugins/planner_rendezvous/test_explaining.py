@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from ralnode.api import View
-from ralnode.core.whatif.measures import shares_of
+from ralnode.api.measures import shares_of
 from ralnode.dag import cid
 from ralnode.testing.planner_views import make_blocks, make_view, node_id
 from ralnode_planner_rendezvous import RendezvousPlanner

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from ralnode.api import Blocks, View
-from ralnode.core.whatif.measures import Movement, shares_of
+from ralnode.api.measures import Movement, shares_of
 from ralnode.testing.planner_views import data_bytes, joined, make_blocks, make_nodes, node_id
 from ralnode_planner_rendezvous import RendezvousPlanner
 

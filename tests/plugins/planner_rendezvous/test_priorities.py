@@ -3,7 +3,7 @@
 import pytest
 
 from ralnode.api import Blocks
-from ralnode.core.whatif.measures import copies_of, shares_of
+from ralnode.api.measures import copies_of, shares_of
 from ralnode.testing.planner_views import joined, make_blocks, make_view
 from ralnode_planner_rendezvous import RendezvousPlanner
 from ralnode_planner_rendezvous.nodes import Nodes

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from ralnode.api import View
-from ralnode.core.whatif.measures import Movement, kept_bytes
+from ralnode.api.measures import Movement, kept_bytes
 from ralnode.testing.planner_views import joined, make_blocks, make_view, node_id
 from ralnode_planner_rendezvous import RendezvousPlanner, scheme
 from ralnode_planner_rendezvous.choosing import owners_of

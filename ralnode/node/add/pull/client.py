@@ -21,10 +21,10 @@ from typing import Final
 
 from ralnode import __version__
 from ralnode.api import BadBlockError, NotFoundError, PeerError, RefusedError, UnavailableError
+from ralnode.api.credentials import DENIED, access_denied
+from ralnode.api.httpaddress import GatewayAddress
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB
 from ralnode.dag import cid as cids
-from ralnode.node.add.pull.address import GatewayAddress
-from ralnode.node.add.pull.credentials import DENIED, access_denied
 from ralnode.node.process.address_filter import connect_hint
 
 RAW_TYPE: Final = "application/vnd.ipld.raw"

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from ralnode.api import BlockClient, BlockSource, Storage, UnavailableError, UsageError
+from ralnode.api.credentials import authorization_headers, redacted, without_credentials
+from ralnode.api.httpaddress import GatewayAddress
 from ralnode.dag import cid as cids
 from ralnode.node.add import Added, AddOptions
 from ralnode.node.add.model import Report
-from ralnode.node.add.pull.address import GatewayAddress
 from ralnode.node.add.pull.client import GATEWAY, KUBO_RPC, BlockingClient
-from ralnode.node.add.pull.credentials import authorization_headers, redacted, without_credentials
 from ralnode.node.add.pull.gateway import GatewayClient
 from ralnode.node.add.pull.pull import Pull
 from ralnode.node.blocks.index import DagIndex

@@ -16,9 +16,9 @@ import pytest
 from made_dags import Made, MemoryClient, depth_first, file_of, folder_of
 
 from ralnode.api import BlockClient
+from ralnode.api.httpaddress import GatewayAddress
 from ralnode.dag import cid as cids
 from ralnode.node.add import AddOptions, Progress
-from ralnode.node.add.pull.address import GatewayAddress
 from ralnode.node.add.pull.client import BlockingClient
 from ralnode.node.add.pull.gateway import GatewayClient
 from ralnode.node.add.pull.pull import Pull

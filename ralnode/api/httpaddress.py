@@ -7,7 +7,7 @@ from typing import Final
 from urllib.parse import urljoin, urlsplit
 
 from ralnode.api import PeerError, UsageError
-from ralnode.node.add.pull.credentials import redacted
+from ralnode.api.credentials import redacted
 
 URL_CHARS_MAX: Final = 2048
 _PORTS: Final = {"http": 80, "https": 443}
