@@ -50,14 +50,31 @@ def watched_paths(layout: Layout, config: Path) -> list[Path]:
     paths = [folder]
     with suppress(OSError):
         paths.append(folder.resolve())
-        paths += sorted(path.resolve() for path in folder.glob("[!.]*") if path.is_symlink() and path.exists())
+        paths += sorted(target for link, target in _links_in(folder).items() if _may_expose(link, target))
     return [path for path in dict.fromkeys(paths) if str(path).isprintable()]
+
+
+def _links_in(folder: Path) -> dict[Path, Path]:
+    """Map the links at the top of a folder to their targets, leaving out dangling ones."""
+    return {path: path.resolve() for path in folder.glob("[!.]*") if path.is_symlink() and os.access(path, os.F_OK)}
+
+
+def _may_expose(link: Path, target: Path) -> bool:
+    """Tell whether a link may show its target to the service. A bind mount skips the permissions of folders above."""
+    return not is_hidden(target) or link.lstat().st_uid in (0, target.stat().st_uid)
 
 
 def unreadable_notes(layout: Layout) -> Iterator[str]:
     """Name each watched folder that the service cannot read whole, with the command that lets it. Needs root."""
     for config in layout.configs:
-        for path in watched_paths(layout, config):
+        paths = watched_paths(layout, config)
+        for link, target in _links_in(paths[0]).items() if paths else ():
+            if not _may_expose(link, target):
+                yield (
+                    f"{target} stays hidden from the service: another user made the link to it. To store it: "
+                    f"sudo chown -h root {shlex.quote(str(link))} && sudo ralnode install"
+                )
+        for path in paths:
             if not path.exists():
                 yield f"the watched folder {path} does not exist. Once it does, restart {layout.unit_of(config)}"
             elif commands := [*entry_commands(layout, path), *_read_commands(layout, path)]:
