@@ -116,3 +116,12 @@ async def test_the_page_takes_the_old_fields_and_keeps_its_rules(node):
     form = f"source={root}&confirmed=yes".encode()
     assert await asyncio.to_thread(request, "actions/remove", form) == 409
     assert (await asyncio.to_thread(request, "actions/remove", form + b"&typed=film"))["answer"]["root"] == root
+
+
+async def test_requests_that_wait_together_share_one_count(node):
+    """Otherwise each of them waits in turn for a machine that does not answer."""
+    first, *waiting = await asyncio.gather(
+        *(node.compat.census.take(node.engine, node.finder, fresh=True) for _ in range(5))
+    )
+    assert len(set(waiting)) == 1
+    assert first not in waiting, "it began before they asked"

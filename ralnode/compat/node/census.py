@@ -122,13 +122,17 @@ class CensusTaker:
         self._last: Census | None = None
         self._state: object = None
         self._live: set[NodeId] = set()
+        self._began_seconds = 0.0
         self._next_seconds = 0.0
 
     async def take(
         self, engine: Engine, finder: BlockFinder, *, names: Sequence[str] = (), fresh: bool = False
     ) -> Census:
         """Return a census that has `names`, as far as they exist. Unless `fresh`, that of a large pool may lag."""
+        asked_seconds = time.monotonic()
         async with self._lock:
+            if self._last is not None and self._began_seconds > asked_seconds:  # taken while this request waited
+                return self._last
             began, state, live = time.monotonic(), _state_of(engine), set(engine.live())
             if self._last is not None and live == self._live and not fresh:
                 may_lag = len(engine.table) > SMALL_POOL_BLOCKS_MAX and began < self._next_seconds
@@ -141,6 +145,7 @@ class CensusTaker:
             holdings |= {peer: answer for peer, answer in zip(peers, answers, strict=True) if answer is not None}
             self._last = await asyncio.to_thread(Census, contents, holdings, me)
             self._state, self._live = state if holdings.keys() >= live else None, live
+            self._began_seconds = began
             self._next_seconds = began + (time.monotonic() - began) * _PAUSE_FACTOR
             return self._last
 
