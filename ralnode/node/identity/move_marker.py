@@ -16,6 +16,9 @@ from typing import Final
 from ralnode.api import ConfigError
 from ralnode.node.identity.identity import KEY_FILE, SECRET_FILE
 
+PENDING_KEY_FILE: Final = "identity.moving"
+"""The key in a move's target. It is written after everything else has been copied."""
+
 
 @dataclass(frozen=True, slots=True)
 class MoveMarker:
@@ -70,11 +73,18 @@ def locate(folder: Path) -> Path | None:
         if folder in seen or not is_occupied(other):
             raise ConfigError(
                 f"the node of {folder} should be in {other}, but is not there. Nothing was changed. If that disk is "
-                f"not mounted, mount it. If the node is lost for good, remove {folder / KEY_FILE}"
+                f"not mounted, mount it. {_advice_if_lost(folder)}"
             )
         seen.add(folder)
         folder = other
     return folder if is_occupied(folder) else None
+
+
+def _advice_if_lost(folder: Path) -> str:
+    key, pending = folder / KEY_FILE, folder / PENDING_KEY_FILE
+    if pending.exists():
+        return f"If it is lost for good, use the copy in {folder}: {shlex.join(['mv', str(pending), str(key)])}"
+    return f"If the node is lost for good, remove {key}"
 
 
 def _has_moved_to(source: Path, target: Path) -> bool:

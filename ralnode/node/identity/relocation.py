@@ -29,11 +29,10 @@ from ralnode.dag import cid
 from ralnode.node.identity import data_dir_record
 from ralnode.node.identity.data_dir import LOCK_FILE, RESERVE_FILE
 from ralnode.node.identity.identity import KEY_FILE, open_identity, stored_id
-from ralnode.node.identity.move_marker import MoveMarker, locate, read_marker
+from ralnode.node.identity.move_marker import PENDING_KEY_FILE, MoveMarker, locate, read_marker
 from ralnode.node.identity.sparse_copy import copy_sparse, data_bytes
 from ralnode.node.identity.suitability import find_flaw
 
-PENDING_KEY_FILE: Final = "identity.moving"
 _SPARE_FILES: Final = (RESERVE_FILE, *BALLAST_FILES)
 _STAYING: Final = frozenset({KEY_FILE, LOCK_FILE, *_SPARE_FILES, data_dir_record.FOLDER, "lost+found"})
 """Entries that belong to the folder and are not copied."""
@@ -61,6 +60,7 @@ def move_node(source: Path, target: Path, service: Owner | None = None) -> None:
     try:
         found = locate(source)
         if found is None:
+            locate(target)  # raises, with advice, if an unfinished move has lost its source
             raise NotFoundError(f"there is no node in {source}. Nothing was changed")
         with _locked(found):
             owner = service or Owner.of(found)

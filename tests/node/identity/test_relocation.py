@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import itertools
 import os
+import shlex
 import shutil
 import tempfile
 from collections.abc import Callable
@@ -103,6 +104,23 @@ def test_a_move_killed_at_any_point_can_be_finished_undone_or_redirected(
         assert (stored_id(final), contents(final)) == (me, expected)
         assert not any(map(can_run, {old, new} - {final}))
     assert runnable == {(True, False), (False, False), (False, True)}
+
+
+def test_a_finished_copy_is_offered_when_the_old_disk_dies(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def die(_path: Path) -> None:
+        raise Killed
+
+    old, new = tmp_path / "old", tmp_path / "new"
+    me = make_node(old)
+    with monkeypatch.context() as patch, pytest.raises(Killed):
+        patch.setattr(shutil, "rmtree", die)
+        move_node(old, new)
+    shutil.rmtree(old)
+    with pytest.raises(ConfigError, match="use the copy") as refusal:
+        move_node(old, new)
+    pending, key = shlex.split(str(refusal.value).rpartition(": mv ")[2])
+    Path(pending).replace(key)
+    assert (stored_id(new), contents(new)) == (me, FILES)
 
 
 def test_the_old_folder_is_emptied_and_says_where_the_node_went(tmp_path: Path) -> None:
