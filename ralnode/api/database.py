@@ -35,7 +35,12 @@ def database_uri(path: Path | str) -> str:
     if str(path) == ":memory:":
         return ":memory:"
     place = Path(path).absolute()
-    return f"{place.as_uri()}?vfs={'unix' if file_system_type(place) in _SAFE_TO_MAP else 'unix-excl'}"
+    return f"{place.as_uri()}?vfs={'unix' if is_safe_to_map(place) else 'unix-excl'}"
+
+
+def is_safe_to_map(path: Path) -> bool:
+    """Tell whether this file system can map a file into memory, and overwrite it there when the disk is full."""
+    return file_system_type(path) in _SAFE_TO_MAP
 
 
 def is_full(error: BaseException) -> bool:

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from ralnode.api.database import is_safe_to_map
 from ralnode.api.errors import StorageError, StorageFullError
 from ralnode.api.quantities import format_size
 
@@ -85,7 +86,8 @@ def check_version(path: Path, schema: Schema) -> None:
     """
     has_wal = path.with_name(f"{path.name}-wal").exists()
     uri = f"{path.absolute().as_uri()}?mode=ro&immutable={int(not has_wal)}"  # a plain reader would create the WAL
-    if has_wal:  # read it into the heap (see `database_uri`); SQLite does that only beside a read-only -shm file
+    if has_wal and not is_safe_to_map(path):
+        # Beside a read-only -shm file SQLite reads the WAL into the heap. If that is damaged, it retries for a while.
         uri += "&readonly_shm=1"
         with suppress(OSError):
             path.with_name(f"{path.name}-shm").touch(0o600, exist_ok=False)
