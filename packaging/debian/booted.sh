@@ -1,14 +1,18 @@
 # Sourced by systemd-test: boots machines, runs commands on them, and says what holds.
-# Usage: . packaging/debian/tree.sh; debian_tree; . packaging/debian/booted.sh
+# Usage: . packaging/debian/tree.sh; debian_tree SUITE; . packaging/debian/booted.sh
 machines=
 groups="memory pids cpu systemd unified"
 [ ! -e /sys/fs/cgroup/cgroup.controllers ] || groups=.
 
+own_group() { # HIERARCHY: this script's control group. Machines go below it, so that its limits hold for them
+    case $1 in . | unified) controller= ;; systemd) controller=name=systemd ;; *) controller="$1\(,[a-z]*\)*" ;; esac
+    echo "/sys/fs/cgroup/$1$(sed -n "s/^[0-9]*:$controller://p" "/proc/$$/cgroup")"
+}
 leave() {
     for pid in $machines; do kill -9 "$pid" 2>/dev/null || true; done
     for pid in $machines; do gone "$pid" || true; done
-    for folder in /sys/fs/cgroup/*/ralnode-test-$$-* /sys/fs/cgroup/ralnode-test-$$-*; do
-        [ ! -d "$folder" ] || find "$folder" -depth -type d -exec rmdir {} + 2>/dev/null || true
+    for group in $groups; do
+        find "$(own_group "$group")"/ralnode-test-$$-* -depth -type d -exec rmdir {} + 2>/dev/null || true
     done
     for folder in "$place"/*/; do umount -l "$folder" 2>/dev/null || true; done
     rm -rf "$place"
@@ -28,11 +32,10 @@ boot() { # NAME; the pid of its systemd in $booted. A name that was booted befor
         mount -t tmpfs tmpfs "$place/$1"
         mkdir "$place/$1/up" "$place/$1/work" "$place/$1/root"
     fi
-    for group in $groups; do [ ! -d "/sys/fs/cgroup/$group" ] || mkdir -p "/sys/fs/cgroup/$group/ralnode-test-$$-$1"; done
-    (
-        for group in $groups; do
-            [ ! -d "/sys/fs/cgroup/$group" ] || echo 0 >"/sys/fs/cgroup/$group/ralnode-test-$$-$1/cgroup.procs"
-        done
+    folders=$(for group in $groups; do [ ! -d "/sys/fs/cgroup/$group" ] || echo "$(own_group "$group")/ralnode-test-$$-$1"; done)
+    for folder in $folders; do mkdir -p "$folder"; done
+    ( # starts no program before unshare: its first child is taken for the machine
+        for folder in $folders; do echo 0 >"$folder/cgroup.procs"; done
         exec unshare --mount --pid --ipc --uts --cgroup --net --fork --kill-child \
             sh packaging/debian/machine.sh "$1" "$place/$1" "$base" "$package"
     ) </dev/null >>"$place/$1.log" 2>&1 &
@@ -80,9 +83,15 @@ must() { # WORDS COMMAND...
     shift
     if "$@" >/dev/null; then echo "ok    $said"; else
         echo "WRONG $said" >&2
-        for pid in $machines; do on "$pid" journalctl -u 'ralnode*' -n 80 --no-pager >&2 2>/dev/null || true; done
+        for pid in $machines; do on "$pid" journalctl -u 'ralnode*' -n 30 --no-pager >&2 2>/dev/null || true; done
         exit 1
     fi
+}
+says() { # TEXT COMMAND...: whether it prints that, whatever its exit code
+    text=$1
+    shift
+    "$@" >"$place/said" 2>&1 || true
+    grep -qF -- "$text" "$place/said" || { cat "$place/said" >&2; return 1; }
 }
 not() { ! "$@"; }
 up() { on "$1" systemctl is-system-running 2>/dev/null | grep -qE 'running|degraded'; }

@@ -12,7 +12,8 @@ echo "$name" >"$root/etc/hostname"
 hostname "$name"
 cd "$root"
 mount -t proc proc proc
-mount -t sysfs sysfs sys
+mount --bind -o ro proc/sys proc/sys # else this systemd would change the host's kernel settings
+mount -t sysfs -o ro sysfs sys
 mount -t tmpfs tmpfs run
 mount -t tmpfs dev dev
 for node in null zero full random urandom tty; do

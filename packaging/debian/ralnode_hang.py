@@ -11,7 +11,7 @@ import time
 from ralnode.api import Provider, hookimpl
 
 FOR_EVER_SECONDS = 3600
-CONNECTIONS = {"hang-lookups": "_lookups", "hang-scans": "_scans", "hang-writes": "_writer"}
+CONNECTIONS = {"hang-lookups": "_lookups", "hang-scans": "_scans"}
 
 
 class Hang:
@@ -26,7 +26,7 @@ class Hang:
     async def wait(self):
         while True:
             await asyncio.sleep(0.2)
-            for name in ("hang-loop", *CONNECTIONS):
+            for name in ("hang-loop", "hang-writes", *CONNECTIONS):
                 if (self._dir / name).exists():
                     (self._dir / name).unlink()
                     self._log.warning("%s, as asked", name)
@@ -35,6 +35,8 @@ class Hang:
     def _hang(self, name):
         if name == "hang-loop":
             time.sleep(FOR_EVER_SECONDS)  # on the event loop: this is the fault to be healed
+        elif name == "hang-writes":
+            self._held.append(asyncio.ensure_future(self._index()._threads.sync(time.sleep, FOR_EVER_SECONDS)))
         else:
             connection = getattr(self._index(), CONNECTIONS[name])
             self._held.append(asyncio.ensure_future(connection._execute(time.sleep, FOR_EVER_SECONDS)))

@@ -1,15 +1,15 @@
 # Sourced by deb-test and systemd-test: a Debian made by debootstrap once, and throw-away copies of it (overlay mounts).
-# Usage: . packaging/debian/tree.sh; debian_tree; overlay_of NAME  (sets $root; call it in a mount namespace of its own)
+# Usage: . packaging/debian/tree.sh; debian_tree SUITE; overlay_of NAME  (sets $root; call it in a mount namespace of its own)
 cannot() { echo "skipped: $1" >&2; exit 77; }
 
-debian_tree() {
+debian_tree() { # SUITE: bookworm is Debian 12, trixie 13
     [ "$(id -u)" = 0 ] || cannot "a Debian tree needs root"
     command -v debootstrap >/dev/null || cannot "debootstrap is not here: apt-get install debootstrap"
-    base=${RALNODE_TREE:-/var/tmp/ralnode-tree}
+    base=${RALNODE_TREE:-/var/tmp/ralnode-tree}-$1
     if [ ! -e "$base/.whole" ]; then
         echo "making $base with debootstrap (once, about a minute) ..."
         rm -rf "$base"
-        debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,iproute2 bookworm "$base" \
+        debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,iproute2,acl "$1" "$base" \
             "${RALNODE_DEBIAN_MIRROR:-http://deb.debian.org/debian}" >/dev/null || cannot "debootstrap failed"
         touch "$base/.whole"
     fi
