@@ -49,6 +49,7 @@ class Planning:
         try:
             async with asyncio.timeout(self._seconds_max):
                 outcome = await self._in_thread(effect)
+            self._thread = None  # it has answered, but may stay alive for a moment
         except TimeoutError:
             outcome = PlanComputed(effect.epoch, None, self._seconds_max, f"no plan within {self._seconds_max:.0f} s")
         if outcome.plan is not None and outcome.seconds > self._budget_seconds:

@@ -95,3 +95,24 @@ async def test_a_planner_that_hangs_is_given_up_and_not_called_again_meanwhile(b
         time.sleep(0.001)
     slow.begin(ComputePlan(3, VIEW))
     assert (await bench.until(PlanComputed))[0].plan is PLAN
+
+
+async def test_the_next_plan_may_begin_before_the_last_thread_has_exited(
+    bench: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    may_exit = threading.Event()
+
+    class LingeringThread(threading.Thread):
+        def run(self) -> None:
+            super().run()
+            may_exit.wait()
+
+    monkeypatch.setattr(threading, "Thread", LingeringThread)
+    planner = planning(bench, lambda view: PLAN)
+    try:
+        for epoch in (1, 2):
+            planner.begin(ComputePlan(epoch, VIEW))
+            (found,) = await bench.until(PlanComputed)
+            assert (found.epoch, found.plan is PLAN, found.reason) == (epoch, True, "")
+    finally:
+        may_exit.set()
