@@ -658,7 +658,7 @@ class Node:
                     "use `ralnode forget` for a machine that is gone for good"
                 )
             self.core_loop.turn([FeatureActivated(feature)])
-            await self.saver.flush()
+        await self.saver.flush()
 
     async def hint(self, addresses: Sequence[Address]) -> None:
         """Tells the engine, and remembers for the next start, where a peer may listen."""

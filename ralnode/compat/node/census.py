@@ -25,6 +25,7 @@ LEVELS: Final = ("0", "1", "2", "3+")
 """The columns of a histogram of copies."""
 SMALL_POOL_BLOCKS_MAX: Final = 10_000
 """Counting so many takes milliseconds, so it is repeated after every change."""
+_RETRY_SECONDS: Final = 10.0
 _PAUSE_FACTOR: Final = 100
 """A larger pool is counted again only after so many times the last count's duration: 1 % of the node's time."""
 
@@ -147,6 +148,8 @@ class CensusTaker:
             self._state, self._live = state if holdings.keys() >= live else None, live
             self._began_seconds = began
             self._next_seconds = began + (time.monotonic() - began) * _PAUSE_FACTOR
+            if self._state is None:  # the time went into waiting for a peer, whose copies are not counted
+                self._next_seconds = min(self._next_seconds, time.monotonic() + _RETRY_SECONDS)
             return self._last
 
 
