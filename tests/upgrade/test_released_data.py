@@ -9,9 +9,9 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from home_nodes import Home, whole
+from home_nodes import Home, add, whole
 from release_data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
-from releases import FORMAT_1, FORMAT_2, RELEASES, http, wait_for
+from releases import FORMAT_1, FORMAT_2, RELEASES, http, wait_for, write_tree
 
 from ralnode.api import LocalError
 from ralnode_ui_web.accounts import Accounts
@@ -174,3 +174,13 @@ async def test_the_file_of_a_damaged_record_keeps_its_blocks_and_is_named_by_cid
             assert node.engine.files.is_lost, "else blocks of no file are given up"
             assert await whole(node, root) == b"pinned"
     assert f"ralnode get {root}" in caplog.text
+
+
+async def test_an_upgraded_folder_that_was_browsed_is_not_doubled_by_adding_it_again(pool):
+    machine = pool.machine("attic", gateway="pinning", joins=False)
+    unpack(FORMAT_1, machine)
+    async with opened(machine) as node:
+        before = set(node.engine.files.entries)
+        await node.api.tree.list("album")
+        await add(node, write_tree(machine.folder / "album", NEW_ALBUM))
+        assert set(node.engine.files.entries) == before

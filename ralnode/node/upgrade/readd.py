@@ -37,7 +37,11 @@ async def make_way(tree: Tree, added: Added, log_event: Callable[[str, str], Non
         return
     files = await asyncio.to_thread(new_files, added.files)
     single = files[0].content.root if len(files) == 1 and not files[0].path else b""
-    if is_known or (old is not None and old.root in ({single} if single else await asyncio.to_thread(_roots, files))):
+    if old is None or not old.root:  # the folder has become rows since
+        is_known = await tree.look(partial(_has_same_files, folder=place.path, files=files))
+    elif not is_known:
+        is_known = old.root in ({single} if single else await asyncio.to_thread(_roots, files))
+    if is_known:
         with suppress(RefusedError, UnavailableError):  # it has names that no row can have, or cannot be listed now
             if not single:
                 await tree.opening.above(f"{place.path}/")
@@ -46,6 +50,11 @@ async def make_way(tree: Tree, added: Added, log_event: Callable[[str, str], Non
             return
     new = await tree.change(partial(_rename, path=place.path))
     log_event("info", f"{place.path} was added again; the one from before the upgrade is now called {new}")
+
+
+def _has_same_files(looking: Looking, folder: str, files: Sequence[NewFile]) -> bool:
+    there = {path: row.content.root for path, row in looking.everything(folder) if row.content.root}
+    return there == {f"{folder}/{file.path}": file.content.root for file in files if file.content.root}
 
 
 def _roots(files: Sequence[NewFile]) -> set[Root]:
