@@ -193,7 +193,7 @@ class Objects:
             if version not in ("", item.version):
                 raise S3Error(
                     "NotImplemented",
-                    "Old versions cannot be deleted; they go by themselves within 30 days. Nothing was changed",
+                    "Old versions cannot be deleted; they go by themselves after the folder's keep time. Nothing was changed",
                 )
             await self._tree.delete(path, only_if, with_content=False)
         except (NotFoundError, NotEmptyError):

@@ -88,6 +88,7 @@ from ralnode.api.roles import (
     numbered_paths,
     with_remark,
 )
+from ralnode.api.roles.pool_tree import PoolTree
 from ralnode.api.status import (
     READERS_SENTENCES,
     READERS_SHORT,
@@ -172,6 +173,7 @@ __all__ = [
     "PlanNode",
     "Planner",
     "PluginError",
+    "PoolTree",
     "ProgramKey",
     "Provider",
     "RalnodeError",

@@ -35,6 +35,7 @@ CLI_COMMANDS: Final = (
     CliCommand("rm", "Remove files or folders from the cluster.", FILES),
     CliCommand("undelete", "Bring back deleted files and folders, or an older version.", FILES),
     CliCommand("mv", "Rename or move a file or folder. Nothing is copied.", FILES),
+    CliCommand("set", "Set the copies, history, quota and more of a file or folder.", FILES),
     CliCommand("log", "List the versions of a file, or the latest changes in a folder.", FILES),
     CliCommand("show", "Show a file or folder in detail, and which machines have it.", FILES),
     CliCommand("mount", "Show the pool as a folder of this machine, for any program.", FILES),

@@ -175,5 +175,5 @@ def _check(writing: WriteBatch, place: Place, before: dict[str, bytes], named: S
     whence = f"was added from {origin.partition(MARK_END)[2]}" if origin else "is there already"
     raise OccupiedError(
         f"{place.path} {whence}. Nothing was changed. To keep both: --name {place.path}-2; to replace it: --replace (what is there now "
-        "is kept for 30 days)"
+        "goes to the trash)"
     )

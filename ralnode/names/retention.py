@@ -25,6 +25,9 @@ from ralnode.names.rows import DAY_MS, HOLD_MS, NEVER, STALE_MS, Content, Row, s
 from ralnode.names.table import Table, within
 
 ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
+HAS_PRESENT_CONTENT: Final = (
+    f"EXISTS (SELECT 1 FROM rows p WHERE p.root = r.root AND p.root != x'' AND p.ended = {NEVER})"
+)
 HELD: Final = f"r.until < {NEVER} AND r.until >= {HOLD_MS}"
 
 

@@ -24,13 +24,13 @@ from ralnode.api import (
     NodeId,
     NodeInfo,
     NotFoundError,
+    PoolTree,
     ProgramKey,
     Readers,
     Reading,
     RefusedError,
     Root,
     Source,
-    Tree,
     UnavailableError,
     UsageError,
 )
@@ -79,7 +79,7 @@ class Api:
         return self._given
 
     @property
-    def tree(self) -> Tree:
+    def tree(self) -> PoolTree:
         return self._node.items
 
     # --- what there is ----------------------------------------------------------------------------------------------
@@ -138,7 +138,7 @@ class Api:
     # --- content ----------------------------------------------------------------------------------------------------
 
     async def open(self, reference: str) -> Reading:
-        return await self._node.tree.open(reference)
+        return await self._node.tree.reader.open(reference)
 
     async def block(self, key: BlockKey, *, local_only: bool = False) -> bytes | None:
         """From the store, else from the live peers in turn: a block by itself does not tell its source."""

@@ -119,6 +119,7 @@ from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import Offer, PluginSet
 from ralnode.node.settings.roles import MISSING_ROLE_EFFECT
 from ralnode.node.settings.settings import engine_options, info_of, settings_of
+from ralnode.node.tree.browser import Browser
 from ralnode.node.tree.contents import ContentWriter
 from ralnode.node.tree.items import Items
 from ralnode.node.tree.keys import ProgramKeys
@@ -473,7 +474,7 @@ class Node:
         self.program_keys = ProgramKeys(self.identity, self.engine, self.tree)
         self.publisher = Publisher(self.storage, self.publishing, self.keeper, self.tree.copies.are_elsewhere)
         self.trash = Trash(self.keeper, self.engine, clock, self.tree.copies.of)
-        self.policies = PathPolicies(self.tree, self.config.node.copies, self.require_feature)
+        self.policies = PathPolicies(self.tree, self.engine, clock, self.config.node.copies, self.require_feature)
         self.growing = GrowingAdds(
             self.storage, self.dag, self.engine, self.publisher.publish,
             lambda path: self.keeper.change(lambda writing: writing.erase(path)),
@@ -489,7 +490,8 @@ class Node:
         )  # fmt: skip
         self._small_files = SmallFiles(self.storage, self.publishing, self.keeper)
         contents = ContentWriter(self.tree, self.staging, self._small_files, self.publisher, self.engine, clock)
-        self.items = Items(self.tree, contents, self.engine, clock)
+        browser = Browser(self.tree, self.policies, self.engine, self.finder, self.status)
+        self.items = Items(self.tree, contents, browser, self.policies, self.engine, clock)
         self.verify_job = VerifyJob(lambda: self.storage)
         self.rotation = Rotation(self.identity, self.data, self.engine, self.request_reopening)
 

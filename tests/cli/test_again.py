@@ -39,7 +39,7 @@ def test_a_folder_that_changed_is_brought_up_to_date(here: Cli) -> None:
     (trip / "d").write_text("d one")
     assert said(here.ok("add", "trip")) == [
         "updated trip  3 files, 15 B",
-        "1 new, 1 changed, 1 unchanged; old versions are kept for 30 days: ralnode log trip",
+        "1 new, 1 changed, 1 unchanged; to see old versions: ralnode log trip",
         "1 file is no longer in your folder, but stays in trip; to remove it: --mirror",
     ]
     assert here.ok("cat", "trip/b").out == "b one"
@@ -57,7 +57,7 @@ def test_the_version_before_is_shown_and_comes_back(here: Cli) -> None:
     note.write_text("one")
     here.ok("add", "note")
     note.write_text("two!")
-    assert said(here.ok("add", "note")) == ["updated note  4 B", "old versions are kept for 30 days: ralnode log note"]
+    assert said(here.ok("add", "note")) == ["updated note  4 B", "to see old versions: ralnode log note"]
     log = here.ok("log", "note", "--json").json["versions"]
     assert [(line["what"], line["size_bytes"]) for line in log] == [("changed", 4), ("added", 3)]
     assert here("get", "note@yesterday", "-o", "old").code == 66

@@ -10,9 +10,10 @@ from page_status import node
 from rich.console import Console
 
 from ralnode.api import CheckStatus, ClusterStatus, EntryStatus, Health, Liveness, NodeStatus
+from ralnode.api.tree_answers import LogAnswer, VersionLine
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.render import files, status
-from ralnode.node.commands.answers import AddedAnswer, LogAnswer, VersionLine
+from ralnode.node.commands.answers import AddedAnswer
 from ralnode.node.namespace.times import parse_time
 
 HOUR_MS = 3_600_000

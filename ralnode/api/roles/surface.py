@@ -7,7 +7,7 @@ from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 from ralnode.api.model import BlockKey, NodeInfo, Root, Source
 from ralnode.api.roles.doors import ProgramKey
-from ralnode.api.roles.tree import Tree
+from ralnode.api.roles.pool_tree import PoolTree
 from ralnode.api.status import ClusterStatus, GatewayStatus, Readers
 from ralnode.compat.api import restore
 
@@ -58,7 +58,7 @@ class NodeApi(Protocol):
     """What a gateway or ui may ask of the node it lives in."""
 
     @property
-    def tree(self) -> Tree:
+    def tree(self) -> PoolTree:
         """Files and folders by name. Once the node is open: from a gateway's `start` on, not when it is built."""
         ...
 

@@ -1,4 +1,4 @@
-"""Files and folders by name: the one interface behind every door for people's programs (S3, WebDAV, the page).
+"""Files and folders by name: what gateways such as S3 and WebDAV need. A node's tree is a `PoolTree`, which has more.
 
 Doors translate names, dates, conditions and errors; they hold no files. Paths are `entry/folder/file`, "" is the top. Bytes count as
 written, and case matters.
@@ -163,7 +163,7 @@ class Tree(Protocol):
         ...
 
     async def delete(self, path: str, only_if: Condition = ANY, *, with_content: bool = True) -> None:
-        """Into the trash, for 30 days."""
+        """Move a file or folder to the trash, for the `keep` of its path."""
         ...
 
     async def copy(

@@ -78,7 +78,7 @@ def command(
     a Kubo serves only its own machine by default.
 
     Add the same folder again to bring the cluster up to date: files that have changed get a new version, and the versions before are
-    kept for 30 days.
+    kept for 30 days, or as set with `ralnode set --keep`.
 
     \b
     Examples:
@@ -250,7 +250,7 @@ def _changes(answer: AddedAnswer) -> Iterator[str]:
     if answer.changed_count or (answer.new_count and answer.same_count):
         counts = (("new", answer.new_count), ("changed", answer.changed_count), ("unchanged", answer.same_count))
         told = ", ".join(f"{number:,} {what}" for what, number in counts if number)
-        kept = f"; old versions are kept for 30 days: ralnode log {quoted(answer.path)}" if answer.changed_count else ""
+        kept = f"; to see old versions: ralnode log {quoted(answer.path)}" if answer.changed_count else ""
         yield f"{told}{kept}" if answer.is_folder else kept.removeprefix("; ")
     if answer.removed_count:
         yield f"{count(answer.removed_count, 'file')} moved to the trash: no longer in your folder"

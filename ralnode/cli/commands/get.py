@@ -11,12 +11,12 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_size
+from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean
 from ralnode.cli.unpacking import check_target, unpack
-from ralnode.node.commands.answers import ListingLine
 from ralnode.node.commands.jsonable import from_jsonable
 
 

@@ -6,10 +6,10 @@ from typing import Annotated
 
 import typer
 
+from ralnode.api.tree_answers import LogAnswer
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.render import files
-from ralnode.node.commands.answers import LogAnswer
 
 
 def command(
@@ -18,7 +18,8 @@ def command(
 ) -> None:
     """List the versions of a file, or the latest changes in a folder.
 
-    Deleted files and old versions are kept for 30 days. A version that a program replaces on the day it was written is kept for one day.
+    Deleted files and old versions are kept for 30 days, or as set with `ralnode set --keep`. Of the versions that a program
+    replaces on one day, those between the first and the latest are kept for a day at most.
 
     \b
     Examples:

@@ -8,11 +8,12 @@ from typing import Annotated
 import typer
 
 from ralnode.api import UsageError
+from ralnode.api.tree_answers import ListingLine, TrashAnswer
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.render import files
 from ralnode.compat.cli.output import ask_and_show
-from ralnode.node.commands.answers import CidAnswer, EntriesAnswer, ListingAnswer, ListingLine, TrashAnswer
+from ralnode.node.commands.answers import CidAnswer, EntriesAnswer, ListingAnswer
 from ralnode.node.commands.jsonable import from_jsonable
 
 

@@ -6,9 +6,9 @@ from typing import Annotated
 
 import typer
 
+from ralnode.api.tree_answers import MovedAnswer
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
-from ralnode.node.commands.answers import MovedAnswer
 
 
 def command(
@@ -20,10 +20,16 @@ def command(
 ) -> None:
     """Rename or move a file or folder. Nothing is copied.
 
+    It takes its own settings along and inherits the others from its new folder. You are told if files get fewer copies.
+
     \b
     Examples:
       ralnode mv holiday "holiday 2026"
       ralnode mv scan.pdf papers
     """
     params = {"old": old, "new": new, "replaces": replace}
-    show(ctx, node_client(ctx).ask(MovedAnswer, "mv", params), lambda done: plain(f"{done.old} is now {done.new}"))
+    show(
+        ctx,
+        node_client(ctx).ask(MovedAnswer, "mv", params),
+        lambda done: plain(f"{done.old} is now {done.new}" + (done.warning and f". {done.warning}")),
+    )

@@ -7,14 +7,22 @@ from typing import Annotated
 import typer
 from rich.text import Text
 
-from ralnode.api import UsageError
+from ralnode.api import RefusedError, UsageError
+from ralnode.api.policy import KEEP_SECONDS
+from ralnode.api.policy_text import (
+    undo_sentence,
+)
 from ralnode.api.quantities import format_size
+from ralnode.api.tree_answers import (
+    RemovedAnswer,
+    TrashAnswer,
+)
 from ralnode.cli.asking import confirm
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
 from ralnode.cli.text import clean, count, quoted
 from ralnode.compat.cli.output import ask_and_show
-from ralnode.node.commands.answers import ChangePreview, RemovedAnswer
+from ralnode.node.commands.answers import ChangePreview
 
 
 def command(
@@ -28,33 +36,33 @@ def command(
         bool, typer.Option("--now", help="Delete them for good, with all versions, and free the disks at once.")
     ] = False,
     trash: Annotated[
-        bool, typer.Option("--trash", help="Delete for good what was removed before, and all old versions.")
+        bool,
+        typer.Option(
+            "--trash", help="Delete for good what was removed before, and old versions: of these paths, or of all."
+        ),
     ] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
 ) -> None:
     """Remove files or folders from the cluster.
 
-    You can bring them back for 30 days with `ralnode undelete`, or for at least a week if the machines run out of room. Original
-    files that you added with --link or sources_dir are not touched.
+    You can bring them back with `ralnode undelete`, for as long as was set with `ralnode set --keep`. Without that it is
+    30 days, or at least a week if room runs out. Original files that you added with --link or sources_dir are not touched.
 
     \b
     Examples:
       ralnode rm holiday/blurred.jpg
       ralnode rm --now --yes old.iso
       ralnode rm --trash                 free the space of all removed files
+      ralnode rm --trash backups         only of those in this folder
     """
     client = node_client(ctx)
-    if bool(paths) == trash:
-        raise UsageError("say which files or folders to remove, or --trash, and not both")
     if trash:
-        confirm("delete all removed files and old versions from all machines", " This cannot be undone", yes=yes)
-        done = client.ask(RemovedAnswer, "empty_trash", {})
-        show(
-            ctx,
-            done,
-            lambda done: plain(f"the trash is empty: {format_size(done.size_bytes)} are free again, times the copies"),
-        )
-    paths = paths or []
+        if now and paths:
+            raise UsageError("--now deletes present files too, --trash does not; leave one out. Nothing was changed")
+        _empty_trash(ctx, paths or [], yes=yes)
+        return
+    if not paths:
+        raise UsageError("say which files or folders to remove, or --trash")
     if now:
         lines = [
             client.ask(ChangePreview, "preview", {"action": "remove", "path": path, "now": True}) for path in paths
@@ -65,10 +73,31 @@ def command(
         ask_and_show(ctx, RemovedAnswer, "rm", {"path": path, "now": now}, _format)
 
 
+def _empty_trash(ctx: typer.Context, paths: list[str], *, yes: bool) -> None:
+    client = node_client(ctx)
+    if not all(path.strip("/") for path in paths):
+        raise UsageError("a path is empty; leave it out to empty the whole trash. Nothing was changed")
+    places = []
+    for path in paths:
+        size_bytes = client.ask(TrashAnswer, "trash", {"path": path}).folder_bytes
+        if size_bytes is None:
+            raise RefusedError("that node needs a newer ralnode to empty the trash of one folder. Nothing was changed")
+        places.append(f"{clean(path)} ({format_size(size_bytes)})")
+    where = f" of {', '.join(places)}" if places else ""
+    confirm(f"delete all removed files and old versions{where} from all machines", " This cannot be undone", yes=yes)
+    for params in [{"path": path} for path in paths] or [{}]:
+        show(ctx, client.ask(RemovedAnswer, "empty_trash", params), _format_emptied)
+
+
+def _format_emptied(done: RemovedAnswer) -> Text:
+    where = f" of {done.path}" if done.path else ""
+    return plain(f"the trash{where} is empty: {format_size(done.size_bytes)} are free again, times the copies")
+
+
 def _format(done: RemovedAnswer) -> Text:
     what = f"{done.path} ({count(done.file_count, 'file')}, {format_size(done.size_bytes)})"
-    return plain(
-        f"deleted {what} for good"
-        if done.is_for_good
-        else f"removed {what}. To bring it back: ralnode undelete {quoted(done.path)}"
-    )
+    if done.is_for_good:
+        return plain(f"deleted {what} for good")
+    kept = "" if done.keep_seconds == (KEEP_SECONDS,) else f" {undo_sentence(done.keep_seconds)}"
+    undo = f" To bring it back: ralnode undelete {quoted(done.path)}" if any(done.keep_seconds) else ""
+    return plain(f"removed {what}.{kept}{undo}")

@@ -6,10 +6,10 @@ from typing import Annotated
 
 import typer
 
+from ralnode.api.tree_answers import FileAnswer
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.render import files
-from ralnode.node.commands.answers import FileAnswer
 
 
 def command(

@@ -8,10 +8,10 @@ import typer
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError
 from ralnode.api.quantities import format_size
+from ralnode.api.tree_answers import BroughtBackAnswer
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
 from ralnode.cli.text import count
-from ralnode.node.commands.answers import BroughtBackAnswer
 
 
 def command(

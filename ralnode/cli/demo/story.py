@@ -13,11 +13,12 @@ from rich.text import Text
 
 from ralnode.api import ClusterStatus, Health, Liveness, RalnodeError, UnavailableError
 from ralnode.api.quantities import format_size
+from ralnode.api.tree_answers import BroughtBackAnswer, RemovedAnswer
 from ralnode.cli.demo.files import BACKUP, FILM, compare, make_files
 from ralnode.cli.demo.processes import COPIES, DemoCluster, DemoNode, capacities
 from ralnode.cli.render import health, nodes
 from ralnode.cli.text import clean, count
-from ralnode.node.commands.answers import BroughtBackAnswer, DrainAnswer, RemovedAnswer
+from ralnode.node.commands.answers import DrainAnswer
 
 LOOK_SECONDS: Final = 0.4
 LINE_SECONDS: Final = 2.0

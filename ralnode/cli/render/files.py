@@ -12,10 +12,11 @@ from rich.text import Text
 
 from ralnode.api import EntryStatus, Health
 from ralnode.api.quantities import format_duration, format_size
-from ralnode.cli.output import grid
-from ralnode.cli.render import health
+from ralnode.api.tree_answers import FileAnswer, LogAnswer, TrashAnswer
+from ralnode.cli.output import grid, plain
+from ralnode.cli.render import health, policy
 from ralnode.cli.text import clean, count, quoted
-from ralnode.node.commands.answers import FileAnswer, ListingAnswer, LogAnswer, TrashAnswer
+from ralnode.node.commands.answers import ListingAnswer
 
 _SHADES: Final = " ▁▂▃▄▅▅▆▇█"
 """A digit of the map: tenths of a stretch that a node has."""
@@ -68,7 +69,6 @@ def one(answer: FileAnswer) -> RenderableType:
     head = Text.assemble(
         (clean(answer.path), "bold"), "  ", health.word(state), "\n",
         f"size     {format_size(answer.size_bytes)}{holds}, {count(answer.leaf_count, 'block')}\n",
-        f"copies   {answer.copies} wanted\n",
         f"added    {when(answer.changed_unix_ms)}\n",
         *((f"CID      {answer.root}\n",) if answer.root else ()),
     )  # fmt: skip
@@ -76,7 +76,9 @@ def one(answer: FileAnswer) -> RenderableType:
     for line in answer.holders:
         cells = ("".join(_SHADES[int(digit)] for digit in each) for each in (line.copies, line.there))
         holders.add_row(clean(line.name), *cells)
-    return Group(head, holders)
+    head.rstrip()
+    settings = policy.settings(answer.settings) if answer.settings else plain(f"copies   {answer.copies} wanted")
+    return Group(head, settings, *[plain(answer.warning, "red")] * bool(answer.warning), Text(), holders)
 
 
 def log(answer: LogAnswer) -> RenderableType:
@@ -85,7 +87,7 @@ def log(answer: LogAnswer) -> RenderableType:
         is_gone = not line.machine
         other = f" ({'now' if is_gone else 'was'} {clean(line.other)})" if line.other else ""
         made.add_row(
-            when(line.ended_unix_ms if is_gone else line.born_unix_ms, "seconds"), line.what, clean(line.path) + other,
+            when(line.ended_unix_ms if is_gone else line.born_unix_ms, "seconds"), line.what + ", held" * line.is_held, clean(line.path) + other,
             format_size(line.size_bytes), clean(line.machine),
         )  # fmt: skip
     left = len(answer.versions) - _CHANGES_SHOWN
@@ -96,6 +98,8 @@ def log(answer: LogAnswer) -> RenderableType:
     is_brief = older.born_unix_ms // 1000 == older.ended_unix_ms // 1000  # NAME@SECOND means the end of that second
     then = when(older.born_unix_ms, "milliseconds" if is_brief else "seconds").replace(" ", "T")
     hint = f"To save what was there at a time: ralnode get {name}@{then} -o old\nTo bring it back: ralnode undelete {name}@{then}"
+    if any(line.is_held for line in answer.versions[:_CHANGES_SHOWN]):
+        hint += "\nA held version stays, however old, until a later one has its copies."
     if former := next((line.other for line in answer.versions if line.other and line.machine), ""):
         hint += f"\nVersions from before a renaming are under the old name: ralnode log {quoted(former)}"
     return Group(made, Text(), Text(hint, style="dim"))
@@ -104,7 +108,7 @@ def log(answer: LogAnswer) -> RenderableType:
 def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
     if not answer.deleted:
         where = f" in {clean(answer.path)}" if answer.path else ""
-        return Text(f"nothing was deleted{where} in the last 30 days", style="dim")
+        return Text(f"nothing was deleted{where} that can be brought back", style="dim")
     made = grid("NAME", "FILES", "SIZE", "DELETED", "KEPT FOR", right=("FILES", "SIZE"))
     for line in answer.deleted:
         left = format_duration(max(0, line.kept_until_unix_ms - now_ms) / 1000)
@@ -112,5 +116,10 @@ def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
             clean(line.path) + ("/" if line.is_folder else ""), f"{line.file_count:,}" if line.is_folder else "",
             format_size(line.size_bytes), when(line.deleted_unix_ms), left,
         )  # fmt: skip
-    total = f"Deleted files and old versions take {format_size(answer.size_bytes)}.\nTo bring one back: ralnode undelete NAME\nTo delete all of it for good: ralnode rm --trash"
+    folder = f" {quoted(answer.path)}" if answer.path and answer.folder_bytes is not None else ""
+    size = format_size(answer.size_bytes if answer.folder_bytes is None else answer.folder_bytes)
+    total = (
+        f"Deleted files and old versions take {size}.\nTo bring one back: ralnode undelete NAME\n"
+        f"To delete all of it for good: ralnode rm --trash{folder}"
+    )
     return Group(made, Text(), Text(total, style="dim"))

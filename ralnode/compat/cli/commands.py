@@ -9,11 +9,11 @@ import typer
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_size
+from ralnode.api.tree_answers import FileAnswer
 from ralnode.cli.context import node_client
 from ralnode.cli.output import grid, plain, show
 from ralnode.cli.render import files
 from ralnode.cli.text import count
-from ralnode.node.commands.answers import FileAnswer
 
 _HOURS_MIN: Final = 1 / 6
 _HOURS_MAX: Final = 24 * 3650

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from functools import partial
 from typing import Final
@@ -18,6 +18,8 @@ from ralnode.dag.path import Resolved, resolve, split_path
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.names.looking import DirEntry, ReadTransaction
 from ralnode.names.rows import Kind, Row, decode_facts, folders_above, split
+from ralnode.node.blocks.copies import Copies
+from ralnode.node.blocks.fallbacks import Fallbacks
 from ralnode.node.blocks.finder import BlockFinder, Wanted
 from ralnode.node.blocks.recent import RecentFiles
 from ralnode.node.namespace.db import NamespaceDb
@@ -57,6 +59,7 @@ class Reader:
         self._clock = clock
         self._recent = RecentFiles()
         self._ahead = ReadAhead()
+        self.fallbacks = Fallbacks(keeper, Copies(engine, finder))
 
     async def open(self, reference: str) -> Reading:
         """`NAME`, `NAME/path`, `NAME@TIME`, `CID`, `CID/path`; what exists as it is written goes first. Raises NotFoundError, UsageError,
@@ -119,32 +122,37 @@ class Reader:
         facts = decode_facts(row.facts)
         if row.content.kind is Kind.LINK:
             return LinkReading(seen, facts)
-        found = await self.dag(row.content.root, "", seen.path)
+        found = await self.dag(row.content.root, "", seen.path, file=seen.path)
         found.name = seen.name
         if row.facts:  # else what the file says itself
             found.mtime_ms, found.is_executable = facts.mtime_ms, facts.is_executable
         return found
 
-    async def content(self, root: Root, start: int, size_bytes: int) -> AsyncGenerator[bytes, None]:
-        """Of a file. One that is a single block is read at once, without looking what it is."""
+    async def content(self, root: Root, start: int, size_bytes: int, path: str = "") -> AsyncGenerator[bytes, None]:
+        """Read a range of a file. With its `path`, an UnavailableError names the last whole version."""
         if cids.codec_of(root) == cids.RAW:
             data = self._recent.get(root)
             if data is None:
-                (data,) = await self._finder.get(Wanted(self._source_of(root), [root]))
+                (data,) = await self._get(path, root, self._source_of(root), [root])
                 self._recent.put(root, data)
             yield data[start : start + size_bytes]
             return
-        file = await self.dag(root, "", cids.to_text(root))
+        file = await self.dag(root, "", cids.to_text(root), file=path)
         async with aclosing(file.read(start, size_bytes)) as contents:
             async for content in contents:
                 yield content
 
-    async def dag(self, root: Root, rest: str, reference: str) -> DagReading:
-        source = self._source_of(root)
+    async def _get(self, path: str, root: Root, source: Source | None, keys: Sequence[bytes]) -> list[bytes]:
+        try:
+            return await self._finder.get(Wanted(source, keys))
+        except UnavailableError as error:
+            if path and (advice := await self.fallbacks.advice(path, root)):
+                raise UnavailableError(f"{error}. {advice}") from error
+            raise
 
-        def get(keys: Sequence[bytes]) -> Awaitable[list[bytes]]:
-            return self._finder.get(Wanted(source, keys))
-
+    async def dag(self, root: Root, rest: str, reference: str, *, file: str = "") -> DagReading:
+        """Open the path `rest` in a DAG. `file` is the path of the file that has this root, if any."""
+        get = partial(self._get, file, root, self._source_of(root))
         try:
             path = split_path(rest)
             found = await drive(resolve(root, path), get)

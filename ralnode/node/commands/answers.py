@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ralnode.api import EntryStatus, NodeStatus, PlanNode, Source, Usage
+from ralnode.api.tree_answers import ListingLine
 from ralnode.node.lists.model import ListStatus
 
 
@@ -21,18 +22,6 @@ class EntriesAnswer:
 
 
 @dataclass(frozen=True, slots=True)
-class HolderLine:
-    """How much one node has of a file, by a sample of its blocks."""
-
-    node: str
-    name: str
-    copies: str
-    """Copies as a string of '0' to '9', one digit for each stretch of the file (tenths full, 9 = all)."""
-    there: str
-    """Likewise all that it can send: also cache, and what lies in users' files."""
-
-
-@dataclass(frozen=True, slots=True)
 class CopiesAnswer:
     """On how many machines every block of a file or folder is kept, at least."""
 
@@ -41,91 +30,9 @@ class CopiesAnswer:
 
 
 @dataclass(frozen=True, slots=True)
-class FileAnswer:
-    """One file or folder in full."""
-
-    path: str
-    is_folder: bool
-    size_bytes: int
-    file_count: int
-    leaf_count: int
-    root: str
-    """CID of a file, or of a folder that came by its CID."""
-    copies: int
-    health: str
-    """Of the whole that it is in."""
-    changed_unix_ms: int
-    holders: tuple[HolderLine, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class RemovedAnswer:
-    path: str
-    file_count: int
-    size_bytes: int
-    is_for_good: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class BroughtBackAnswer:
-    path: str
-    file_count: int
-    size_bytes: int
-
-
-@dataclass(frozen=True, slots=True)
 class CidAnswer:
     path: str
     cid: str
-
-
-@dataclass(frozen=True, slots=True)
-class MovedAnswer:
-    old: str
-    new: str
-
-
-@dataclass(frozen=True, slots=True)
-class VersionLine:
-    path: str
-    born_unix_ms: int
-    ended_unix_ms: int
-    """0: it is there now."""
-    kept_until_unix_ms: int
-    """0: as long as it is there."""
-    what: str
-    """added, changed, renamed or deleted."""
-    size_bytes: int
-    machine: str
-    """Where it was written; empty when it went."""
-    root: str
-    other: str = ""
-    """Of what was renamed, the name before or after."""
-
-
-@dataclass(frozen=True, slots=True)
-class LogAnswer:
-    path: str
-    versions: tuple[VersionLine, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class DeletedLine:
-    path: str
-    is_folder: bool
-    file_count: int
-    size_bytes: int
-    deleted_unix_ms: int
-    kept_until_unix_ms: int
-
-
-@dataclass(frozen=True, slots=True)
-class TrashAnswer:
-    path: str
-    """The folder that was asked about; empty is the top."""
-    deleted: tuple[DeletedLine, ...]
-    size_bytes: int
-    """What deleted files and old versions take, over the whole pool, each copy counted once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,34 +166,9 @@ class ListsAnswer:
 
 
 @dataclass(frozen=True, slots=True)
-class ListingLine:
-    """An entry of a folder. `kind` is empty where only its own block would tell."""
-
-    path: str
-    cid: str
-    size_bytes: int = 0
-    kind: str = ""
-    target: str = ""
-    mtime_unix_ms: int = 0
-
-
-@dataclass(frozen=True, slots=True)
 class ListingAnswer:
     top: ListingLine
     entries: tuple[ListingLine, ...] = ()
-
-
-@dataclass(frozen=True, slots=True)
-class FolderAnswer:
-    """A page of a folder; of a file only that it is one."""
-
-    path: str
-    is_folder: bool
-    entries: tuple[ListingLine, ...] = ()
-    next: str = ""
-    """Where the next page starts; empty after the last."""
-    is_fixed: bool = False
-    """It is part of a folder that came by its CID, and can be changed only with the whole."""
 
 
 @dataclass(frozen=True, slots=True)

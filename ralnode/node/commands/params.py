@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Any
 
 from ralnode.api import Address, Readers
 from ralnode.api.limits import ABSENCE_DAYS_MAX
@@ -45,6 +46,28 @@ class RemoveParams:
     path: str
     now: bool = False
     """For good, with all versions: nothing goes into the trash."""
+
+
+@dataclass(frozen=True, slots=True)
+class EmptyTrashParams:
+    path: str | None = None
+    """Left out: the whole trash. Earlier releases refuse the key, so they never empty more than was asked."""
+
+    def __post_init__(self) -> None:
+        if self.path is not None and not self.path.strip("/"):
+            raise ValueError("the path is empty; leave it out to empty the whole trash. Nothing was changed")
+
+
+@dataclass(frozen=True, slots=True)
+class SetParams:
+    path: str
+    settings: Any = field(default_factory=dict)
+    """A `PolicyChange`."""
+    create: bool = False
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.settings, dict):
+            raise TypeError("settings must be an object")
 
 
 @dataclass(frozen=True, slots=True)

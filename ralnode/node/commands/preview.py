@@ -8,6 +8,7 @@ from __future__ import annotations
 from functools import partial
 
 from ralnode.api import RefusedError, Usage, UsageError
+from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.core.engine import Engine
 from ralnode.names.looking import ReadTransaction
@@ -17,12 +18,13 @@ from ralnode.node.commands.leaving import lacking_room, live_nodes
 from ralnode.node.commands.lookup import find_dead_node
 from ralnode.node.commands.params import PreviewParams
 from ralnode.node.node import Node
+from ralnode.node.tree.history import keep_times
 
 
 async def preview(node: Node, params: PreviewParams) -> ChangePreview:
     match params.action:
         case "remove":
-            return await _remove(node, params.path, now=params.now)
+            return await _remove(node, params.path.strip("/"), now=params.now)
         case "capacity":
             return _capacity(node.engine, await node.storage.measure(), params)
         case "drain":
@@ -34,20 +36,22 @@ async def preview(node: Node, params: PreviewParams) -> ChangePreview:
 
 
 async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
-    if await node.tree.opening.is_within(path.strip("/")):
-        what = f"Deletes {path} from all machines, at once." if now else f"Moves {path} to the trash for 30 days."
-        return ChangePreview(path, (what,), ("This cannot be undone.",) if now else ())
+    is_in_dag = await node.tree.opening.is_within(path)
+    if is_in_dag and now:
+        return ChangePreview(path, (f"Deletes {path} from all machines, at once.",), ("This cannot be undone.",))
     if now:  # also what is in the trash already
-        rows = await node.tree.look(partial(ReadTransaction.versions_below, path=path.strip("/")))
+        rows = await node.tree.look(partial(ReadTransaction.versions_below, path=path))
         if not rows:
             raise await node.tree.reader.unknown(path)
         size_bytes = sum({row.content.root: row.content.size_bytes for row in rows}.values())
         line = f"Deletes {path} with all its versions ({format_size(size_bytes)}) from all machines, at once."
         return ChangePreview(path, (line,), ("This cannot be undone.",))
-    seen = await node.tree.stat(path)
-    rows = await node.tree.below(seen.path)
-    size = format_size(sum(row.content.size_bytes for row in rows))
-    return ChangePreview(seen.path, (f"Moves {seen.path} ({size}) to the trash. You can bring it back for 30 days.",))
+    rows = () if is_in_dag else await node.tree.below((await node.tree.stat(path)).path)
+    what = path if is_in_dag else f"{path} ({format_size(sum(row.content.size_bytes for row in rows))})"
+    kept = await node.tree.look(partial(keep_times, path=path, rows=rows))
+    if not min(kept):
+        return ChangePreview(path, (f"Deletes {what}.",), (undo_sentence(kept),))
+    return ChangePreview(path, (f"Moves {what} to the trash. {undo_sentence(kept)}",))
 
 
 def _capacity(engine: Engine, usage: Usage, params: PreviewParams) -> ChangePreview:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
@@ -23,14 +24,20 @@ from ralnode.api import (
     Room,
     Root,
     Staged,
+    UsageError,
 )
 from ralnode.api.limits import MIB
+from ralnode.api.tree_answers import (
+    MovedAnswer,
+)
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.rows import Content, Kind, decode_facts, encode_facts, joined
+from ralnode.names.rows import Content, Kind, decode_facts, encode_facts, joined, split
 from ralnode.names.writing import WriteBatch
+from ralnode.node.tree.browser import Browser
 from ralnode.node.tree.contents import ContentWriter
+from ralnode.node.tree.history import History
 from ralnode.node.tree.item_rows import (
     check_condition,
     checked_facts,
@@ -41,6 +48,7 @@ from ralnode.node.tree.item_rows import (
     require_item,
     version_of,
 )
+from ralnode.node.tree.policies import PathPolicies
 from ralnode.node.tree.tree import Tree
 
 _FOLDER: Final = Content(Kind.FOLDER)
@@ -53,13 +61,33 @@ _KNOWN_META_MAX: Final = 8
 class Items:
     """Implements `ralnode.api.Tree`. Links, which only `ralnode add` makes, are not shown."""
 
-    def __init__(self, tree: Tree, contents: ContentWriter, engine: Engine, now: Callable[[], Instant]) -> None:
+    def __init__(
+        self,
+        tree: Tree,
+        contents: ContentWriter,
+        browser: Browser,
+        policies: PathPolicies,
+        engine: Engine,
+        now: Callable[[], Instant],
+    ) -> None:
         self._tree = tree
         self._contents = contents
         self._engine = engine
         self._now = now
         self._known: dict[str, Item] = {}
         self._known_at = 0
+        history = History(tree, now)
+        self.browse = browser.browse
+        self.search = browser.search
+        self.describe = browser.describe
+        self.history = history.history
+        self.trash = history.trash
+        self.remove = history.remove
+        self.restore = history.restore
+        self.empty_trash = history.empty_trash
+        self.policy = policies.describe
+        self.preview_policy = policies.preview
+        self.set_policy = policies.set
 
     # --- questions --------------------------------------------------------------------------------------------------
 
@@ -107,7 +135,7 @@ class Items:
 
     async def open(self, file: Item, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
         end = file.size_bytes if end is None else min(end, file.size_bytes)
-        pieces = _cut(self._tree.reader.content(file.cid, start, end - start)) if start < end else _nothing()
+        pieces = _cut(self._tree.reader.content(file.cid, start, end - start, file.path)) if start < end else _nothing()
         first = await anext(pieces, b"")  # so that the caller hears of an error before it has answered
         return _all(first, pieces)
 
@@ -221,8 +249,45 @@ class Items:
 
         return await self._tree.change(work)
 
+    async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:
+        if not old:
+            raise UsageError("the pool itself cannot be moved; say which file or folder. Nothing was changed")
+        await self._tree.opening.above(old, must_exist=True)
+        if into_folder and await self.is_folder(new):
+            new = joined(new, split(old)[1])
+        await self._tree.prepare(new)
+
+        def work(writing: WriteBatch) -> MovedAnswer:
+            if not replaces and writing.table.exists(new):
+                raise RefusedError(f"{new} is there already. Nothing was changed. To replace it: ralnode mv --replace")
+            before = _copies_below(writing, old)
+            writing.move(old, new)
+            return MovedAnswer(old, new, _fewer_copies(new, before, _copies_below(writing, new)))
+
+        return await self._tree.change(work)
+
 
 # --- within a transaction ---------------------------------------------------------------------------------------------
+
+
+def _copies_below(writing: WriteBatch, path: str) -> dict[str, int]:
+    """Return the wanted copies of each file at or below a path, by the rest of its own path."""
+    policies = writing.policies
+    inherited = policies.for_write(path, default_copies=0).copies
+    rows = ReadTransaction(writing.table).below(path)
+    return {each[len(path) :]: policies.at(row.path, inherited).copies for each, row in rows if row.content.root}
+
+
+def _fewer_copies(path: str, before: dict[str, int], after: dict[str, int]) -> str:
+    """Word the warning for files that lost copies by moving to a path; empty if none did."""
+    fewer = [name for name, copies in after.items() if copies < before.get(name, 0)]
+    if not fewer:
+        return ""
+    had, has = max(before[name] for name in fewer), min(after[name] for name in fewer)
+    return (
+        f"{len(fewer):,} {'file now gets' if len(fewer) == 1 else 'files now get'} {has} {'copy' if has == 1 else 'copies'} "
+        f"instead of {had}. To keep {had}: ralnode set {shlex.quote(path)} --copies {had}"
+    )
 
 
 def _make_free(writing: WriteBatch, path: str, only_if: Condition, *, is_folder: bool, replaces: bool) -> None:

@@ -12,6 +12,7 @@ from pathlib import Path
 from random import Random
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import numpy as np
 import pytest
@@ -73,7 +74,10 @@ from ralnode.node.settings.node_options import NodeOptions
 from ralnode.node.settings.plugin_find import Refused
 from ralnode.node.settings.plugins import PluginSet
 from ralnode.node.settings.roles import ROLES
+from ralnode.node.tree.browser import Browser
+from ralnode.node.tree.items import Items
 from ralnode.node.tree.keys import ProgramKeys
+from ralnode.node.tree.policies import PathPolicies
 from ralnode.node.tree.tree import Tree
 from ralnode.testing.content import Blocks, build_file
 from ralnode.testing.fake_identity import FakeIdentity
@@ -343,6 +347,9 @@ class ControlNode:
         self.publishing = Publishing()
         self.compat = Memo()
         self.tree = Tree(self.keeper, self.engine, self.finder, 2, lambda: self.now, self.check_clock)
+        self.policies = PathPolicies(self.tree, self.engine, lambda: self.now, 2, AsyncMock())
+        browser = Browser(self.tree, self.policies, self.engine, self.finder, self.status)
+        self.items = Items(self.tree, None, browser, self.policies, self.engine, lambda: self.now)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.tree)
         self.publisher = Publisher(self.storage, self.publishing, self.keeper, self.tree.copies.are_elsewhere)
         self.growing = GrowingAdds(self.storage, self.dag, self.engine, self.publisher.publish, self.erase)

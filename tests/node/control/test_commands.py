@@ -18,11 +18,11 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.api.tree_answers import FileAnswer
 from ralnode.dag import cid
 from ralnode.node.commands.answers import (
     CapacityAnswer,
     EntriesAnswer,
-    FileAnswer,
     NodesAnswer,
     PlanAnswer,
     VerifyAnswer,

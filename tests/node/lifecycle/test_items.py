@@ -80,7 +80,7 @@ async def test_files_that_are_written_together_are_not_taken_for_a_move(node: No
     tree = node.api.tree
     old = await write(tree, "home/a", b"same")
     await asyncio.gather(write(tree, "home/a", b"new"), write(tree, "home/b", b"same"))
-    await node.tree.erase("home/b")
+    await node.api.tree.remove("home/b", for_good=True)
     assert await read(tree, await tree.stat("home/a", old.version)) == b"same"
 
 
@@ -108,7 +108,7 @@ async def test_a_small_file_keeps_its_block_when_an_equal_one_is_erased_before_i
 
     async def then_erasing(*arguments: Any, **options: Any) -> None:
         await put(*arguments, **options)
-        await node.tree.erase("home")
+        await node.api.tree.remove("home", for_good=True)
         await until(lambda: node.storage.usage().block_count < 2)
 
     monkeypatch.setattr(node.store, "put", then_erasing)
@@ -236,7 +236,7 @@ async def test_an_upload_gets_no_name_while_its_content_is_being_deleted(
     monkeypatch.setattr(node.store, "delete", slowly)
     await write(node.api.tree, "home/old", b"same")
     staged = await node.api.tree.stage(pieces(b"same"), is_part=True)
-    await node.tree.erase("home/old")
+    await node.api.tree.remove("home/old", for_good=True)
     await begun.wait()
     before = asyncio.create_task(node.api.tree.put("home/before", [staged]))
     meanwhile = asyncio.create_task(write(node.api.tree, "home/meanwhile", b"same"))

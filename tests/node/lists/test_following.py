@@ -103,7 +103,7 @@ async def test_what_is_listed_comes_and_changes_with_the_list(world: World, node
     await until(lambda: new.root in node.engine.files)
     await here(node, 2)
     assert await whole(node, "films/one") == new.content
-    assert [version.row.content.root for version in await node.tree.versions("films/one", 5)][:2] == [
+    assert [version.cid for version in await node.api.tree.versions("films/one")][:2] == [
         new.root,
         one.root,
     ]
@@ -131,7 +131,7 @@ async def test_only_with_mirror_does_anything_go_and_never_for_a_list_that_is_em
     while "two" in await names(node):
         pass
     assert await names(node) == {"one", "mine"}, "what did not come from the list stays"
-    await node.tree.bring_back("films/two")
+    await node.api.tree.restore("films/two")
 
 
 async def test_what_the_pool_has_is_not_fetched(world: World, node: Node) -> None:

@@ -1,0 +1,112 @@
+"""The settings of a path as people type and read them, alike on the command line and the page."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from typing import Final, NamedTuple
+
+from ralnode.api.errors import UsageError
+from ralnode.api.policy import RANGES, PolicyChange
+from ralnode.api.quantities import format_size, parse_duration, parse_size
+from ralnode.api.tree_answers import (
+    PolicyAnswer,
+    PolicyPreview,
+    QuotaUse,
+)
+
+SETTINGS: Final = {name.partition("_")[0]: name for name in RANGES}
+"""The fields of `Policy` by the words that users know: `keep` is `keep_seconds`."""
+_EXPECTED: Final = {
+    **{word: f"a number from {RANGES[word][0]} to {RANGES[word][-1]}" for word in ("copies", "priority")},
+    "keep": "0, or a time such as 12h or 7d, in whole seconds and up to 100 years",
+    "quota": "a size above 0 such as 200GB (to remove a quota, inherit it)",
+    "sync": "yes or no",
+}
+
+
+class SettingLine(NamedTuple):
+    word: str
+    value: str
+    origin: str
+    is_own: bool
+    """Whether it was set on this very path."""
+
+
+def parse_setting(word: str, text: str) -> int | None:
+    """Return the value that a text means; None for `inherit`. Raises UsageError."""
+    if text == "inherit":
+        return None
+    try:
+        value = _parse(word, text)
+    except ValueError:
+        value = None
+    if value is None or value != int(value) or int(value) not in RANGES[SETTINGS[word]]:
+        raise UsageError(f"{word} must be {_EXPECTED[word]}, not {text[:40]!r}. Nothing was changed")
+    return int(value)
+
+
+def _parse(word: str, text: str) -> float:
+    if word == "keep":
+        return 0 if text == "0" else parse_duration(re.sub(r"days?\b", "d", text))
+    if word == "sync":
+        return ("no", "yes").index(text)
+    return parse_size(text) if word == "quota" else int(text)
+
+
+def format_setting(word: str, value: int | None) -> str:
+    if value is None:
+        return "inherit"
+    if word == "quota":
+        return format_size(value) if value else "none"
+    if word == "sync":
+        return "yes" if value else "no"
+    return format_keep(value) if word == "keep" else str(value)
+
+
+def format_keep(seconds: int) -> str:
+    """Write a time in the largest unit that needs no rounding: `30 days`, `36 h`, `0`."""
+    units = (("day" if seconds == 86_400 else "days", 86_400), ("h", 3600), ("min", 60), ("s", 1))
+    return next(f"{seconds // size} {unit}" for unit, size in units if not seconds % size) if seconds else "0"
+
+
+def format_change(change: PolicyChange) -> str:
+    """Write some settings in one line: `copies 3, keep 7 days`."""
+    return ", ".join(
+        f"{word} {format_setting(word, change[name])}" for word, name in SETTINGS.items() if name in change
+    )
+
+
+def setting_lines(answer: PolicyAnswer) -> list[SettingLine]:
+    """List every setting of a path with its value, and where that comes from."""
+    lines = []
+    for word, name in SETTINGS.items():
+        where = answer.policy.set_at.get(name)
+        default = f"default of {answer.path.partition('/')[0]}" if word == "copies" else "default"
+        origin = "set here" if where == answer.path else f"from {where}" if where else default
+        lines.append(
+            SettingLine(word, format_setting(word, getattr(answer.policy, name)), origin, where == answer.path)
+        )
+    return lines
+
+
+def format_quota_use(use: QuotaUse) -> str:
+    trash = f", {format_size(use.trash_bytes)} of it for trash" if use.trash_bytes else ""
+    return f"{use.folder} uses {format_size(use.used_bytes)} of its {format_size(use.quota_bytes)}{trash}"
+
+
+def format_loss(preview: PolicyPreview) -> str:
+    count = preview.version_count
+    what = "1 removed file or old version" if count == 1 else f"{count:,} removed files and old versions"
+    return f"{what} ({format_size(preview.size_bytes)})"
+
+
+def undo_sentence(keep_seconds: Collection[int]) -> str:
+    """Say for how long something can be brought back whose files have these values of `keep`."""
+    shortest, longest = min(keep_seconds), max(keep_seconds)
+    if not longest:
+        return "It cannot be brought back: keep is 0 there."
+    if not shortest:
+        return f"Part of it has keep 0; you can bring back the rest for up to {format_keep(longest)}."
+    longer = f", part of it for {format_keep(longest)}" if longest > shortest else ""
+    return f"You can bring it back for {format_keep(shortest)}{longer}."

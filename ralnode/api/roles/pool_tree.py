@@ -1,0 +1,74 @@
+"""`PoolTree`: the tree of a node, with search, history, trash and settings."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from ralnode.api.policy import PolicyChange
+from ralnode.api.roles.tree import Tree
+from ralnode.api.tree_answers import (
+    BroughtBackAnswer,
+    FileAnswer,
+    FolderAnswer,
+    LogAnswer,
+    MovedAnswer,
+    PolicyAnswer,
+    PolicyPreview,
+    RemovedAnswer,
+    TrashAnswer,
+)
+
+
+class PoolTree(Tree, Protocol):
+    """Extends `Tree` with what commands and the page need. These methods also see symbolic links.
+
+    `set_policy`, `empty_trash` and removing for good destroy history: offer them to admins, never to a `ProgramKey`.
+    """
+
+    async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
+        """List one page of a folder, which may be given by its CID. `start` is the `next` of the page before."""
+        ...
+
+    async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
+        """Find names at any depth that contain all the words, in any case. Paths are relative to the folder."""
+        ...
+
+    async def describe(self, path: str) -> FileAnswer:
+        """Describe a file or folder in full. Asks the other machines which parts they have."""
+        ...
+
+    async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:
+        """Move a path, and report lost copies. With `into_folder`, a folder at `new` receives it, as with mv(1)."""
+        ...
+
+    async def remove(self, path: str, *, for_good: bool = False) -> RemovedAnswer:
+        """Move a path to the trash, or erase it with all its versions, and report what went."""
+        ...
+
+    async def history(self, path: str, limit: int = 1000) -> LogAnswer:
+        """List the versions of a file, or the changes in a folder, newest first."""
+        ...
+
+    async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
+        """List what was deleted in a folder and can be restored, latest first."""
+        ...
+
+    async def restore(self, path: str) -> BroughtBackAnswer:
+        """Bring back what was last deleted at a path, or with `PATH@TIME` what was there then."""
+        ...
+
+    async def empty_trash(self, path: str) -> RemovedAnswer:
+        """Erase the deleted files and old versions at and below a path. "" is the whole pool."""
+        ...
+
+    async def policy(self, path: str) -> PolicyAnswer:
+        """Return the settings in force at a path, whether or not anything is there."""
+        ...
+
+    async def preview_policy(self, path: str, change: PolicyChange) -> PolicyPreview:
+        """Count the trash that `set_policy` would destroy. Changes nothing."""
+        ...
+
+    async def set_policy(self, path: str, change: PolicyChange, *, makes_folder: bool = False) -> PolicyAnswer:
+        """Change settings of a path. A missing folder is made if `makes_folder`, or if a key for programs names it."""
+        ...

@@ -1,0 +1,22 @@
+"""The settings of a path, as `set` and `show` print them."""
+
+from __future__ import annotations
+
+from rich.console import Group, RenderableType
+
+from ralnode.api.policy_text import (
+    format_change,
+    format_quota_use,
+    setting_lines,
+)
+from ralnode.api.tree_answers import (
+    PolicyAnswer,
+)
+from ralnode.cli.output import plain
+
+
+def settings(answer: PolicyAnswer) -> RenderableType:
+    lines = [f"{line.word:9}{line.value:9} ({line.origin})" for line in setting_lines(answer)]
+    lines += map(format_quota_use, answer.quotas)
+    lines += (f"{path} has its own: {format_change(own)}" for path, own in answer.below.items())
+    return Group(*map(plain, lines), *(plain(warning, "yellow") for warning in answer.warnings))

@@ -1,0 +1,125 @@
+"""`Browser`: lists, searches and describes files and folders. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import replace
+from functools import partial
+
+import numpy as np
+
+from ralnode.api import ClusterStatus, Keys, Listed
+from ralnode.api.tree_answers import (
+    FileAnswer,
+    FolderAnswer,
+    HolderLine,
+    ListingLine,
+)
+from ralnode.core.engine import Engine
+from ralnode.core.keysets import distinct
+from ralnode.dag import cid
+from ralnode.names.looking import DirEntry, ReadTransaction
+from ralnode.names.rows import Kind, decode_facts
+from ralnode.node.blocks.finder import BlockFinder
+from ralnode.node.blocks.sample import sample_map
+from ralnode.node.tree.policies import PathPolicies
+from ralnode.node.tree.tree import Tree
+
+
+class Browser:
+    """Implements `browse`, `search` and `describe` of `PoolTree`."""
+
+    def __init__(
+        self,
+        tree: Tree,
+        policies: PathPolicies,
+        engine: Engine,
+        finder: BlockFinder,
+        status: Callable[[], ClusterStatus],
+    ) -> None:
+        self._tree = tree
+        self._policies = policies
+        self._engine = engine
+        self._finder = finder
+        self._status = status
+
+    async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
+        seen = await self._tree.look(partial(ReadTransaction.stat, path=path))
+        if seen is None or (seen.row is not None and seen.row.content.kind is Kind.DAG):
+            return replace(await self._list_dag(path, start, limit), is_fixed=seen is None)
+        if not seen.is_folder:
+            return FolderAnswer(path, is_folder=False)
+        return await self._tree.look(partial(_folder, path=path, start=start, limit=limit))
+
+    async def _list_dag(self, path: str, start: str, limit: int) -> FolderAnswer:
+        opened = await self._tree.reader.open(path)
+        if opened.kind != "directory":
+            return FolderAnswer(path, is_folder=False)
+        if not opened.cid:  # as it was at a time: what is in it has other names than this path and its own
+            raise await self._tree.reader.unknown(path)
+        found: list[Listed] = []
+        async with aclosing(opened.entries()) as entries:  # type: ignore[type-var]
+            async for listed in entries:
+                if found or not start or listed.name == start:
+                    found.append(listed)
+                if len(found) > limit:
+                    break
+        following = found.pop().name if len(found) > limit else ""
+        lines = (ListingLine(each.name, cid.to_text(each.cid), each.size_bytes) for each in found)
+        return FolderAnswer(path, is_folder=True, entries=tuple(lines), next=following)
+
+    async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
+        found = await self._tree.look(partial(ReadTransaction.find, folder=folder, words=words, limit=limit))
+        lines = (replace(_line(seen), path=seen.path[len(folder) :].lstrip("/")) for seen in found)
+        return FolderAnswer(folder, is_folder=True, entries=tuple(lines))
+
+    async def describe(self, path: str) -> FileAnswer:
+        seen = await self._tree.stat(path)
+        rows = await self._tree.below(seen.path)
+        roots = [row.content.root for row in rows if row.content.root]
+        info = {each.id: each for each in self._engine.nodes()}
+        found = await sample_map(self._finder, self._engine, self._keys_of(roots)) if roots else {}
+        status = next((each for each in self._status().entries if each.name == seen.path.partition("/")[0]), None)
+        is_single = seen.row is not None and bool(seen.row.content.root)
+        settings = await self._policies.describe(seen.path)
+        return FileAnswer(
+            path=seen.path,
+            is_folder=seen.is_folder,
+            size_bytes=sum(row.content.size_bytes for row in rows),
+            file_count=sum(row.content.kind is not Kind.FOLDER for row in rows),
+            leaf_count=sum(row.content.leaf_count for row in rows),
+            root=cid.to_text(seen.row.content.root) if is_single and seen.row else "",
+            copies=settings.policy.copies,
+            settings=settings,
+            warning=await self._tree.reader.fallbacks.warning(seen.path, roots[0]) if is_single else "",
+            health=status.health.value if status else "",
+            changed_unix_ms=max((row.born for row in rows), default=0),
+            holders=tuple(
+                HolderLine(cid.peer_id(each), info[each].name, *cells) for each, cells in found.items() if each in info
+            ),
+        )
+
+    def _keys_of(self, roots: list[bytes]) -> Keys:
+        """Return the leaves of these contents, as far as they are known here."""
+        table = self._engine.table
+        known = [table.leaves_of(root) for root in roots if root in table]
+        return distinct(np.concatenate(known)) if known else np.empty(0, np.uint64)
+
+
+def _folder(looking: ReadTransaction, path: str, start: str, limit: int) -> FolderAnswer:
+    """Read one page of a folder, and where the next starts."""
+    *found, last = [*looking.page(path, start, limit + 1), None]
+    if len(found) > limit:
+        last = found.pop()
+    following = "" if last is None else f"{last.name}/" if last.is_folder else last.name
+    return FolderAnswer(path, is_folder=True, entries=tuple(map(_line, found)), next=following)
+
+
+def _line(seen: DirEntry) -> ListingLine:
+    if seen.row is None:
+        return ListingLine(seen.name, "", kind="directory")
+    content, facts = seen.row.content, decode_facts(seen.row.facts)
+    kind = "directory" if seen.is_folder else "symlink" if content.kind is Kind.LINK else "file"
+    root = cid.to_text(content.root) if content.root else ""
+    return ListingLine(seen.name, root, content.size_bytes, kind, facts.target, facts.mtime_ms or seen.row.born)

@@ -1,0 +1,132 @@
+"""`History`: old versions and the trash, as users list, fill, restore and empty them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from ralnode.api import Instant, RefusedError, UsageError
+from ralnode.api.tree_answers import (
+    BroughtBackAnswer,
+    DeletedLine,
+    LogAnswer,
+    RemovedAnswer,
+    TrashAnswer,
+    VersionLine,
+)
+from ralnode.dag import cid
+from ralnode.names import retention
+from ralnode.names.looking import ReadTransaction, Version
+from ralnode.names.policy import Policies
+from ralnode.names.rows import DAY_MS, NEVER, Kind, Row
+from ralnode.names.writing import WriteBatch
+from ralnode.node.namespace.times import parse_time
+from ralnode.node.tree.tree import Tree
+
+
+class History:
+    """Implements `history`, `trash`, `remove`, `restore` and `empty_trash` of `PoolTree`."""
+
+    def __init__(self, tree: Tree, now: Callable[[], Instant]) -> None:
+        self._tree = tree
+        self._now = now
+
+    async def history(self, path: str, limit: int = 1000) -> LogAnswer:
+        def read(looking: ReadTransaction) -> tuple[VersionLine, ...]:
+            policies = Policies(looking.table)
+            return tuple(_version(each, policies) for each in looking.history(path, limit))
+
+        if not (versions := await self._tree.look(read)):
+            raise await self._tree.reader.unknown(path)
+        return LogAnswer(path, versions)
+
+    async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
+        def read(looking: ReadTransaction) -> TrashAnswer:
+            policies, lines, size_bytes = Policies(looking.table), [], looking.trash_bytes()
+            for each in looking.deleted(folder, limit):
+                until_ms = _kept_until(policies, each.path, each.deleted_ms, each.until_ms)
+                lines.append(
+                    DeletedLine(each.path, each.is_folder, each.file_count, each.size_bytes, each.deleted_ms, until_ms)
+                )
+            folder_bytes = retention.usage(looking.table, folder)[1] if folder else size_bytes
+            return TrashAnswer(folder, tuple(lines), size_bytes, folder_bytes)
+
+        return await self._tree.look(read)
+
+    async def remove(self, path: str, *, for_good: bool = False) -> RemovedAnswer:
+        _check_given(path)
+        if for_good:
+            await self._tree.opening.above(path, must_exist=True)
+            rows = await self._tree.look(partial(ReadTransaction.versions_below, path=path))
+            await self._tree.remove(partial(WriteBatch.erase, path=path))
+        else:
+            rows = await self._tree.delete(path)
+        sizes = {row.content.root if for_good else row.id: row.content.size_bytes for row in rows}
+        paths = {row.path for row in rows if row.content.kind is not Kind.FOLDER}
+        kept = (0,) if for_good else await self._tree.look(partial(keep_times, path=path, rows=rows))
+        return RemovedAnswer(path, len(paths), sum(sizes.values()), for_good, kept)
+
+    async def restore(self, path: str) -> BroughtBackAnswer:
+        _check_given(path)
+        rows: Sequence[Row] = await self._tree.look(partial(ReadTransaction.deleted_last, path=path))
+        if not rows and "@" in path and await self._tree.look(partial(ReadTransaction.stat, path=path)) is None:
+            path, _, when = path.rpartition("@")
+            rows = await self._tree.look(
+                partial(ReadTransaction.at, path=path, time_ms=parse_time(when, self._now().unix_ms))
+            )
+        if not rows:
+            is_there = await self._tree.look(partial(ReadTransaction.stat, path=path)) is not None
+            raise RefusedError(
+                f"nothing was deleted in {path!r}. Its versions: ralnode log {path}; to bring one back: ralnode undelete {path}@TIME"
+                if is_there
+                else f"nothing that was called {path!r} is in the trash. What is there: ralnode ls --deleted"
+            )
+        await self._tree.prepare(path)
+        await self._tree.change(lambda writing: writing.bring_back([(row.path, row) for row in rows]))
+        await self._tree.copies.confirm([row.content.root for row in rows if row.content.root])
+        files = [row for row in rows if row.content.kind is not Kind.FOLDER]
+        return BroughtBackAnswer(path, len(files), sum(row.content.size_bytes for row in files))
+
+    async def empty_trash(self, path: str) -> RemovedAnswer:
+        def work(writing: WriteBatch) -> RemovedAnswer:
+            looking = ReadTransaction(writing.table)
+            before_bytes = looking.trash_bytes()
+            count = writing.empty_trash(path)
+            return RemovedAnswer(path, count, before_bytes - looking.trash_bytes(), is_for_good=True, keep_seconds=(0,))
+
+        if not await self._tree.look(lambda looking: looking.stat(path) or looking.versions_below(path)):
+            raise await self._tree.reader.unknown(path)
+        return await self._tree.remove(work)
+
+
+def keep_times(looking: ReadTransaction, path: str, rows: Sequence[Row]) -> tuple[int, ...]:
+    """Return the different values of `keep` of the files among these rows; without files, that of the path."""
+    policies, paths = Policies(looking.table), [row.path for row in rows if row.content.kind is not Kind.FOLDER]
+    return tuple(sorted({policies.at(each).keep_seconds for each in paths or [path]}))
+
+
+def _check_given(path: str) -> None:
+    if not path:
+        raise UsageError("say which file or folder. Nothing was changed")
+
+
+def _kept_until(policies: Policies, path: str, ended_ms: int, until_ms: int) -> int:
+    """Return when the content of an ended row goes. The row itself stays for a day even under a shorter `keep`."""
+    keep_ms = policies.at(path).keep_seconds * 1000
+    return min(until_ms, ended_ms + keep_ms) if keep_ms < DAY_MS else until_ms
+
+
+def _version(version: Version, policies: Policies) -> VersionLine:
+    row = version.row
+    return VersionLine(
+        path=row.path,
+        born_unix_ms=row.born,
+        ended_unix_ms=0 if row.ended == NEVER else row.ended,
+        kept_until_unix_ms=0 if row.until == NEVER else _kept_until(policies, row.path, row.ended, row.kept_until),
+        what=version.what,
+        size_bytes=row.content.size_bytes,
+        machine=version.machine,
+        root=cid.to_text(row.content.root) if row.content.root else "",
+        other=version.other,
+        is_held=row.is_held,
+    )
