@@ -1,12 +1,12 @@
 """All changes that the page offers, for forms and for JSON: parse, preview, perform.
 
-Every change goes to the node that it names, through the node's own commands.
+Files are changed through the tree, machines through commands to the node that is named.
 """
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -14,7 +14,14 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import READERS_SENTENCES, READERS_SHORT, NodeApi, NodeStatus, NotFoundError, UsageError
+from ralnode.api import READERS_SENTENCES, READERS_SHORT, NodeApi, NodeStatus, NotFoundError, PoolTree, UsageError
+from ralnode.api.policy import PolicyChange
+from ralnode.api.policy_text import (
+    SETTINGS,
+    format_change,
+    format_loss,
+    parse_setting,
+)
 from ralnode.api.quantities import format_size, parse_size
 from ralnode_ui_web import compat, hashing
 from ralnode_ui_web.guard import Form
@@ -39,7 +46,8 @@ class Change:
     action: str
     title: str
     verb: str
-    command: str
+    command: str | Callable[[PoolTree], Awaitable[Any]]
+    """The name of a command of the node, or a call of the tree."""
     params: Mapping[str, Any]
     fields: tuple[tuple[str, str], ...]
     node: str | None = None
@@ -48,6 +56,8 @@ class Change:
     lines: tuple[str, ...] = ()
     typed_name: str = ""
     """The name to type as confirmation, if any."""
+    settings: tuple[str, PolicyChange] | None = None
+    """The path and its new settings, to preview the trash that they destroy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +94,9 @@ class Actions:
 
     async def preview(self, change: Change) -> Preview:
         """Changes nothing."""
+        if change.settings and (loss := await self._node.tree.preview_policy(*change.settings)).version_count:
+            warning = f"This deletes {format_loss(loss)} from all machines. It cannot be undone."
+            return Preview(change.lines, (warning,), typed_name=change.settings[0].rpartition("/")[2])
         if change.preview is None:
             return Preview(change.lines)
         found = await self._node.command("preview", change.preview, change.node)
@@ -92,7 +105,10 @@ class Actions:
 
     async def perform(self, change: Change, by: str) -> tuple[Mapping[str, Any], str]:
         """(the command's answer, a sentence about it). `by` is for the event log."""
-        answer = await self._node.command(change.command, change.params, change.node)
+        if isinstance(change.command, str):
+            answer = await self._node.command(change.command, change.params, change.node)
+        else:
+            answer = dataclasses.asdict(await change.command(self._node.tree))
         text = _DONE[change.action](answer)
         self._node.note("info", f"{by}: {text}")
         return answer, text
@@ -111,7 +127,7 @@ class Actions:
         return fitting[0]
 
     def remove(self, form: Form) -> Change:
-        """Into the trash; with `now` for good."""
+        """Delete a path, with `now` for good. As a command, since its JSON has the first release's keys too."""
         path, now = _path(form), form.text("now") == "yes"
         if not now:
             return Change(
@@ -132,24 +148,45 @@ class Actions:
             "undelete",
             f"Bring back {path}?",
             "Bring back",
-            "undelete",
-            {"path": path},
+            lambda tree: tree.restore(path),
+            {},
             (("path", path),),
             lines=(line,),
         )
 
-    def empty(self, _form: Form) -> Change:
-        line = (
-            "All deleted files and all earlier versions are deleted from all machines, at once. This cannot be undone."
-        )
-        return Change("empty", "Empty the trash?", "Empty the trash", "empty_trash", {}, (), lines=(line,))
+    def empty(self, form: Form) -> Change:
+        path = _path(form) if form.texts("path") else ""
+        where = f" of {path}" if path else ""
+        line = f"All deleted files and all earlier versions{where} are deleted from all machines, at once. This cannot be undone."
+        return Change(
+            "empty", f"Empty the trash{where}?", "Empty the trash", lambda tree: tree.empty_trash(path), {},
+            (("path", path),) if path else (), lines=(line,),
+        )  # fmt: skip
+
+    def set(self, form: Form) -> Change:
+        """Change settings of a path. A field that still equals its `was_` field is left alone: it may be rounded or stale."""
+        path = _path(form)
+        known = {"path", "back", "confirmed", "typed", "dry_run", *SETTINGS}
+        if unknown := [name for name in form.fields if name.removeprefix("was_") not in known]:
+            raise UsageError(
+                f"{unknown[0][:40]!r} is no setting; there are: {', '.join(SETTINGS)}. Nothing was changed"
+            )
+        edited = [word for word in SETTINGS if form.texts(word) not in ((), form.texts(f"was_{word}"))]
+        texts = {word: form.text(word).strip() or "inherit" for word in edited}
+        change = {SETTINGS[word]: parse_setting(word, text) for word, text in texts.items()}
+        if not change:
+            raise UsageError("no setting differs from before. Nothing was changed")
+        return Change(
+            "set", f"Change the settings of {path}?", "Change", lambda tree: tree.set_policy(path, change), {},
+            (("path", path), *texts.items()), lines=(sentence(format_change(change)),), settings=(path, change),
+        )  # fmt: skip
 
     def move(self, form: Form) -> Change:
         path, new = _path(form), form.text("new").strip().strip("/")
         if not new:
             raise UsageError("the new name is empty. Nothing was changed")
         return Change(
-            "move", f"Rename {path} to {new}?", "Rename", "mv", {"old": path, "new": new},
+            "move", f"Rename {path} to {new}?", "Rename", lambda tree: tree.rename(path, new, into_folder=True), {},
             (("path", path), ("new", new)), lines=("Its earlier versions stay under the old name.",),
         )  # fmt: skip
 
@@ -233,6 +270,7 @@ _MAKERS: Final[Mapping[str, Callable[[Actions, Form], Change]]] = {
     "undelete": Actions.undelete,
     "empty": Actions.empty,
     "move": Actions.move,
+    "set": Actions.set,
     "capacity": Actions.capacity,
     "drain": Actions.drain,
     "undrain": Actions.undrain,
@@ -253,11 +291,14 @@ def _drained(answer: Mapping[str, Any]) -> str:
 
 _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
     "remove": lambda answer: (
-        f"deleted {answer['path']}{' for good' if answer['is_for_good'] else '. It is in the trash'}"
+        f"deleted {answer['path']}{' for good' if not any(answer['keep_seconds']) else '. It is in the trash'}"
     ),
-    "empty": lambda _answer: "emptied the trash",
+    "empty": lambda answer: "emptied the trash" + (answer["path"] and f" of {answer['path']}"),
+    "set": lambda answer: f"changed the settings of {answer['path']}",
     "undelete": lambda answer: f"brought back {answer['path']}",
-    "move": lambda answer: f"renamed {answer['old']} to {answer['new']}",
+    "move": lambda answer: (
+        f"renamed {answer['old']} to {answer['new']}" + (answer["warning"] and f". {answer['warning']}")
+    ),
     "capacity": lambda answer: f"{answer['node']} now shares {format_size(int(answer['capacity_bytes']))}",
     "drain": _drained,
     "undrain": _drained,
@@ -298,7 +339,7 @@ class Changing:
             return await self._confirm(request, form, problem)
         answer, text = await self._actions.perform(change, request.state.who.name)
         request.state.who.tell(sentence(text))
-        return go_to(address("files", answer["new"]) if change.command == "mv" else form.text("back", "/files"))
+        return go_to(address("files", answer["new"]) if change.action == "move" else form.text("back", "/files"))
 
     async def json(self, request: Request) -> Response:
         form: Form = request.state.form

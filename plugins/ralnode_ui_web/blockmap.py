@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
+from ralnode.api.tree_answers import (
+    HolderLine,
+)
 from ralnode_ui_web.words import percent
 
 _FULL: Final = 9
@@ -23,9 +26,9 @@ class MapRow:
     text: str
 
 
-def rows(holders: Iterable[Mapping[str, Any]]) -> tuple[MapRow, ...]:
-    """Of the machines that have something of it; `holders` as the node's command `source` answers."""
-    return tuple(_row(each["name"], each["copies"], each["there"]) for each in holders if each["there"].strip("0"))
+def rows(holders: Iterable[HolderLine]) -> tuple[MapRow, ...]:
+    """Make a row for each machine that has part of the file."""
+    return tuple(_row(each.name, each.copies, each.there) for each in holders if each.there.strip("0"))
 
 
 def _row(name: str, copies: str, there: str) -> MapRow:

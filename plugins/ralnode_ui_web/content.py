@@ -55,7 +55,7 @@ class Contents:
         """As it is now, or with `@` and a time behind its path as it was; CIDs are paths too."""
         found = await self._node.open(request.path_params["path"])
         if found.kind == "file":
-            return self._file(request, found)
+            return await self._file(request, found)
         if found.kind == "directory":
             return await self._tar(found)
         raise UsageError(f"{found.name[:80]!r} is a link to another file; only files and folders can be downloaded")
@@ -72,7 +72,7 @@ class Contents:
             headers |= NO_STORE
         return RedirectResponse("/static/picture.svg", 302, headers)
 
-    def _file(self, request: Request, found: Reading) -> Response:
+    async def _file(self, request: Request, found: Reading) -> Response:
         """With `show` in the address to be looked at, where browsers can."""
         etag = f'"{cid.to_text(found.cid)}"'
         shown = type_of(found.name) if "show" in request.query_params else ""
@@ -94,20 +94,25 @@ class Contents:
         status, kind = 206 if is_part else 200, shown or "application/octet-stream"
         if request.method == "HEAD":
             return Response(None, status, headers, kind)
-        return StreamingResponse(found.read(start, stop - start), status, headers, kind)
+        return StreamingResponse(await _begun(found.read(start, stop - start)), status, headers, kind)
 
     async def _tar(self, found: Reading) -> Response:
         """What is wrong with the folder itself is said; what shows deeper down can only cut the answer off."""
         headers = {**_ALWAYS, "Content-Disposition": disposition(f"{found.name}.tar")}
         pieces = _in_words(write_tar(found, safe_name(found.name)))
-        first = await anext(pieces)
+        return StreamingResponse(await _begun(pieces), 200, headers, "application/x-tar")
 
-        async def all_of_it() -> AsyncIterator[bytes]:
-            yield first
-            async for piece in pieces:
-                yield piece
 
-        return StreamingResponse(all_of_it(), 200, headers, "application/x-tar")
+async def _begun(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    """Read the first piece now, so that an error in it can still become an error page."""
+    first = await anext(pieces, b"")
+
+    async def all_of_it() -> AsyncIterator[bytes]:
+        yield first
+        async for piece in pieces:
+            yield piece
+
+    return all_of_it()
 
 
 async def _small(found: Reading, kind: str) -> bytes:

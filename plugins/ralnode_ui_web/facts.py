@@ -68,15 +68,15 @@ class Facts:
         """A page of a folder, or a file in full."""
         path, query = request.path_params.get("path", ""), request.query_params
         limit = parse_number(query.get("limit", str(FOLDER_PAGE)), "limit", 1, STATUS_ENTRIES_MAX)
-        params = {"path": path, "start": query.get("start", ""), "limit": limit}
-        found = await self._node.command("list", params)
-        return as_json(dict(found if found["is_folder"] else await self._node.command("show", {"path": path})))
+        path = path.strip("/")
+        found = await self._node.tree.browse(path, query.get("start", ""), limit)
+        return as_json(dataclasses.asdict(found if found.is_folder else await self._node.tree.describe(path)))
 
     async def versions(self, request: Request) -> Response:
-        return as_json(dict(await self._node.command("log", {"path": request.path_params["path"]})))
+        return as_json(dataclasses.asdict(await self._node.tree.history(request.path_params["path"].strip("/"))))
 
     async def trash(self, request: Request) -> Response:
-        return as_json(dict(await self._node.command("trash", {"path": request.path_params.get("path", "")})))
+        return as_json(dataclasses.asdict(await self._node.tree.trash(request.path_params.get("path", "").strip("/"))))
 
     async def why(self, request: Request) -> Response:
         """Why one block is where it is, in the planner's own words."""

@@ -8,6 +8,10 @@ from typing import Any, Final
 from urllib.parse import urlencode
 
 from ralnode.api import ClusterStatus, EntryStatus, Health
+from ralnode.api.tree_answers import (
+    DeletedLine,
+    ListingLine,
+)
 from ralnode_ui_web.bounds import QUERY_CHARS_MAX
 from ralnode_ui_web.media import type_of
 from ralnode_ui_web.words import address, counted, natural
@@ -126,20 +130,21 @@ def page_of(rows: Iterable[Row], query: Query, page_size: int) -> Page:
     return Page(replace(query, page=page), found[start : start + page_size], start + 1, len(found), is_last)
 
 
-def is_listed(line: Mapping[str, Any]) -> bool:
+def is_listed(line: ListingLine | DeletedLine) -> bool:
     """False for the files in which macOS keeps its own notes."""
-    name, is_folder = line["path"].rpartition("/")[2], line.get("is_folder") or line.get("kind") == "directory"
+    name = line.path.rpartition("/")[2]
+    is_folder = line.is_folder if isinstance(line, DeletedLine) else line.kind == "directory"
     return is_folder or not (name.startswith("._") or name == ".DS_Store")
 
 
-def row_of(folder: str, line: Mapping[str, Any], top: EntryStatus | None) -> Row:
-    """From what the node's commands `list` and `find` say; `top` is what the status says of it, if it is at the top."""
+def row_of(folder: str, line: ListingLine, top: EntryStatus | None) -> Row:
+    """Make the row for an entry of a folder. `top` is what the status says of it, if it is at the top."""
     return Row(
-        path=f"{folder}/{line['path']}".lstrip("/"),
-        name=line["path"],
-        is_folder=line["kind"] == "directory",
-        size_bytes=top.size_bytes if top else line["size_bytes"],
-        changed_unix_ms=line["mtime_unix_ms"] or (top.changed_unix_ms if top else 0),
+        path=f"{folder}/{line.path}".lstrip("/"),
+        name=line.path,
+        is_folder=line.kind == "directory",
+        size_bytes=top.size_bytes if top else line.size_bytes,
+        changed_unix_ms=line.mtime_unix_ms or (top.changed_unix_ms if top else 0),
         file_count=top.file_count if top else 0,
         state=state(top) if top and top.needs_attention else None,
     )
@@ -155,7 +160,8 @@ def short(status: ClusterStatus) -> tuple[State, ...]:
 
 
 def state(entry: EntryStatus) -> State:
-    text = _WORDS[entry.health].format(counted(entry.copies, "copy", "copies"))
+    fewest, *more = sorted({entry.copies, *entry.other_copies})
+    text = _WORDS[entry.health].format(f"{fewest} to {more[-1]} copies" if more else counted(fewest, "copy", "copies"))
     if entry.is_folder and entry.health is Health.UNAVAILABLE:
         text = "not all can be opened"
     return State(entry.name, text, entry.health.value.replace(" ", "-"))

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import Condition, NodeApi, NotFoundError, RalnodeError, UnavailableError, UsageError
+from ralnode.api import NodeApi, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
+from ralnode.api.policy_text import (
+    setting_lines,
+    undo_sentence,
+)
 from ralnode_ui_web import blockmap
 from ralnode_ui_web.bounds import FOLDER_SORTED_MAX, FOUND_MAX, INDEX_DIGITS_MAX, TEXT_BYTES_MAX
 from ralnode_ui_web.filelist import ORDER_NAMES, Query, is_listed, page_of, row_of, state
@@ -21,7 +26,7 @@ from ralnode_ui_web.words import address, listed, natural, sentence
 
 
 class Files:
-    """Routes /files, /trash and /why."""
+    """Routes /files, /trash, /settings and /why."""
 
     def __init__(self, node: NodeApi, looking: Looking, replies: Replies, files_shown: int) -> None:
         self._files_shown = files_shown
@@ -37,6 +42,7 @@ class Files:
             Route("/files/{path:path}", self.change, methods=["POST"]),
             Route("/trash", self.trash),
             Route("/trash/{path:path}", self.trash),
+            Route("/settings/{path:path}", self.settings),
             Route("/why/{path:path}", self.why),
         ]
 
@@ -45,21 +51,22 @@ class Files:
         path = request.path_params.get("path", "").strip("/")
         query = Query.of(path, request.query_params)
         if query.text:
-            found = await self._node.command("find", {"path": path, "words": query.text, "limit": FOUND_MAX})
+            found = await self._node.tree.search(path, query.text, FOUND_MAX)
         else:
-            found = await self._node.command("list", {"path": path, "start": query.start, "limit": FOLDER_SORTED_MAX})
-        if not found["is_folder"]:
+            found = await self._node.tree.browse(path, query.start, FOLDER_SORTED_MAX)
+        if not found.is_folder:
             return await self._file(request, path)
         tops = {} if path else {entry.name: entry for entry in self._node.status().entries}
-        rows = (row_of(path, line, tops.get(line["path"])) for line in found["entries"] if is_listed(line))
+        rows = (row_of(path, line, tops.get(line.path)) for line in found.entries if is_listed(line))
         return self._looking.tab(
             request, "folder.html", View("files", path.partition("/")[0]), path=path, above=above(path),
-            listed=page_of(rows, query, self._files_shown), next=found["next"], orders=ORDER_NAMES,
-            may_write=request.state.who.may_change and not found["is_fixed"],
+            listed=page_of(rows, query, self._files_shown), next=found.next, orders=ORDER_NAMES,
+            has_settings=bool(path) and not found.is_fixed,
+            may_write=request.state.who.may_change and not found.is_fixed,
         )  # fmt: skip
 
     async def change(self, request: Request) -> Response:
-        """In a folder: makes one, or deletes or moves what was ticked. Nothing is asked first, since all of it can be undone."""
+        """In a folder: makes one, or deletes or moves what was ticked. Nothing is asked first, so nothing is deleted that has no trash."""
         path, form, who = request.path_params.get("path", "").strip("/"), request.state.form, request.state.who
         name, picked, tree = form.text("name").strip().strip("/"), form.texts("item"), self._node.tree
         match form.text("do"):
@@ -68,45 +75,55 @@ class Files:
                 text = f"made the folder {name}"
             case "delete" if picked:
                 for each in picked:
-                    await tree.delete(joined(path, each))
-                text = f"deleted {listed(picked)}. You can bring back what was deleted for 30 days"
+                    await self._check_has_trash(joined(path, each))
+                removed = [await tree.remove(joined(path, each)) for each in picked]
+                text = f"deleted {listed(picked)}. {undo_sentence({kept for each in removed for kept in each.keep_seconds})}"
             case "move" if picked:
-                for each in picked:
-                    await tree.move(
-                        joined(path, each), joined(name, each.rpartition("/")[2]), Condition(is_absent=True)
-                    )
+                moved = [
+                    await tree.rename(joined(path, each), joined(name, each.rpartition("/")[2])) for each in picked
+                ]
                 text = f"moved {listed(picked)} to {name or 'the top'}"
+                if fewer := [each.new for each in moved if each.warning]:
+                    text += f". Fewer copies are now kept of {listed(fewer)}: see the settings there"
             case _:
                 raise UsageError("tick some files first, and give a name to a new folder. Nothing was changed")
         self._node.note("info", f"{who.name}: {text}")
         who.tell(sentence(text))
         return go_to(address("files", path))
 
+    async def _check_has_trash(self, path: str) -> None:
+        found = await self._node.tree.policy(path)
+        if 0 in (found.policy.keep_seconds, *(each.get("keep_seconds") for each in found.below.values())):
+            raise RefusedError(
+                f"deleting {path} could not be undone, because keep is 0 there. Open it and delete it on its own page. "
+                "Nothing was changed"
+            )
+
     async def _file(self, request: Request, path: str) -> Response:
         """Which parts of it each machine has is asked now, since nobody keeps a list."""
         try:
-            found = await self._node.command("show", {"path": path})
+            found = await self._node.tree.describe(path)
         except NotFoundError:  # it is in a folder that came by its CID, or an earlier version
             return go_to(address("content", path))
-        versions = (await self._node.command("log", {"path": path}))["versions"]
+        versions = (await self._node.tree.history(path)).versions
         before, mtime_ms, after = await self._beside(path)
-        asked = {holder["node"] for holder in found["holders"]}
+        asked = {holder.node for holder in found.holders}
         entries = {entry.name: entry for entry in self._node.status().entries}
         return self._looking.tab(
             request, "file.html", View("files", path.partition("/")[0]), path=path, above=above(path), file=found, versions=versions,
-            before=before, after=after, changed_ms=mtime_ms or found["changed_unix_ms"],
+            before=before, after=after, changed_ms=mtime_ms or found.changed_unix_ms,
             state=state(entries[path]) if path in entries else None, type=type_of(path), text=await self._text(path),
-            map=blockmap.rows(found["holders"]),
+            map=blockmap.rows(found.holders),
             silent=listed([node.name for node in self._node.status().nodes if node.id not in asked]),
         )  # fmt: skip
 
     async def _beside(self, path: str) -> tuple[str, int, str]:
         """The files before and after it in its folder, to look through photos; between them when it was changed."""
         folder, _, name = path.rpartition("/")
-        found = await self._node.command("list", {"path": folder, "limit": FOLDER_SORTED_MAX})
-        if found["next"] and name not in {line["path"] for line in found["entries"]}:  # then only the next
-            found = await self._node.command("list", {"path": folder, "start": name, "limit": 2})
-        rows = [row_of(folder, line, None) for line in found["entries"] if line["kind"] == "file" and is_listed(line)]
+        found = await self._node.tree.browse(folder, limit=FOLDER_SORTED_MAX)
+        if found.next and name not in {line.path for line in found.entries}:  # then only the next
+            found = await self._node.tree.browse(folder, name, 2)
+        rows = [row_of(folder, line, None) for line in found.entries if line.kind == "file" and is_listed(line)]
         rows.sort(key=lambda row: natural(row.name))
         at = next((number for number, row in enumerate(rows) if row.path == path), None)
         if at is None:  # a link, or just deleted
@@ -127,9 +144,18 @@ class Files:
 
     async def trash(self, request: Request) -> Response:
         path = request.path_params.get("path", "").strip("/")
-        found = await self._node.command("trash", {"path": path})
-        found = {**found, "deleted": list(filter(is_listed, found["deleted"]))}
+        found = await self._node.tree.trash(path)
+        found = replace(found, deleted=tuple(filter(is_listed, found.deleted)))
         return self._replies.page(request, "trash.html", tab="files", path=path, above=above(path), trash=found)
+
+    async def settings(self, request: Request) -> Response:
+        item = await self._node.tree.stat(request.path_params["path"].strip("/"))
+        if not item.path:
+            raise NotFoundError("settings belong to a file or folder; open one first")
+        found = await self._node.tree.policy(item.path)
+        return self._replies.page(
+            request, "settings.html", tab="files", path=item.path, settings=found, lines=setting_lines(found)
+        )
 
     async def why(self, request: Request) -> Response:
         path, index = request.path_params["path"], request.query_params.get("index", "0").strip()

@@ -9,6 +9,11 @@ from typing import Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, Liveness, NodeStatus, PlanChange
+from ralnode.api.policy_text import (
+    format_change,
+    format_keep,
+    format_quota_use,
+)
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.copies import Copies, copies
 from ralnode_ui_web.filelist import State, short
@@ -79,6 +84,7 @@ def make_templates() -> Environment:
     made.filters.update(
         size=format_size, counted=counted, clock=clock, day=day, iso=iso, moved=moved, marked=marked, quoted=quoted
     )
+    made.filters.update(keep=format_keep, quota_use=format_quota_use, change=format_change)
     made.globals.update(address=address, version=version)
     return made
 

@@ -49,8 +49,10 @@ def _reasons(status: ClusterStatus, live: list[NodeStatus], copies: int) -> list
         return [f"Each copy needs its own machine, and only {machines} {are} online."]
     said = [f"{machines} {are} online, with room for {format_size(free)}."]
     if copies > 1:
+        differs = any(entry.other_copies or entry.copies != status.default_copies for entry in status.entries)
+        subject = "By default a file" if differs else "Each file"
         times = "twice" if copies == 2 else f"{copies} times"
-        said.append(f"Each file takes up {times} its size: it is stored on {copies} machines.")
+        said.append(f"{subject} takes up {times} its size: it is stored on {copies} machines.")
         unpaired = live[0].free_bytes - status.storable_bytes - status.deficit_bytes
         if unpaired > 0:
             which = "the second copy" if copies == 2 else "the other copies"

@@ -13,12 +13,30 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from page_status import ToldNode, status
+from page_status import ToldNode, ToldTree, status
 
-from ralnode.api import ClusterStatus, Content, Context, EventLine, Listed, NotFoundError, Settings, StorageFullError
+from ralnode.api import (
+    ClusterStatus,
+    Condition,
+    Content,
+    Context,
+    EventLine,
+    Listed,
+    NotFoundError,
+    Settings,
+    StorageFullError,
+)
+from ralnode.api.policy import Policy
+from ralnode.api.tree_answers import (
+    BroughtBackAnswer,
+    LogAnswer,
+    MovedAnswer,
+    PolicyAnswer,
+    RemovedAnswer,
+    TrashAnswer,
+)
 from ralnode.dag import cid
 from ralnode.testing.fake_identity import FakeIdentity
-from ralnode.testing.memory_tree import MemoryTree
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.server import WebUi
 
@@ -134,6 +152,38 @@ class Told:
     node: str | None
 
 
+class RecordingTree(ToldTree):
+    """Records the page's actions under the names of the commands that do the same."""
+
+    async def rename(self, old: str, new: str, *, into_folder: bool = False) -> MovedAnswer:
+        if into_folder:
+            self.node.told.append(Told("mv", {"old": old, "new": new}, None))
+        else:
+            await self.move(old, new, Condition(is_absent=True))
+        return MovedAnswer(old, new)
+
+    async def remove(self, path: str) -> RemovedAnswer:
+        await self.delete(path)
+        return RemovedAnswer(path, 1, 1)
+
+    async def restore(self, path: str) -> BroughtBackAnswer:
+        self.node.told.append(Told("undelete", {"path": path}, None))
+        return BroughtBackAnswer(path, 1, 1)
+
+    async def empty_trash(self, path: str) -> RemovedAnswer:
+        self.node.told.append(Told("empty_trash", {"path": path} if path else {}, None))
+        return RemovedAnswer(path, 1, 1)
+
+    async def history(self, path: str) -> LogAnswer:
+        return LogAnswer(path, ())
+
+    async def trash(self, folder: str) -> TrashAnswer:
+        return TrashAnswer(folder, (), 0, 0)
+
+    async def policy(self, path: str) -> PolicyAnswer:
+        return PolicyAnswer(path, Policy())
+
+
 @dataclass
 class RecordingNode(ToldNode):
     """Answers commands as the real one would in the simplest case."""
@@ -150,7 +200,7 @@ class RecordingNode(ToldNode):
         self.partial: dict[tuple[str, int, int], int] = {}
         self.refusal = ""
         self.one_copy_helps = False
-        self.tree = MemoryTree()
+        self.tree = RecordingTree(self)
 
     @property
     def changes_told(self) -> list[Told]:
@@ -181,23 +231,11 @@ class RecordingNode(ToldNode):
                 }
                 return known | dict(params)
             case "rm":
-                return {"path": params["path"], "is_for_good": params.get("now", False)}
-            case "mv":
-                return dict(params)
-            case "undelete":
-                return {"path": params["path"]}
-            case "trash":
-                return {"path": params["path"], "deleted": [], "size_bytes": 0}
-            case "list" | "find" if not params["path"]:
-                return await super().command(name, params)
-            case "find":
-                return {"path": params["path"], "is_folder": True, "entries": [], "next": "", "is_fixed": False}
+                return {"path": params["path"], "keep_seconds": [0 if params.get("now") else 86_400]}
             case "token":
                 return {"secret": "abc", "sign_in": []}
             case "invite":
                 return {"code": "ral1abc", "group": "home"}
-            case "list":
-                raise NotFoundError("no file or folder is called so")
             case "drain":
                 return {"node": who, "draining": params["draining"], "is_done": False}
             case "verify":

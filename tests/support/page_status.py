@@ -21,11 +21,17 @@ from ralnode.api import (
     Liveness,
     Metric,
     NodeStatus,
+    NotFoundError,
     PlanChange,
     Settings,
     UnavailableError,
 )
+from ralnode.api.tree_answers import (
+    FolderAnswer,
+    ListingLine,
+)
 from ralnode.testing.fake_identity import FakeIdentity
+from ralnode.testing.memory_tree import MemoryTree
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.server import WebUi
 
@@ -72,11 +78,35 @@ def status(entry_count: int, node_count: int = 6) -> ClusterStatus:
     )  # fmt: skip
 
 
+class ToldTree(MemoryTree):
+    """Lists and searches the top of the pool as the node's status has it."""
+
+    def __init__(self, node: Any) -> None:
+        super().__init__()
+        self.node = node
+
+    async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
+        if path:
+            raise NotFoundError("no file or folder is called so")
+        return await self.search("", "", limit)
+
+    async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
+        found = [each for each in self.node.status().entries if not folder and words.casefold() in each.name.casefold()]
+        lines = (
+            ListingLine(
+                each.name, "", each.size_bytes, "directory" if each.is_folder else "file", "", each.changed_unix_ms
+            )
+            for each in found[:limit]
+        )
+        return FolderAnswer(folder, is_folder=True, entries=tuple(lines), next="more" if len(found) > limit else "")
+
+
 class ToldNode:
     """A `NodeApi` for looking; `tell` may be called from any thread."""
 
     def __init__(self, now: ClusterStatus | None) -> None:
         self.now = now
+        self.tree = ToldTree(self)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._changed = asyncio.Event()
 
@@ -98,27 +128,11 @@ class ToldNode:
             yield
 
     async def command(self, name: str, params: Mapping[str, Any], _node: str | None = None) -> Mapping[str, Any]:
-        """`list` and `find` at the top, as the status has it."""
         if name == "metrics":
             return {"metrics": [each._asdict() for each in self.metrics()]}
         if name == "sources_page":
             return {}
-        assert name in ("list", "find") and not params["path"]
-        word = params.get("words", "").casefold()
-        entries = [entry for entry in self.status().entries if word in entry.name.casefold()]
-        limit = params["limit"]
-        lines = [
-            {"path": entry.name, "size_bytes": entry.size_bytes, "kind": "directory" if entry.is_folder else "file",
-             "mtime_unix_ms": entry.changed_unix_ms}
-            for entry in entries[:limit]
-        ]  # fmt: skip
-        return {
-            "path": "",
-            "is_folder": True,
-            "entries": lines,
-            "next": "more" if len(entries) > limit else "",
-            "is_fixed": False,
-        }
+        raise AssertionError(name)
 
     def metrics(self) -> Sequence[Metric]:
         return ()

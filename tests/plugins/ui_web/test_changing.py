@@ -25,6 +25,7 @@ def cases() -> list[tuple[str, dict[str, str], str, tuple[str, dict[str, Any], s
         ("remove", {"path": ODD}, "", ("rm", {"path": ODD}, None)),
         ("remove", {"path": ODD, "now": "yes"}, "grüße\\.txt", ("rm", {"path": ODD, "now": True}, None)),
         ("undelete", {"path": old}, "", ("undelete", {"path": old}, None)),
+        ("empty", {"path": ODD}, "", ("empty_trash", {"path": ODD}, None)),
         ("empty", {}, "", ("empty_trash", {}, None)),
         ("capacity", {"node": CELLAR, "capacity": "2 TB"}, "", ("capacity", {"capacity_bytes": 2 * 10**12}, CELLAR)),
         ("capacity", {"node": "cellar", "capacity": "500GB"}, "", ("capacity", {"capacity_bytes": 5 * 10**11}, CELLAR)),
@@ -128,6 +129,10 @@ async def test_programs_do_the_same_with_json_and_can_only_look(web: Web) -> Non
         ("scrub", {"node": ATTIC, "do": "dance"}, 400),
         ("share", {"readers": "everyone"}, 400),
         ("remove", {}, 400),
+        ("empty", {"path": "/"}, 400),
+        ("set", {"path": "a"}, 400),
+        ("set", {"path": "a", "keep": "7"}, 400),
+        ("set", {"path": "a", "keep": "7d", "copys": "3"}, 400),
         ("move", {"path": "film", "new": " / "}, 400),
     ],
 )
