@@ -1,6 +1,7 @@
 """The rules of the code, each with its reason in the failure message."""
 
 import ast
+import importlib
 import inspect
 import re
 import tomllib
@@ -14,6 +15,7 @@ ROOT = Path(__file__).parents[1]
 SOURCES = sorted([*ROOT.glob("ralnode/**/*.py"), *ROOT.glob("plugins/**/*.py")])
 MAY_IMPORT = {
     "ralnode.cli": {"ralnode.cli", "ralnode.node", "ralnode.names", "ralnode.core", "ralnode.dag", "ralnode.api"},
+    "ralnode.cliapi": {"ralnode.cli", "ralnode.node", "ralnode.dag", "ralnode.api"},
     "ralnode.node": {"ralnode.node", "ralnode.names", "ralnode.core", "ralnode.dag", "ralnode.api"},
     "ralnode.names": {"ralnode.names", "ralnode.core", "ralnode.dag", "ralnode.api"},
     "ralnode.core": {"ralnode.core", "ralnode.dag", "ralnode.api"},
@@ -61,10 +63,12 @@ def test_imports_point_in_one_direction(path: Path) -> None:
             continue
         if layer is None and module.startswith("ralnode_"):
             own = module.split(".")[0]
-            assert name.split(".")[0] == own or _layer(name) in ("ralnode.api", "ralnode.dag"), (
-                f"{module} imports {name}: a plugin imports ralnode.api (and ralnode.dag where it speaks IPFS) and nothing else, "
+            assert name.split(".")[0] == own or _layer(name) in ("ralnode.api", "ralnode.dag", "ralnode.cliapi"), (
+                f"{module} imports {name}: a plugin imports ralnode.api, ralnode.dag and ralnode.cliapi and nothing else, "
                 "so that any plugin can be swapped without touching another"
             )
+        elif layer in ("ralnode.cli", "ralnode.node") and re.fullmatch(r"ralnode\.cliapi(\.[A-Z]\w+)?", name):
+            continue  # the declarations of command plugins, which import nothing
         elif layer in MAY_IMPORT:
             assert _layer(name) in MAY_IMPORT[layer] or name in ("ralnode.api", "ralnode.dag"), (
                 f"{module} imports {name}: the direction is cli -> host -> core -> dag, api <- plugins; "
@@ -93,7 +97,9 @@ def test_packaging_is_no_package() -> None:
 
 def test_every_built_in_plugin_is_registered_like_a_third_partys() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    registered = set(project["project"]["entry-points"]["ralnode.plugins"].values())
+    registered = {
+        re.split("[.:]", each)[0] for group in project["project"]["entry-points"].values() for each in group.values()
+    }
     folders = {p.parent.name for p in ROOT.glob("plugins/ralnode_*/__init__.py")}
     assert registered == folders
     shipped = {Path(p).name for p in project["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]} - {"ralnode"}
@@ -119,3 +125,9 @@ def test_every_folder_of_code_is_a_package() -> None:
         {str(path.parent.relative_to(ROOT)) for path in SOURCES if not path.with_name("__init__.py").exists()}
     )
     assert not lacking, f"without __init__.py the executable lacks the modules that are loaded by name: {lacking}"
+
+
+@pytest.mark.parametrize("path", sorted(ROOT.glob("ralnode/cliapi/[a-z]*.py")), ids=lambda p: p.stem)
+def test_every_helper_for_commands_is_documented(path: Path) -> None:
+    guide = (ROOT / "plugins" / "README.md").read_text()
+    assert [name for name in importlib.import_module(_module(path)).__all__ if f"`{name}`" not in guide] == []

@@ -1,4 +1,4 @@
-"""The only thing a plugin may import (and `ralnode.dag`, where it speaks IPFS). Versioned by `API_VERSION`."""
+"""What plugins import, beside `ralnode.dag` for IPFS data and `ralnode.cliapi` for commands. Versioned by `API_VERSION`."""
 
 from ralnode.api.errors import (
     BadBlockError,
@@ -18,7 +18,7 @@ from ralnode.api.errors import (
     UnavailableError,
     UsageError,
 )
-from ralnode.api.hooks import API_VERSION, ENTRY_POINT_GROUP, NoOptions, Provider, hookimpl, hookspec
+from ralnode.api.hooks import API_VERSION, ENTRY_POINT_GROUP, NodeCommand, NoOptions, Provider, hookimpl, hookspec
 from ralnode.api.model import (
     Address,
     Block,
@@ -50,6 +50,7 @@ from ralnode.api.roles import (
     Content,
     Context,
     Discovery,
+    Document,
     Door,
     ExplainingPlanner,
     Facts,
@@ -75,6 +76,7 @@ from ralnode.api.roles import (
     Reservation,
     Room,
     SendDatagram,
+    Service,
     Settings,
     SignIn,
     Staged,
@@ -129,6 +131,7 @@ __all__ = [
     "Content",
     "Context",
     "Discovery",
+    "Document",
     "Door",
     "Entry",
     "EntryStatus",
@@ -159,6 +162,7 @@ __all__ = [
     "Metric",
     "NoOptions",
     "NodeApi",
+    "NodeCommand",
     "NodeId",
     "NodeInfo",
     "NodeStatus",
@@ -185,6 +189,7 @@ __all__ = [
     "Room",
     "Root",
     "SendDatagram",
+    "Service",
     "Settings",
     "SignIn",
     "Source",

@@ -1,4 +1,4 @@
-"""Every hook there is. A hook is called once, at load; each returns a `Provider`, or None (not on this platform).
+"""Every hook there is. A hook is called once, at load; that of a role returns a `Provider`, or None (not on this platform).
 
 None of them is `firstresult`: a file name must not decide. Implementations are called one by one, so a broken plugin
 is refused by name and the others live. plugins/README.md has the author's guide; a test compares it with this file.
@@ -6,13 +6,13 @@ is refused by name and the others live. plugins/README.md has the author's guide
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
 import pluggy
 
-from ralnode.api.roles import Context, Discovery, Gateway, Gossip, Planner, Storage, Transport, Ui
+from ralnode.api.roles import Context, Discovery, Gateway, Gossip, Planner, Service, Storage, Transport, Ui
 
 PROJECT: Final = "ralnode"
 ENTRY_POINT_GROUP: Final = "ralnode.plugins"
@@ -42,6 +42,24 @@ class Provider(Generic[R]):
     build: Callable[[Context, Any], R]
     options: type = NoOptions
     summary: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeCommand:
+    """A control command that runs inside the node. The control socket may always send it.
+
+    `run(target, params)` returns a dataclass or a mapping of JSON values. `target` is the running service named by
+    `service`, or the `NodeApi` if none is named. `params` is a dataclass, filled strictly from the request.
+    """
+
+    name: str
+    run: Callable[[Any, Any], Awaitable[Any]]
+    params: type = NoOptions
+    service: str = ""
+    from_peer: bool = False
+    """Other nodes may send it (`--node NAME`)."""
+    from_page: bool = False
+    """Pages and other plugins may send it (`NodeApi.command`)."""
 
 
 @hookspec
@@ -77,6 +95,16 @@ def provide_gateway() -> Provider[Gateway] | None:
 @hookspec
 def provide_ui() -> Provider[Ui] | None:
     """A status page. Several: `[use] ui` is a list."""
+
+
+@hookspec
+def provide_service() -> Provider[Service] | None:
+    """Supervised background work. Several: `[use] service` is a list."""
+
+
+@hookspec
+def provide_node_commands() -> Sequence[NodeCommand] | None:
+    """Control commands that run inside the node."""
 
 
 @hookspec

@@ -63,3 +63,8 @@ class Movement(NamedTuple):
             moved += kept_bytes(blocks, mine * (old == 0))
             bound += max(0, kept_bytes(blocks, mine) - kept_bytes(blocks, old))
         return cls(moved, bound)
+
+
+def wanted_bytes(blocks: Blocks, node_count: int) -> int:
+    """What all copies take, as far as there are nodes for them."""
+    return int((np.minimum(blocks.copies, node_count).astype(np.int64) * blocks.sizes).sum())

@@ -11,6 +11,7 @@ import typer
 
 from ralnode.api.errors import LocalError, RalnodeError, UsageError
 from ralnode.cli.arguments import Line
+from ralnode.cli.lazy import load
 from ralnode.cli.text import clean
 from ralnode.cli.words import BY_NAME
 
@@ -39,7 +40,8 @@ def describe(error: Exception, word: str | None) -> tuple[str, int, str]:
     explain = getattr(error, "format_message", None)
     if callable(explain):  # typer's own complaints about the command line
         text = str(explain())
-        help_of = f"ralnode {word} --help" if word in BY_NAME else "ralnode --help"
+        is_known = word in BY_NAME or word in load("ralnode.cli.plugin_commands", "builtin_commands")()
+        help_of = f"ralnode {word} --help" if is_known else "ralnode --help"
         return f"{text}{'' if text[-1:] in '.?!' else '.'} See: {help_of}", UsageError.exit_code, UsageError.__name__
     if isinstance(error, OSError):
         return f"{error.strerror or error}: {error.filename or 'no file named'}", LocalError.exit_code, "LocalError"

@@ -1,7 +1,7 @@
 """`ralnode`: takes the command line apart, builds just the part of the app that it asks for, turns errors into one line.
 
 The typer app is built for each command line: every word is listed, but only the one that was asked for has its
-module imported (`ralnode.cli.lazy`). Words that plugins add are looked for only when the built-in ones do not have it.
+module imported (`ralnode.cli.lazy`). Plugins are looked for only when the core lacks the command, or for the help.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import inspect
 import os
 import sys
 from collections.abc import Callable, Sequence
+from copy import copy
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -20,8 +21,10 @@ from typer.core import TyperCommand
 from ralnode.cli.arguments import Globals, Line, hoist
 from ralnode.cli.lazy import load
 from ralnode.cli.words import BY_NAME, CLI_COMMANDS, CliCommand
+from ralnode.cliapi import CommandPlugin
 
 COMPLETION_VARIABLE: Final = "_RALNODE_COMPLETE"
+PLUGIN_COMMANDS: Final = "ralnode.cli.plugin_commands"
 INTERRUPTED: Final = 130
 BROKEN_PIPE: Final = 141
 """As shells show a program that SIGPIPE ended."""
@@ -73,13 +76,70 @@ def build(line: Line) -> typer.Typer:
     )
     app.callback(invoke_without_command=True)(root)
     everything = COMPLETION_VARIABLE in os.environ
-    for word in CLI_COMMANDS:
-        _add(app, word, whole=everything or word.name == line.word)
+    targets = {word.name: _load_core(word) for word in CLI_COMMANDS if everything or word.name == line.word}
+    listed = [(word.name, word.summary, word.panel) for word in CLI_COMMANDS]
+    declared: dict[str, CommandPlugin] = {}
+    offered = typer.Typer()
+    if everything or _needs_plugins(line, targets.get(line.word or "")):
+        declared, offered = load(PLUGIN_COMMANDS, "find_commands")(None if everything else line.word)
+    for name, command in declared.items():
+        words = tuple(name.split("."))
+        is_asked = words[0] == line.word and all(each in line.rest for each in words)
+        target = _load_plugin(name, command, is_asked=is_asked) if everything or is_asked else None
+        if len(words) == 1:
+            position = next((at for at, each in enumerate(listed) if each[0] == command.before), len(listed))
+            listed.insert(position, (name, command.summary, command.panel))
+            targets[name] = target
+        elif words[0] in targets or words[0] not in BY_NAME:
+            _add_subcommand(targets.get(words[0]), words, command.summary, target)
+    for name, summary, panel in listed:
+        _add(app, name, summary, panel, targets.get(name))
     if everything or line.word == "leftovers":
         app.command("leftovers", hidden=True)(load("ralnode.compat.cli.commands", "leftovers"))
-    if everything or line.word not in BY_NAME:
-        load("ralnode.cli.pluginwords", "add_plugin_words")(app)
+    app.registered_commands += offered.registered_commands
+    app.registered_groups += offered.registered_groups
     return app
+
+
+def _load_core(word: CliCommand) -> Any:
+    """Import a core command's function or group. A group is copied, since plugins may add to it."""
+    module = load(word.module)
+    if not hasattr(module, "app"):
+        return module.command
+    group = copy(module.app)
+    group.registered_commands = list(group.registered_commands)
+    return group
+
+
+def _needs_plugins(line: Line, core: Any) -> bool:
+    """Tell whether the line runs or lists a command that the core lacks; `core` is the core's code for its word."""
+    if not isinstance(core, typer.Typer):
+        return core is None
+    following = line.rest[1] if len(line.rest) > 1 else "-"
+    if following.startswith("-"):
+        return "--help" in line.rest or "-h" in line.rest
+    return all(each.name != following for each in core.registered_commands)
+
+
+def _load_plugin(name: str, command: CommandPlugin, *, is_asked: bool) -> Any:
+    """Import a plugin's command. A broken one fails its own command lines, but not the completion of others."""
+    try:
+        return load(PLUGIN_COMMANDS, "load_target")(name, command)
+    except Exception as error:
+        if is_asked:
+            raise
+        load(PLUGIN_COMMANDS, "warn")(str(error))
+        return None
+
+
+def _add_subcommand(group: Any, words: Sequence[str], summary: str, target: Any) -> None:
+    is_core_group = words[0] in BY_NAME and isinstance(group, typer.Typer)
+    if is_core_group and len(words) == 2 and all(each.name != words[1] for each in group.registered_commands):
+        group.command(words[1], help=None if target else summary)(target or _not_loaded)
+    else:
+        load(PLUGIN_COMMANDS, "warn")(
+            f"ignored a plugin's command {' '.join(words)!r}: it is no new subcommand of a core group such as `plan`"
+        )
 
 
 class _Command(TyperCommand):
@@ -89,18 +149,16 @@ class _Command(TyperCommand):
         return [piece for piece in super().collect_usage_pieces(ctx) if piece.strip("[].")]
 
 
-def _add(app: typer.Typer, word: CliCommand, *, whole: bool) -> None:
-    """Registers a word: its own function or sub-app, or, when it is only to be listed, a placeholder."""
-    if not whole:
-        app.command(word.name, help=word.summary, rich_help_panel=word.panel)(_not_loaded)
-        return
-    module = load(word.module)
-    if hasattr(module, "app"):
-        text = unwrapped(module.overview)
-        app.add_typer(module.app, name=word.name, help=text, epilog=EVERYWHERE, rich_help_panel=word.panel)
+def _add(app: typer.Typer, name: str, summary: str, panel: str, target: Any) -> None:
+    """Register a command's function or group; without either, a placeholder that is only listed."""
+    if target is None:
+        app.command(name, help=summary, rich_help_panel=panel)(_not_loaded)
+    elif isinstance(target, typer.Typer):
+        overview = target.registered_callback.callback if target.registered_callback else None
+        text = unwrapped(overview) if overview else summary
+        app.add_typer(target, name=name, help=text, epilog=EVERYWHERE, rich_help_panel=panel)
     else:
-        text = unwrapped(module.command)
-        app.command(word.name, cls=_Command, help=text, epilog=EVERYWHERE, rich_help_panel=word.panel)(module.command)
+        app.command(name, cls=_Command, help=unwrapped(target), epilog=EVERYWHERE, rich_help_panel=panel)(target)
 
 
 def unwrapped(documented: Callable[..., Any]) -> str:

@@ -1,6 +1,6 @@
-"""Every word of the command line: its one-line summary and the panel it is listed in.
+"""Every core command: its one-line summary and the panel it is listed in.
 
-This table is all that `ralnode --help` needs, so that no command's module is imported to list it. The module of a word
+`ralnode --help` lists this table and imports no command's module. The module of a word
 is `ralnode.cli.commands.<word>` (a dash becomes an underscore; `import` is Python's, so that module is `import_`); its docstring begins with the same line (a test compares).
 """
 
@@ -10,9 +10,7 @@ from dataclasses import dataclass
 from keyword import iskeyword
 from typing import Final
 
-FILES: Final = "Files"
-CLUSTER: Final = "Cluster"
-NODE: Final = "This machine"
+from ralnode.cliapi import CLUSTER, FILES, NODE
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,8 +36,6 @@ CLI_COMMANDS: Final = (
     CliCommand("set", "Set the copies, history, quota and more of a file or folder.", FILES),
     CliCommand("log", "List the versions of a file, or the latest changes in a folder.", FILES),
     CliCommand("show", "Show a file or folder in detail, and which machines have it.", FILES),
-    CliCommand("mount", "Show the pool as a folder of this machine, for any program.", FILES),
-    CliCommand("sources", "Follow, write or import lists of files (sources.json).", FILES),
     CliCommand("export", "Export a file or folder, or everything, as a CAR file.", FILES),
     CliCommand("import", "Add the contents of a CAR file, or everything that a Kubo has.", FILES),
     CliCommand("cid", "Print the CID of a local file or folder; no node needed.", FILES),
@@ -68,9 +64,6 @@ CLI_COMMANDS: Final = (
     CliCommand("doctor", "Check this machine for problems and suggest fixes.", NODE),
     CliCommand("install", "Install this executable as a system service.", NODE),
     CliCommand("uninstall", "Undo `ralnode install`; your data is kept.", NODE),
-    CliCommand(
-        "demo", "Run a test cluster here, kill a node, add one, drain one, and show that nothing is lost.", NODE
-    ),
     CliCommand("version", "Print the versions of ralnode, Python and the main libraries.", NODE),
 )
 

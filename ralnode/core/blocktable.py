@@ -15,6 +15,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Blocks, Keys, Plan, Root, Source
+from ralnode.api.measures import wanted_bytes
 from ralnode.core.keysets import distinct, overlap, within
 
 ABSENT: Final = 0
@@ -477,11 +478,6 @@ def totals_of(blocks: Blocks, node_count: int, plan: Plan) -> Totals:
     copies = np.minimum(blocks.copies, node_count)
     whole = tuple(_sum(keys[copies >= rank]) for rank in range(1, int(copies.max(initial=0)) + 1))
     return Totals(sums, whole, wanted_bytes(blocks, node_count))
-
-
-def wanted_bytes(blocks: Blocks, node_count: int) -> int:
-    """What all copies take, as far as there are nodes for them."""
-    return int((np.minimum(blocks.copies, node_count).astype(np.int64) * blocks.sizes).sum())
 
 
 def add_sums(each: Iterable[Sequence[int]]) -> tuple[int, ...]:

@@ -14,7 +14,9 @@ from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from ralnode.api import NO_FACTS, Facts, NodeId, Root, with_remark
-from ralnode.api.limits import COPIES_MAX, FILE_NAME_BYTES_MAX, PRIORITY_MAX
+from ralnode.api.limits import COPIES_MAX, PRIORITY_MAX
+from ralnode.api.paths import PATH_BYTES_MAX as PATH_BYTES_MAX
+from ralnode.api.paths import check_path as check_path
 from ralnode.core import dagcbor, fields
 
 Writer: TypeAlias = bytes
@@ -36,7 +38,6 @@ INTERMEDIATE_MS: Final = DAY_MS + 2
 """A `keep` is whole seconds. A version that a gateway replaced is kept a millisecond more, by which it is recognised;
 once it is neither the first nor the latest of its day, it is kept for exactly this long."""
 
-PATH_BYTES_MAX: Final = 1024
 FACTS_BYTES_MAX: Final = 2048
 ORIGIN_BYTES_MAX: Final = 8192
 
@@ -180,26 +181,6 @@ def check_options(copies: Any, priority: Any, origin: Any) -> tuple[int, int, st
 
 
 # --- paths ------------------------------------------------------------------------------------------------------------
-
-
-def check_path(path: str) -> str:
-    """A path that every door and disk can take. Raises ValueError with the reason."""
-    if not path:
-        raise ValueError("the name is empty")
-    try:
-        size_bytes = len(path.encode())
-    except UnicodeEncodeError:
-        raise ValueError("the name is not valid UTF-8") from None
-    if size_bytes > PATH_BYTES_MAX:
-        raise ValueError(f"the path has {size_bytes:,} bytes; at most {PATH_BYTES_MAX:,} are allowed")
-    for name in path.split("/"):
-        if name in ("", ".", ".."):
-            raise ValueError(f"{name!r} is no name" if name else "the path has an empty name in it")
-        if len(name.encode()) > FILE_NAME_BYTES_MAX:
-            raise ValueError(f"a name has more than {FILE_NAME_BYTES_MAX} bytes")
-    if not path.isprintable():
-        fields.check_characters(path, "the name")
-    return path
 
 
 def split(path: str) -> tuple[str, str]:

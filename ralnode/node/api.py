@@ -11,6 +11,7 @@ from contextlib import AsyncExitStack, aclosing
 from dataclasses import replace
 from functools import partial
 from typing import Any
+from urllib.parse import quote
 
 from ralnode.api import (
     Address,
@@ -18,6 +19,7 @@ from ralnode.api import (
     BlockKey,
     ClusterStatus,
     Content,
+    Document,
     Held,
     Keys,
     Metric,
@@ -44,9 +46,10 @@ from ralnode.names.writing import WriteBatch
 from ralnode.node.add import Added, AddOptions, UploadFile
 from ralnode.node.add.ingest import uploaded_totals
 from ralnode.node.add.model import FILE, UploadEntry
+from ralnode.node.add.pull.download import download
 from ralnode.node.blocks.finder import Wanted
 from ralnode.node.blocks.read_groups import find_blocks
-from ralnode.node.commands.registry import Origin, answer, dispatch
+from ralnode.node.commands.registry import COMMANDS, Origin, answer, dispatch
 from ralnode.node.limits import CHANGES_SECONDS_MIN
 from ralnode.node.namespace.sync import is_request
 from ralnode.node.node import Node
@@ -61,6 +64,7 @@ def new_node(
     extras: Callable[[AsyncExitStack], Awaitable[None]] | None = None,
 ) -> Node:
     """See `Node`."""
+    plugins.reserve_node_commands(COMMANDS)
     node = Node(config, plugins, environ, extras)
     node.api, node.peers = Api(node), Peers(node)
     return node
@@ -117,6 +121,9 @@ class Api:
     async def roots(self) -> Sequence[Root]:
         files = [source.root for source in self.sources()]
         return [*files, *await self._node.folders.roots()]
+
+    async def contents(self, folder: str) -> Mapping[str, Root]:
+        return {row.path: row.content.root for row in await self._node.tree.below(folder)}
 
     def nodes(self) -> Sequence[NodeInfo]:
         engine = self._node.engine
@@ -209,13 +216,22 @@ class Api:
             await self._node.tree.copies.confirm([found])
         return found is not None
 
-    async def pull(self, places: Sequence[str], cid: bytes, path: str, *, address: str = "") -> Mapping[str, Any]:
+    async def pull(
+        self,
+        places: Sequence[str],
+        cid: bytes,
+        path: str,
+        *,
+        address: str = "",
+        replace: bool = False,
+        size_bytes: int | None = None,
+    ) -> Mapping[str, Any]:
         node = self._node
         node.check_clock()
         folder, name = split(path)
-        options = AddOptions(name, copies=node.config.node.copies, to=folder)
+        options = AddOptions(name, copies=node.config.node.copies, to=folder, replaces=replace)
         return await self._publish(
-            await node.puller.pull(cid, places, options, lambda _progress: None, dialled=address)
+            await node.puller.pull(cid, places, options, lambda _progress: None, dialled=address, size_bytes=size_bytes)
         )
 
     async def _publish(self, added: Added) -> Mapping[str, Any]:
@@ -246,6 +262,20 @@ class Api:
 
     def note(self, level: str, text: str) -> None:
         self._node.say(level, text)
+
+    # --- for services -----------------------------------------------------------------------------------------------
+
+    async def download(self, url: str, headers: Mapping[str, str], bytes_max: int) -> Document | None:
+        return await download(url, headers, bytes_max)
+
+    async def load_state(self, owner: str, prefix: bytes = b"") -> Mapping[bytes, bytes]:
+        scope = _state_scope(owner)
+        found = await self._node.storage.load_state(scope + prefix)
+        return {key.removeprefix(scope): value for key, value in found.items()}
+
+    async def save_state(self, owner: str, changes: Mapping[bytes, bytes | None]) -> None:
+        scope = _state_scope(owner)
+        await self._node.storage.save_state({scope + key: value for key, value in changes.items()})
 
 
 class Peers:
@@ -305,3 +335,8 @@ async def _one(entry: UploadEntry) -> AsyncIterator[UploadEntry]:
 def _forms(root: Root) -> list[Root]:
     """Both versions of its CID, where there are two."""
     return [form for form in (cid.to_key(root), cid.to_v0(root)) if form is not None]
+
+
+def _state_scope(owner: str) -> bytes:
+    """Return the prefix of a plugin's keys in the store. Lists keep the one that 636bb0d wrote."""
+    return b"node/lists/" if owner == "lists" else f"plugin/{quote(owner, safe='')}/".encode()

@@ -116,6 +116,9 @@ AWAY_SPREAD_SECONDS: Final = 3.0
 STOP_DELAY_SECONDS: Final = 0.2
 """So that the client that asked for the stop gets the answer."""
 
+SERVICES_START_SECONDS: Final = 2.0
+"""The node waits this long for background services before it reports ready without them."""
+
 GOODBYE_SECONDS: Final = 1.0
 SERVICES_STOP_SECONDS: Final = 2.0
 TRANSPORT_STOP_SECONDS: Final = 1.5

@@ -91,7 +91,6 @@ from ralnode.node.identity.identity import NodeIdentity, open_identity
 from ralnode.node.identity.joining import find_join_code
 from ralnode.node.identity.last_start import check_data_dir, record_start
 from ralnode.node.identity.rotation import Rotation
-from ralnode.node.lists.lists import Lists
 from ralnode.node.loop.core_loop import CoreLoop
 from ralnode.node.loop.exchange import Exchanges
 from ralnode.node.loop.inbox import Inbox
@@ -107,6 +106,7 @@ from ralnode.node.metrics.table import sample
 from ralnode.node.namespace.db import NamespaceDb
 from ralnode.node.namespace.folders import Folders
 from ralnode.node.namespace.sync import NamespaceSync
+from ralnode.node.process.background import BackgroundService
 from ralnode.node.process.logs import logger
 from ralnode.node.process.memory import HeapTrimmer
 from ralnode.node.process.notify import Notifier, StoreProbe
@@ -179,7 +179,6 @@ class Node:
     program_keys: ProgramKeys
     ingest: Ingest
     puller: Puller
-    lists: Lists
     finder: BlockFinder
     verify_job: VerifyJob
 
@@ -394,7 +393,13 @@ class Node:
             await self.regain_capacity()
 
         self.usage = UsageWatch(self.storage, self.inbox, at_rest)
-        self.services = OptionalServices(self.discoveries, self.gateways, self.pages, self._watching, self._log)
+        background = [
+            Named(role_name(offer), BackgroundService(partial(build, offer)))
+            for offer in self.chosen.by_role["service"]
+        ]
+        self.services = OptionalServices(
+            self.discoveries, self.gateways, self.pages, background, self._watching, self._log
+        )
 
     async def _fit_capacity(self) -> None:
         """Only the open store knows how much room there is: its blocks may have a disk of their own."""
@@ -482,7 +487,6 @@ class Node:
         before = partial(Before, self.keeper, self.tree.copies.whole)
         self.ingest = Ingest(self.storage, self.dag, self.growing, self.trash.make_room, before)
         self.puller = Puller(self.storage, self.dag, [each.service for each in self.gateways])
-        self.lists = Lists(self.data.path, self, self.config.node.copies, lambda: clock().unix_ms)
         self.staging = Staging(
             self.storage, self.dag, self.growing, self.trash.make_room,
             lambda root, size_bytes: self.tree.reader.content(root, 0, size_bytes),
@@ -511,7 +515,6 @@ class Node:
             "names": self.keeper.run(),
             "small files": self._small_files.run(),
             "trash": self.trash.run(),
-            "lists": self.lists.run(),
         }
         for name, work in essential.items():
             self._core.spawn(name, run_essential(name, work))
@@ -529,7 +532,9 @@ class Node:
 
     def status(self) -> ClusterStatus:
         status = self.engine.status(clock(), self.rates.per_node)
-        warning = "; ".join(filter(None, (each.warning() for each in (self.seeder, self.services, self.lists) if each)))
+        warning = "; ".join(
+            filter(None, (each.warning() for each in (self.seeder, self.services, self.plugins) if each))
+        )
         advice = "" if status.health in (Health.HEALTHY, Health.FULL) else self._format1.advice(self.engine.ever_met())
         return replace(
             status,

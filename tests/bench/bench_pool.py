@@ -13,7 +13,7 @@ from pathlib import Path
 from pairs import Figure, report
 
 from ralnode.api import ClusterStatus, Health, RalnodeError
-from ralnode.cli.demo.processes import DemoCluster, DemoNode, program
+from ralnode_command_demo.processes import DemoCluster, DemoNode, program
 
 MB = 1_000_000
 FILE_MB = 5

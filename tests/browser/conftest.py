@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from ralnode.api import RalnodeError
-from ralnode.cli.demo.processes import DemoCluster, DemoNode
+from ralnode_command_demo.processes import DemoCluster, DemoNode
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 CAPACITIES = (200_000_000, 120_000_000, 150_000_000, 120_000_000)

@@ -10,7 +10,7 @@ import pytest
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.cli.conftest import Cli, NodeProcess, Result
+    from cli_process import Cli, NodeProcess, Result
 else:
     Cli = NodeProcess = Result = Path = Any
 

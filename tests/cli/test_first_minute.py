@@ -22,7 +22,7 @@ import pytest
 from ralnode.cli.client import NodeClient
 
 if TYPE_CHECKING:
-    from tests.cli.conftest import Cli
+    from cli_process import Cli
 else:
     Cli = Any
 

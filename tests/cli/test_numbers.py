@@ -26,7 +26,7 @@ from ralnode.node.settings.plugin_find import Where
 from ralnode.node.settings.plugins import load
 
 if TYPE_CHECKING:
-    from tests.cli.conftest import NodeProcess
+    from cli_process import NodeProcess
 
 NewNode: TypeAlias = "Callable[..., NodeProcess]"
 NUMBERS = (0, -1, 2**63 - 1, 2**63, 2**70, 10**400, 1e300, math.inf, -math.inf, math.nan)

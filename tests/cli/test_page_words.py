@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 
 if TYPE_CHECKING:
-    from tests.cli.conftest import Cli, NodeProcess
+    from cli_process import Cli, NodeProcess
 else:
     Cli = NodeProcess = Any
 

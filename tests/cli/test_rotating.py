@@ -16,7 +16,7 @@ from ralnode.node.identity.identity import open_identity
 from ralnode.node.identity.join_code import JoinCode
 
 if TYPE_CHECKING:
-    from tests.cli.conftest import NodeProcess
+    from cli_process import NodeProcess
 else:
     NodeProcess = Any
 

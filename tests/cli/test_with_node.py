@@ -18,7 +18,7 @@ from ralnode.node.commands.answers import CapacityAnswer, PlanAnswer
 from ralnode.node.commands.jsonable import from_jsonable
 
 if TYPE_CHECKING:
-    from tests.cli.conftest import Cli, NodeProcess
+    from cli_process import Cli, NodeProcess
 else:
     Cli = NodeProcess = Any
 

@@ -16,7 +16,7 @@ from ralnode.cli.words import CLI_COMMANDS, CliCommand
 from ralnode.node.identity.join_code import JoinCode
 
 if TYPE_CHECKING:
-    from tests.cli.conftest import Cli
+    from cli_process import Cli
 else:
     Cli = Any
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
-    from tests.cli.conftest import NodeProcess
+    from cli_process import NodeProcess
 else:
     NodeProcess = Any
 

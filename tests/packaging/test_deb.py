@@ -77,6 +77,9 @@ def test_the_man_page_has_every_command() -> None:
     for word in CLI_COMMANDS:
         assert f".SS ralnode {word.name}\n" in page
         assert word.summary in page
+    for name in ("demo", "mount", "sources"):
+        assert f".SS ralnode {name}\n" in page
+    assert "--read-only" in page
 
 
 @pytest.fixture(scope="module")

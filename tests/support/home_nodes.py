@@ -49,7 +49,7 @@ class Home:
             **flags,
         }
         config = load_config(self.environ, given)
-        node = new_node(config, load(Where({"HOME": str(self.path)}, self.plugin_dirs)), {}, extras)
+        node = new_node(config, load(Where(self.environ, self.plugin_dirs)), {}, extras)
         task = asyncio.create_task(node.run())
         await asyncio.wait([task, opened], timeout=100, return_when=asyncio.FIRST_COMPLETED)
         if task.done():

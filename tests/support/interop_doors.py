@@ -12,8 +12,8 @@ from interop_pool import free_port
 from interop_tools import until
 
 from ralnode.api import RalnodeError
-from ralnode.cli.demo.processes import DemoNode, free_ports
 from ralnode.node.identity.join_code import JoinCode
+from ralnode_command_demo.processes import DemoNode, free_ports
 
 CONFIG = """\
 [node]

@@ -20,8 +20,8 @@ from interop_tools import run, until
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
-from ralnode.cli.demo.processes import DemoNode, free_ports, program
 from ralnode.node.identity.join_code import JoinCode
+from ralnode_command_demo.processes import DemoNode, free_ports, program
 
 CAPACITY_BYTES = 90_000_000
 NAMES = ("attic", "cellar", "closet", "desk")

@@ -16,8 +16,8 @@ from private_network import machine_network
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
-from ralnode.cli.demo.processes import free_ports
 from ralnode.node.identity.join_code import JoinCode
+from ralnode_command_demo.processes import free_ports
 
 ROOT = Path(__file__).parents[2]
 FORMAT_1, FORMAT_2 = RELEASES = ("5bd0c8b", "636bb0d")

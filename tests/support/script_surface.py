@@ -247,7 +247,10 @@ def record_tables(facts):
     os.environ["_RALNODE_COMPLETE"] = "every command"
     record_flags(facts, "ralnode", typer.main.get_command(build(Line((), ()))))
     del os.environ["_RALNODE_COMPLETE"]
-    for name, command in internal("commands.registry").COMMANDS.items():
+    plugins = internal("settings.plugins").load(internal("settings.plugin_find").Where(os.environ, ()))
+    registry = internal("commands.registry")
+    commands = registry.all_commands(plugins) if hasattr(registry, "all_commands") else registry.COMMANDS
+    for name, command in commands.items():
         facts[f"command {name}"] |= {each.name for each in dataclasses.fields(command.params)}
         facts[f"command {name}"] |= {f"+{origin}" for origin in ("from_peer", "from_page") if getattr(command, origin)}
     for spec in internal(
@@ -257,7 +260,7 @@ def record_tables(facts):
     config = internal("settings.config")
     facts["environment"] |= {*config.ALIASES, *(config.PREFIX + name for name in config.NOT_OPTIONS)}
     tables = {"node": config.NodeOptions, "use": config.UseOptions}
-    for offer in internal("settings.plugins").load(internal("settings.plugin_find").Where(os.environ, ())).offers:
+    for offer in plugins.offers:
         tables[f"{offer.role}.{offer.provider.name}"] = offer.provider.options
     for table, options in tables.items():
         facts[f"settings {table}"] |= {each.name for each in dataclasses.fields(options)}

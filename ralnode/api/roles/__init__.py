@@ -18,11 +18,13 @@ from ralnode.api.roles.gossip import (
     VersionHeard,
 )
 from ralnode.api.roles.planner import ExplainingPlanner, Planner
+from ralnode.api.roles.service import Service
 from ralnode.api.roles.storage import Reservation, Storage, VerifyProgress
 from ralnode.api.roles.surface import (
     BlockClient,
     BlockSource,
     Content,
+    Document,
     Gateway,
     Listed,
     Listening,
@@ -57,6 +59,7 @@ __all__ = [
     "Content",
     "Context",
     "Discovery",
+    "Document",
     "Door",
     "ExplainingPlanner",
     "Facts",
@@ -82,6 +85,7 @@ __all__ = [
     "Reservation",
     "Room",
     "SendDatagram",
+    "Service",
     "Settings",
     "SignIn",
     "Staged",

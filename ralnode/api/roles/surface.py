@@ -55,7 +55,7 @@ class Reading(Protocol):
 
 
 class NodeApi(Protocol):
-    """What a gateway or ui may ask of the node it lives in."""
+    """What a gateway, ui or service may ask of the node it lives in."""
 
     @property
     def tree(self) -> PoolTree:
@@ -142,12 +142,40 @@ class NodeApi(Protocol):
         something else has the name, UnavailableError when a block of it is on no machine that is online."""
         ...
 
-    async def pull(self, places: Sequence[str], cid: bytes, path: str, *, address: str = "") -> Mapping[str, Any]:
+    async def pull(
+        self,
+        places: Sequence[str],
+        cid: bytes,
+        path: str,
+        *,
+        address: str = "",
+        replace: bool = False,
+        size_bytes: int | None = None,
+    ) -> Mapping[str, Any]:
         """Adds the file or folder `cid` under this path, verified; what has come when it fails stays, and the next pull goes on from
         there. `places`: the URL of a trustless gateway, or `kubo+` and that of a Kubo's RPC; or multiaddrs of IPFS nodes, ending in
         /p2p/PEER-ID; or `ipfs`, whoever has it.
         Answers as `add` does. `address`: when somebody else chose the URL, the IP address that was found harmless; no
-        other machine is dialled. Raises RalnodeError."""
+        other machine is dialled. With `replace` it becomes a new version of what has the path. With `size_bytes`,
+        content of another size is refused. Raises RalnodeError."""
+        ...
+
+    async def contents(self, folder: str) -> Mapping[str, Root]:
+        """Map every path below a folder to its CID, which is empty for links and plain folders.
+
+        A folder that came by its CID and is unchanged counts as one path. A folder that does not exist has none."""
+        ...
+
+    async def download(self, url: str, headers: Mapping[str, str], bytes_max: int) -> Document | None:
+        """GET a small document, within the node's limits on time and redirects. None: 304. Raises RalnodeError."""
+        ...
+
+    async def load_state(self, owner: str, prefix: bytes = b"") -> Mapping[bytes, bytes]:
+        """Read what `owner`, a provider's name, has saved on this node under keys that begin with `prefix`."""
+        ...
+
+    async def save_state(self, owner: str, changes: Mapping[bytes, bytes | None]) -> None:
+        """Save small values durably on this node, all or none; None deletes a key. Raises StorageError."""
         ...
 
     def note(self, level: str, text: str) -> None:
@@ -173,6 +201,14 @@ class Content(NamedTuple):
     """The path of the folder that it goes into; empty is the top."""
     keeps_both: bool = False
     """If another file has its name in the end, it gets the first free one of `numbered_paths`. Else it replaces that file."""
+
+
+class Document(NamedTuple):
+    """The body of an HTTP response, with its `ETag` and `Last-Modified` if it had them."""
+
+    data: bytes
+    etag: str
+    modified: str
 
 
 class Metric(NamedTuple):

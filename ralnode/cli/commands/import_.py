@@ -14,9 +14,7 @@ from ralnode.api import LocalError, NotFoundError, UsageError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.context import node_client
-from ralnode.cli.kubo import Kubo
-from ralnode.cli.kuboimport import format_taken, take_over
-from ralnode.cli.output import show
+from ralnode.cli.lazy import load
 from ralnode.cli.placing import Copies, Name, Priority, Replace, To, placed
 from ralnode.cli.progress import Meter, results
 from ralnode.cli.secretargument import taken
@@ -62,10 +60,7 @@ def command(
     if kubo:
         if file is not None or name:
             raise UsageError("--from-kubo takes everything under its own name; leave FILE.car and --name out")
-        report = take_over(ctx, client, Kubo.at(taken(kubo)), params)
-        show(ctx, report, format_taken)
-        if report.failed:
-            raise typer.Exit(1)
+        load("ralnode.cli.plugin_commands", "load_target")("import.from-kubo")(ctx, taken(kubo), params)
         return
     if file is None:
         raise UsageError("which file? ralnode import FILE.car, or --from-kubo http://127.0.0.1:5001")

@@ -1,16 +1,13 @@
-"""`ralnode plan`, `plan simulate`."""
+"""`ralnode plan`."""
 
 from __future__ import annotations
 
 import sys
-from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from ralnode.api import UsageError
-from ralnode.cli.context import global_options
-from ralnode.cli.lazy import load
 from ralnode.cli.render import plan as render
 from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import PlanAnswer, WhyAnswer
@@ -44,63 +41,3 @@ def overview(
     if index < 0:
         raise UsageError("blocks are counted from 0")
     ask_and_show(ctx, WhyAnswer, "plan_why", {"path": path, "index": index}, render.why)
-
-
-@app.command("simulate")
-def simulate(
-    ctx: typer.Context,
-    *,
-    planner: Annotated[
-        list[str] | None, typer.Option("--planner", metavar="NAME", help="A planner to compare.", show_default="all")
-    ] = None,
-    nodes: Annotated[
-        str | None,
-        typer.Option(metavar="SIZES", help="For example 4TB,attic=2TB@cellar,500GB*3.", show_default="this cluster"),
-    ] = None,
-    files: Annotated[
-        str | None,
-        typer.Option(
-            metavar="SIZES",
-            help="For example films=2TB:3,1GB*40 (:3 for 3 copies).",
-            show_default="this cluster's files",
-        ),
-    ] = None,
-    lose: Annotated[
-        str | None, typer.Option(metavar="N|NAMES", help="Lose this many nodes, or the ones named.")
-    ] = None,
-    grow: Annotated[
-        str | None, typer.Option(metavar="N|SIZES", help="Add this many average nodes, or nodes of these sizes.")
-    ] = None,
-    seed: Annotated[int, typer.Option(help="Seed for the random choices.")] = 0,
-    blocks: Annotated[
-        int,
-        typer.Option(
-            min=1, max=100_000_000, help="Simulate at most this many blocks; more are merged into larger ones."
-        ),
-    ] = 100_000,
-    plugins_dir: Annotated[
-        list[Path] | None, typer.Option("--plugins-dir", metavar="FOLDER", help="Also look for planners here.")
-    ] = None,
-    sources: Annotated[str | None, typer.Option(hidden=True, help="The old name of --files.")] = None,
-    rounds: Annotated[int | None, typer.Option(hidden=True, min=1, max=10_000, help="Plans per node, at most.")] = None,
-    out: Annotated[Path | None, typer.Option(hidden=True, help="Also write a .html or .svg file.")] = None,
-) -> None:
-    """Compare planners on this cluster, or on one that you describe.
-
-    Shows for each planner how many copies every block gets, how full each node gets, how much data moves when nodes are lost or
-    added, and the processor time. This is only a simulation: nothing is changed. The same seed gives the same result.
-
-    \b
-    Examples:
-      ralnode plan simulate --nodes 4TB,2TB,500GB --lose 1 --grow 1
-      ralnode plan simulate --planner rendezvous --planner mine --plugins-dir . --nodes 2TB*5 --files 3TB
-      ralnode plan simulate --lose attic      this cluster without attic
-    """
-    if global_options(ctx).node:
-        raise UsageError("a simulation runs on this machine, with the view of the node here; leave --node out")
-    if files and sources:
-        raise UsageError("--sources is the old name of --files; give one of them")
-    asked = load("ralnode.cli.simulating.running", "Asked")(
-        tuple(planner or ()), tuple(plugins_dir or ()), nodes, files or sources, lose, grow, blocks, seed, rounds, out
-    )
-    load("ralnode.cli.simulating.running", "run")(ctx, asked)

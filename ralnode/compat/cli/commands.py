@@ -1,47 +1,19 @@
-"""`ralnode sources list`, `ralnode sources show` and `ralnode leftovers`."""
+"""`ralnode leftovers`."""
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Annotated, Final
 
 import typer
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import format_size
-from ralnode.api.tree_answers import FileAnswer
 from ralnode.cli.context import node_client
-from ralnode.cli.output import grid, plain, show
-from ralnode.cli.render import files
+from ralnode.cli.output import plain, show
 from ralnode.cli.text import count
 
 _HOURS_MIN: Final = 1 / 6
 _HOURS_MAX: Final = 24 * 3650
-
-
-def list_sources(ctx: typer.Context) -> None:
-    """List the files and folders at the top, each with its CID. See also: ralnode ls"""
-    answer = node_client(ctx).command("sources")
-    table = grid("NAME", "SIZE", "COPIES", "HEALTH", "BLOCKS", "CID", right=("SIZE", "COPIES", "BLOCKS"))
-    for each in answer["sources"]:
-        least = next((level for level, blocks in enumerate(each["histogram"][:-1]) if blocks), each["copies"])
-        table.add_row(
-            plain(each["name"] + "/" * each["is_directory"]),
-            format_size(each["size_bytes"]),
-            f"{least} of {each['copies']}" if least < each["copies"] else str(each["copies"]),
-            each["health"],
-            f"{each['leaf_count']:,}",
-            each["root"],
-        )
-    show(ctx, answer, lambda _: table)
-
-
-def show_source(ctx: typer.Context, reference: Annotated[str, typer.Argument(metavar="NAME|CID")]) -> None:
-    """Show a file or folder at the top, and which machines have it. See also: ralnode show"""
-    client = node_client(ctx)
-    answer = client.command("source", {"source": reference})
-    name, root = answer["status"]["name"], answer["status"]["root"]
-    show(ctx, answer, lambda _: files.one(replace(client.ask(FileAnswer, "show", {"path": name}), root=root)))
 
 
 def leftovers(

@@ -17,10 +17,12 @@ from ralnode.node.commands.params import HintParams, RemoveParams
 from ralnode.node.node import Node
 
 
-async def run_with_old_keys(node: Node, command: Callable[[Node, Any], Awaitable[Any]], params: Any) -> Json:
+async def run_with_old_keys(node: Node, name: str, command: Callable[[Node, Any], Awaitable[Any]], params: Any) -> Json:
     """Run a command, and return its answer with the keys of both releases."""
     keys = await _request_keys(node, params)
     answer = await command(node, params)
+    if name == "lists":
+        keys["sources"] = await describe_sources(node, node.status().entries, LISTING_FILES_MAX)
     return {**to_jsonable(answer), **keys, **await _answer_keys(node, answer)}
 
 
@@ -38,9 +40,8 @@ async def _answer_keys(node: Node, answer: Any) -> Json:
             keys = await status_keys(node, answer)
         case answers.NodesAnswer():
             keys = {"nodes": await describe_nodes(node, answer.nodes)}
-        case answers.EntriesAnswer() | answers.ListsAnswer():
-            entries = answer.entries if isinstance(answer, answers.EntriesAnswer) else node.status().entries
-            keys = {"sources": await describe_sources(node, entries, LISTING_FILES_MAX)}
+        case answers.EntriesAnswer():
+            keys = {"sources": await describe_sources(node, answer.entries, LISTING_FILES_MAX)}
         case answers.PlanAnswer():
             keys = {"sources": await _plan_sources(node, answer)}
         case answers.WhyAnswer():

@@ -17,8 +17,8 @@ from typing import Final
 
 from ralnode.api import Block, RalnodeError, Reservation, Root, Source, Storage, StorageFullError, UnavailableError
 from ralnode.api.limits import MIB
+from ralnode.api.measures import wanted_bytes
 from ralnode.api.quantities import format_size
-from ralnode.core.blocktable import wanted_bytes
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
 from ralnode.core.room import lacking_bytes

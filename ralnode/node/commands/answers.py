@@ -8,7 +8,6 @@ from typing import Any
 
 from ralnode.api import EntryStatus, NodeStatus, PlanNode, Source, Usage
 from ralnode.api.tree_answers import ListingLine
-from ralnode.node.lists.model import ListStatus
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,14 +154,6 @@ class VerifyAnswer:
     """When all blocks had been checked last; 0 is never."""
     due_unix_ms: int = 0
     """When the next check begins by itself."""
-
-
-@dataclass(frozen=True, slots=True)
-class ListsAnswer:
-    """The lists of files that a node follows."""
-
-    node: str
-    lists: tuple[ListStatus, ...]
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,9 @@ from dataclasses import asdict
 import numpy as np
 
 from ralnode.api import Liveness, NodeInfo, RefusedError
+from ralnode.api.measures import wanted_bytes
 from ralnode.api.quantities import format_size
-from ralnode.core.blocktable import COPY, wanted_bytes
+from ralnode.core.blocktable import COPY
 from ralnode.core.engine import Engine
 from ralnode.core.room import lacking_bytes
 from ralnode.dag import cid

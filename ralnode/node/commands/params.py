@@ -90,12 +90,6 @@ class ShareParams:
 
 
 @dataclass(frozen=True, slots=True)
-class UnfollowParams:
-    where: str
-    """As it was followed."""
-
-
-@dataclass(frozen=True, slots=True)
 class RotateParams:
     nodes: tuple[str, ...] = ()
     """Who shall have the new secret beside this node: names or peer ids."""

@@ -9,16 +9,17 @@ import json
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import wraps
 from typing import Any, Final
 
-from ralnode.api import NodeId, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
+from ralnode.api import NodeCommand, NodeId, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.compat.node import commands as old
 from ralnode.compat.node.answers import run_with_old_keys
 from ralnode.compat.node.metrics import list_metrics
 from ralnode.compat.node.requests import translate_request
 from ralnode.compat.node.sources import SourceParams, list_sources, show_source
 from ralnode.compat.node.status import SourcesPageParams, page_sources
-from ralnode.node.commands import leaving, lists, names, planning
+from ralnode.node.commands import leaving, names, planning
 from ralnode.node.commands import mutations as changing
 from ralnode.node.commands import queries as showing
 from ralnode.node.commands.jsonable import to_jsonable
@@ -43,16 +44,16 @@ from ralnode.node.commands.params import (
     ShareParams,
     StopParams,
     TokenParams,
-    UnfollowParams,
     VerifyParams,
     WhyParams,
 )
 from ralnode.node.commands.preview import preview
 from ralnode.node.commands.tokens import token
 from ralnode.node.commands.wire import VERSION, decode, decode_answer, encode, error_table
-from ralnode.node.lists.model import Followed
 from ralnode.node.node import Node
+from ralnode.node.process.background import plugin_errors
 from ralnode.node.settings.options import parse_request, suggest
+from ralnode.node.settings.plugins import PluginSet
 
 
 class Origin(StrEnum):
@@ -77,8 +78,8 @@ class Command:
         return {Origin.SOCKET: True, Origin.PEER: self.from_peer, Origin.PAGE: self.from_page}[origin]
 
 
-async def _help(_node: Node, _params: Nothing) -> Mapping[str, Any]:
-    return old.describe_commands(COMMANDS.values())
+async def _help(node: Node, _params: Nothing) -> Mapping[str, Any]:
+    return old.describe_commands(all_commands(node.plugins).values())
 
 
 _TABLE: Final = (
@@ -109,9 +110,6 @@ _TABLE: Final = (
     Command("forget", changing.forget, NodeParams, from_page=True),
     Command("share", changing.share, ShareParams, from_page=True),
     Command("preview", preview, PreviewParams, from_page=True),
-    Command("lists", lists.lists),
-    Command("follow", lists.follow, Followed),
-    Command("unfollow", lists.unfollow, UnfollowParams),
     Command("verify", changing.verify, VerifyParams, from_page=True),
     Command("replace", leaving.replace, NodeParams),
     Command("hint_peer", changing.hint_peer, HintParams),
@@ -135,22 +133,39 @@ _TABLE: Final = (
 COMMANDS: Final[Mapping[str, Command]] = {command.name: command for command in _TABLE}
 
 
+def all_commands(plugins: PluginSet) -> Mapping[str, Command]:
+    """Return the core's commands and those that plugins add, by name."""
+    return {**{name: _of_plugin(command) for name, (_, command) in plugins.node_commands.items()}, **COMMANDS}
+
+
+def _of_plugin(command: NodeCommand) -> Command:
+    @wraps(command.run)
+    async def guarded(node: Node, params: Any) -> Mapping[str, Any]:
+        target = node.services.running(command.service) if command.service else node.api
+        with plugin_errors(f"the plugin's command {command.name!r} failed: "):
+            return {**to_jsonable(await command.run(target, params))}
+
+    return Command(command.name, guarded, command.params, command.from_peer, command.from_page)
+
+
 async def run(
     node: Node, name: str, params: Mapping[str, Any], origin: Origin = Origin.SOCKET, *, old_keys: bool = False
 ) -> Mapping[str, Any]:
     """The answer, ready for JSON. Raises RalnodeError: NotFoundError for an unknown command, UsageError for wrong
     parameters, RefusedError when this origin may not ask. `old_keys` adds the keys that 5bd0c8b answered."""
-    command = COMMANDS.get(name)
+    commands = all_commands(node.plugins)
+    command = commands.get(name)
     if command is None:
-        raise NotFoundError(f"there is no command {name[:80]!r}{suggest(name[:80], COMMANDS)}")
+        hint = f"; {broken}" if (broken := node.plugins.warning()) else suggest(name[:80], commands)
+        raise NotFoundError(f"there is no command {name[:80]!r}{hint}")
     if not command.allows(origin):
         where = "another node of the cluster" if origin is Origin.PEER else "the status page"
         raise RefusedError(f"the command {name!r} is not allowed from {where}; run it on {node.engine.me.name} itself")
     name, params = await translate_request(node, name, _checked(name, params))
-    command = COMMANDS[name]
+    command = commands[name]
     parsed: Any = parse_request(command.params, params, f"command {name!r}")
     if old_keys:
-        return await run_with_old_keys(node, command.run, parsed)
+        return await run_with_old_keys(node, name, command.run, parsed)
     answer: Mapping[str, Any] = to_jsonable(await command.run(node, parsed))
     return answer
 
@@ -176,7 +191,9 @@ async def dispatch(
     target = find_node(node.engine.nodes(), to)
     if target.id == node.engine.me.id:
         return await run(node, name, params, origin, old_keys=old_keys)
-    if origin is Origin.PAGE and name in COMMANDS and not COMMANDS[name].from_page:
+    # Also one that is unknown here: the other node may have its plugin, and would take the page for a peer.
+    known = all_commands(node.plugins).get(name)
+    if origin is Origin.PAGE and not (known and known.from_page):
         return await run(node, name, params, origin)  # refuses, in its own words
     if target.id not in node.engine.live():
         raise UnavailableError(f"{target.name} is offline; the command was not sent. See: ralnode nodes")

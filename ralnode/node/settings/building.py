@@ -16,6 +16,7 @@ from ralnode.api import (
     Planner,
     PluginError,
     RalnodeError,
+    Service,
     Storage,
     Transport,
     Ui,
@@ -35,6 +36,7 @@ _PROTOCOLS: Final[dict[str, type]] = {
     "planner": Planner,
     "gateway": Gateway,
     "ui": Ui,
+    "service": Service,
 }
 
 
@@ -69,7 +71,7 @@ def role_name(offer: Offer) -> str:
 def build_one(offer: Offer, config: Config, context: Context) -> Any:
     """One role object, with its options from the configuration. Raises PluginError, ConfigError."""
     provider = offer.provider
-    options = config.provider_options(offer.role, provider.name, provider.options)
+    options = config.provider_options(offer.role, provider.name, provider.options) if offer.is_loaded else None
     build: Callable[[Context, Any], Any] = provider.build
     if offer.module:
         with _naming(offer):

@@ -6,9 +6,9 @@ A role without a plugin is no error until `Chosen.one` is asked for it.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NoReturn
 
-from ralnode.api import PluginError
+from ralnode.api import Context, PluginError, Provider
 from ralnode.node.settings.config import Config
 from ralnode.node.settings.options import suggest
 from ralnode.node.settings.plugins import Offer, PluginSet
@@ -63,14 +63,14 @@ def _chosen_row(row: tuple[str, Any, str], chosen: Chosen | None) -> tuple[str, 
 
 def check_tables(plugins: PluginSet, config: Config) -> list[str]:
     """A table for a provider that does not exist is a typo. Raises PluginError; only a warning (returned) when
-    `RALNODE_PLUGINS` has left plugins out on purpose."""
+    `RALNODE_PLUGINS` has left plugins out on purpose, or a service's plugin may have been refused."""
     warnings = []
     for role, tables in config.tables.items():
         known = [offer.provider.name for offer in plugins.of_role(role, tables)]
         for name in tables:
             if name not in known:
                 message = f"[{role}.{name}] in {config.path}: there is no {role} {name!r}{suggest(name, known)}"
-                if plugins.only is None:
+                if plugins.only is None and not (role == "service" and plugins.refused):
                     raise PluginError(message)
                 warnings.append(message)
     return warnings
@@ -80,6 +80,8 @@ def _of_role(role: str, plugins: PluginSet, config: Config) -> tuple[Offer, ...]
     names = config.use.names(role)
     offers = plugins.of_role(role, names or ())
     if names is not None:
+        if role == "service" and plugins.refused:  # a refused plugin may be the one; storage does not depend on it
+            offers += [Offer(role, Provider(name, _not_loaded), name, "[use]", is_loaded=False) for name in names]
         return tuple(_named(role, name, offers, config) for name in names)
     preferred = tuple(each for name in DEFAULTS[role] for each in offers if each.provider.name == name)
     if preferred or role not in EXCLUSIVE:
@@ -88,6 +90,10 @@ def _of_role(role: str, plugins: PluginSet, config: Config) -> tuple[Offer, ...]
         listed = ", ".join(f"{each.provider.name!r} ({each.plugin}, {each.origin})" for each in offers)
         raise PluginError(f'several plugins provide a {role}: {listed}. Choose one: [use] {role} = "NAME"')
     return tuple(offers)
+
+
+def _not_loaded(_context: Context, _options: object) -> NoReturn:
+    raise PluginError("no loaded plugin provides it. See `ralnode plugins` for what was refused and why")
 
 
 def _named(role: str, name: str, offers: list[Offer], config: Config) -> Offer:

@@ -89,6 +89,7 @@ class UseOptions:
     discovery: tuple[str, ...] | None = None
     gateway: tuple[str, ...] | None = None
     ui: tuple[str, ...] | None = None
+    service: tuple[str, ...] | None = None
 
     def names(self, role: str) -> tuple[str, ...] | None:
         """What was chosen for a role, one name for an exclusive one; None when nothing was said."""

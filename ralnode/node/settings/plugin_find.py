@@ -1,7 +1,7 @@
 """Finds plugins, the same way in a checkout, in site-packages and in the frozen executable; imports none of them.
 
-(1) the drop-in directories are appended to `sys.path`, so that what is built in wins; (2) entry points of the group
-`ralnode.plugins`, those of distributions put into such a directory by `pip install --target` among them; (3) single files
+(1) the drop-in directories are appended to `sys.path`, so that what is built in wins; (2) entry points of the groups
+`ralnode.plugins` and `ralnode.commands`, those of distributions put into such a directory by `pip install --target` among them; (3) single files
 `ralnode_*.py` in those directories.
 """
 
@@ -17,9 +17,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import ENTRY_POINT_GROUP, PluginError
+from ralnode.cliapi import COMMAND_GROUP
 from ralnode.node.settings.plugin_dirs import SINGLE_FILES, directories, refusal, unsafe
 
 OWN_DISTRIBUTION: Final = "ralnode"
+BUILT_IN: Final = "built in"
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +43,13 @@ class Candidate:
     version: str
     is_builtin: bool
     load: Callable[[], Any]
+    is_command: bool = False
+    """`load` returns a `CommandPlugin`, not a module with hooks."""
+
+    @property
+    def is_standard(self) -> bool:
+        """Whether it is a built-in command or service. Released values of `RALNODE_PLUGINS` have these unnamed."""
+        return self.is_builtin and (self.is_command or self.name.startswith("service_"))
 
     def is_called(self, word: str) -> bool:
         """Whether `RALNODE_PLUGINS` means this plugin: by its name, its module, or the module without `ralnode_`."""
@@ -56,7 +65,7 @@ class Where:
     """From `--plugins-dir`."""
 
     def only(self) -> tuple[str, ...] | None:
-        """Exactly the plugins to load, or None for all that are found."""
+        """The plugins to load beside the standard ones, or None for all that are found."""
         given = self.environ.get("RALNODE_PLUGINS")
         return None if given is None else tuple(word.strip() for word in given.split(",") if word.strip())
 
@@ -92,7 +101,12 @@ def _append_to_path(safe: Sequence[Path]) -> None:
 
 
 def _from_entry_points(safe: Sequence[Path]) -> list[Candidate]:
-    found = [_of_entry_point(point, safe) for point in importlib.metadata.entry_points(group=ENTRY_POINT_GROUP)]
+    points = importlib.metadata.entry_points()
+    found = [
+        _of_entry_point(point, safe)
+        for group in (ENTRY_POINT_GROUP, COMMAND_GROUP)
+        for point in points.select(group=group)
+    ]
     return sorted(found, key=lambda each: (not each.is_builtin, each.name, each.origin))
 
 
@@ -102,8 +116,8 @@ def _of_entry_point(point: importlib.metadata.EntryPoint, safe: Sequence[Path]) 
     version = distribution.version if distribution else ""
     folder = Path(str(distribution.locate_file(""))) if distribution else None
     is_builtin = name == OWN_DISTRIBUTION and folder not in safe
-    origin = "built in" if is_builtin else f"{name} in {folder}"
-    return Candidate(point.name, point.module, origin, version, is_builtin, point.load)
+    origin = BUILT_IN if is_builtin else f"{name} in {folder}"
+    return Candidate(point.name, point.module, origin, version, is_builtin, point.load, point.group == COMMAND_GROUP)
 
 
 def _single_files(directory: Path, modules: set[str], refused: list[Refused]) -> list[Candidate]:

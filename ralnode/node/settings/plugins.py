@@ -14,10 +14,11 @@ from typing import Any, Final
 
 import pluggy
 
-from ralnode.api import PluginError, Provider, hooks
+from ralnode.api import NodeCommand, PluginError, Provider, hooks
+from ralnode.cliapi import CommandPlugin
 from ralnode.compat.api import rarest
 from ralnode.node.settings.options import suggest
-from ralnode.node.settings.plugin_find import Candidate, Refused, Where, find
+from ralnode.node.settings.plugin_find import BUILT_IN, Candidate, Refused, Where, find
 from ralnode.node.settings.roles import ROLES
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,63}")
@@ -34,6 +35,8 @@ class Offer:
     origin: str
     module: str = ""
     """Of a plugin that is not built in."""
+    is_loaded: bool = True
+    """False for the placeholder of a chosen service whose plugin was refused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +70,8 @@ class PluginSet:
         """Named in `RALNODE_PLUGINS` but not found (or refused)."""
         self.only: tuple[str, ...] | None = None
         self.plugins: list[Candidate] = []
+        self.cli_commands: dict[str, tuple[Candidate, CommandPlugin]] = {}
+        self.node_commands: dict[str, tuple[Candidate, NodeCommand]] = {}
         self._manager = pluggy.PluginManager(hooks.PROJECT)
         self._manager.add_hookspecs(hooks)
 
@@ -91,7 +96,20 @@ class PluginSet:
                     each.provider.summary for each in mine if each.role == role and each.provider.summary
                 )
                 rows.append(Loaded(plugin.name, plugin.origin, plugin.version, role, names, used, summary))
+        for name, (plugin, command) in self.cli_commands.items():
+            rows.append(Loaded(name, plugin.origin, plugin.version, "command", (name,), True, command.summary))
         return rows
+
+    def warning(self) -> str:
+        """Name the built-in plugins that could not be loaded, for the status."""
+        broken = (each for each in self.refused if each.origin == BUILT_IN)
+        return "; ".join(f"the plugin {each.name} was refused: {each.reason}" for each in broken)
+
+    def reserve_node_commands(self, names: Collection[str]) -> None:
+        """Refuse the node commands that have one of the core's `names`."""
+        for name in sorted(self.node_commands.keys() & names):
+            plugin, _ = self.node_commands.pop(name)
+            self.refused.append(Refused(plugin.name, plugin.origin, _name_taken("node command", name)))
 
     def report(self, active: frozenset[tuple[str, str]]) -> PluginsAnswer:
         """`active`: see `rows`."""
@@ -112,15 +130,42 @@ class PluginSet:
         """Imports one plugin and collects its hooks; nothing of it stays when anything is wrong with it."""
         try:
             module = _import(candidate)
+            if candidate.is_command:
+                self._add_cli_command(candidate, module)
+                return
             self._register(candidate, module)
             offers = list(self._collect(candidate))
             self._check_new(offers)
+            self.node_commands |= self._collect_node_commands(candidate)
         except _RefusedError as error:
             self._forget(candidate)
             self.refused.append(Refused(candidate.name, candidate.origin, str(error)))
             return
         self.offers += offers
         self.plugins.append(candidate)
+
+    def _add_cli_command(self, candidate: Candidate, command: object) -> None:
+        if not isinstance(command, CommandPlugin):
+            raise _RefusedError(f"its entry point is {_article(command)}, not a CommandPlugin")
+        if candidate.name in self.cli_commands:
+            raise _RefusedError(_name_taken("command", candidate.name))
+        self.cli_commands[candidate.name] = candidate, command
+
+    def _collect_node_commands(self, candidate: Candidate) -> dict[str, tuple[Candidate, NodeCommand]]:
+        found = {}
+        for implementation in self._manager.hook.provide_node_commands.get_hookimpls():
+            if implementation.plugin_name != candidate.name:
+                continue
+            commands = _call(implementation, {}) or ()
+            if not isinstance(commands, (list, tuple)) or not all(map(_is_node_command, commands)):
+                raise _RefusedError(
+                    "provide_node_commands() must return a list of NodeCommand(name in small letters, function, dataclass)"
+                )
+            for command in commands:
+                if command.name in found or command.name in self.node_commands:
+                    raise _RefusedError(_name_taken("node command", command.name))
+                found[command.name] = candidate, command
+        return found
 
     def _register(self, candidate: Candidate, module: Any) -> None:
         if self._manager.has_plugin(candidate.name):
@@ -175,8 +220,7 @@ class _RefusedError(Exception):
 
 
 def load(where: Where, *, builtin: bool = True) -> PluginSet:
-    """Finds and loads plugins. Raises nothing for a bad plugin. `builtin` False leaves out our own (they add no words to
-    the command line, and importing them costs time)."""
+    """Finds and loads plugins. Raises nothing for a bad plugin. `builtin` False leaves out our own, to save time."""
     candidates, refused = find(where)
     found = PluginSet()
     found.refused += refused
@@ -187,9 +231,12 @@ def load(where: Where, *, builtin: bool = True) -> PluginSet:
         )
     for candidate in candidates:
         wanted = found.only is None or any(map(candidate.is_called, found.only))
+        wanted = wanted or (candidate.is_standard and bool(found.only))
         if wanted and (builtin or not candidate.is_builtin):
             found.add(candidate)
-    found.missing = tuple(word for word in found.only or () if not any(each.is_called(word) for each in found.plugins))
+    present = [*found.plugins, *(each for each in candidates if each.is_standard)]
+    present += [plugin for plugin, _ in found.cli_commands.values()]
+    found.missing = tuple(word for word in found.only or () if not any(each.is_called(word) for each in present))
     known = [each.name for each in candidates]
     for word in found.missing:
         if not any(each.is_called(word) for each in candidates):
@@ -236,6 +283,20 @@ def _check_provider(hook: str, provider: Any) -> None:
     for each in dataclasses.fields(options):
         if each.default is dataclasses.MISSING and each.default_factory is dataclasses.MISSING:
             raise _RefusedError(f"{hook}(): the option {each.name!r} of {options.__name__} has no default")
+
+
+def _is_node_command(command: object) -> bool:
+    return (
+        isinstance(command, NodeCommand)
+        and isinstance(command.name, str)
+        and _NAME.fullmatch(command.name) is not None
+        and callable(command.run)
+        and dataclasses.is_dataclass(command.params)
+    )
+
+
+def _name_taken(kind: str, name: str) -> str:
+    return f"there is a {kind} {name!r} already; give it another name"
 
 
 def _has_spec(caller: Any) -> bool:

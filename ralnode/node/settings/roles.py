@@ -6,7 +6,7 @@ from typing import Final
 EXCLUSIVE: Final = ("storage", "transport", "gossip", "planner")
 """A node has exactly one of each."""
 
-LISTED: Final = ("discovery", "gateway", "ui")
+LISTED: Final = ("discovery", "gateway", "ui", "service")
 """Any number run beside each other."""
 
 ROLES: Final = EXCLUSIVE + LISTED
@@ -19,6 +19,7 @@ DEFAULTS: Final[Mapping[str, tuple[str, ...]]] = {
     "discovery": ("static", "mdns"),
     "gateway": ("ipfs", "libp2p", "s3", "webdav"),
     "ui": ("web",),
+    "service": ("lists",),
 }
 """Preferences, not names the node depends on: each applies only when a plugin provides it."""
 

@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 
 from ralnode.api import Instant, Liveness, RalnodeError, Root
-from ralnode.core.blocktable import wanted_bytes
+from ralnode.api.measures import wanted_bytes
 from ralnode.core.engine import Engine
 from ralnode.core.room import storable_bytes
 from ralnode.names import retention

@@ -64,7 +64,6 @@ from ralnode.node.commands.registry import answer
 from ralnode.node.control.app import control_app
 from ralnode.node.control.fd_receiver import FdReceiver
 from ralnode.node.control.server import serve_control
-from ralnode.node.lists.lists import Lists
 from ralnode.node.namespace.folders import Folders
 from ralnode.node.node import Node
 from ralnode.node.settings.building import Named
@@ -356,7 +355,6 @@ class ControlNode:
         self.config = Config(NodeOptions(name=name, group="lab", copies=2), UseOptions())
         self.data = SimpleNamespace(path=Path("/nowhere"))
         self.puller = Puller(self.storage, self.dag, [])
-        self.lists = Lists(self.data.path, self, 2, lambda: self.now.unix_ms)
         self.api = FakeControl(self)
         self.page = FakePage()
         self.pages = [Named("ui fake", self.page)]

@@ -20,7 +20,7 @@ from functools import lru_cache
 from typing import Final
 
 from ralnode import __version__
-from ralnode.api import BadBlockError, NotFoundError, PeerError, RefusedError, UnavailableError
+from ralnode.api import BadBlockError, Document, NotFoundError, PeerError, RefusedError, UnavailableError
 from ralnode.api.credentials import DENIED, access_denied
 from ralnode.api.httpaddress import GatewayAddress
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB
@@ -291,13 +291,6 @@ def _check_rpc(response: http.client.HTTPResponse, address: GatewayAddress) -> N
 def _check_document(response: http.client.HTTPResponse, address: GatewayAddress) -> None:
     if response.status not in (200, 304):
         raise UnavailableError(f"{address} answers with status {response.status}")
-
-
-@dataclass(frozen=True, slots=True)
-class Document:
-    data: bytes
-    etag: str
-    modified: str
 
 
 @dataclass(frozen=True, slots=True)

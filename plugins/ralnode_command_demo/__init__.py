@@ -1,0 +1,10 @@
+"""`ralnode demo`: a pool of real nodes in a temporary folder."""
+
+from ralnode.cliapi import NODE, CommandPlugin
+
+COMMAND = CommandPlugin(
+    "Run a test cluster here, kill a node, add one, drain one, and show that nothing is lost.",
+    "ralnode_command_demo.command:command",
+    NODE,
+    before="version",
+)

@@ -1,0 +1,89 @@
+"""`ralnode demo`."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import sys
+import threading
+from pathlib import Path
+from types import FrameType
+from typing import Annotated, Final
+
+import typer
+from rich.console import Console
+from rich.live import Live
+from rich.text import Text
+
+from ralnode.api import RalnodeError, UsageError
+from ralnode.api.quantities import format_size, parse_size
+from ralnode.cliapi.terminal import count, global_options, show_json
+from ralnode_command_demo.processes import DemoCluster
+from ralnode_command_demo.story import Outcome, Story
+
+NODES_MIN, NODES_MAX = 3, 20
+"""Two nodes must be left for two copies; twenty processes are as many as a small machine bears."""
+
+_ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+
+def command(
+    ctx: typer.Context,
+    nodes: Annotated[int, typer.Option(min=NODES_MIN, max=NODES_MAX, help="How many nodes to start.")] = 6,
+    data_size: Annotated[
+        str, typer.Option("--size", metavar="SIZE", help="How much test data to generate; without a unit, MB.")
+    ] = "300MB",
+    keep: Annotated[bool, typer.Option("--keep", help="Keep it running until Ctrl-C.")] = False,
+    folder: Annotated[Path | None, typer.Option(metavar="FOLDER", help="Where to create the temporary folder.")] = None,
+) -> None:
+    """Run a test cluster here, kill a node, add one, drain one, and show that nothing is lost.
+
+    Starts real nodes on this machine, each with its own data folder and capacity. Everything is kept in a temporary folder,
+    which is deleted at the end.
+
+    \b
+    Examples:
+      ralnode demo
+      ralnode demo --nodes 3 --size 50MB
+      ralnode demo --keep            keeps running, so that you can look at the status page
+    """
+    try:
+        size_bytes = parse_size(f"{data_size}MB" if data_size.replace(".", "", 1).isdecimal() else data_size)
+    except ValueError as error:
+        raise UsageError(f"--size: {error}") from error
+    for each in _ENDING:
+        signal.signal(each, _interrupt)
+    with DemoCluster(folder) as cluster:
+        console = Console(highlight=False, stderr=global_options(ctx).json, soft_wrap=not sys.stdout.isatty())
+        with Live(console=console, auto_refresh=False, transient=not console.is_terminal) as live:
+            try:
+                outcome = Story(cluster, live).tell(nodes, size_bytes)
+            except RalnodeError as error:
+                if not cluster.nodes:
+                    raise
+                console.print(Text(str(error), "bold red"))  # with the nodes' last words, which are more than a line
+                raise type(error)("the demo failed; see above") from error
+        if global_options(ctx).json:
+            show_json(outcome)
+        else:
+            typer.secho(verdict(outcome), fg="green", bold=True)
+        if keep:
+            typer.echo(f"The cluster keeps running until Ctrl-C. Status page: {outcome.page}", err=True)
+            with contextlib.suppress(KeyboardInterrupt):
+                threading.Event().wait()
+
+
+def verdict(outcome: Outcome) -> str:
+    """The one line that says it."""
+    return (
+        f"Nothing was lost: {count(outcome.files, 'file')} ({format_size(outcome.size_bytes)}) came back identical to the last byte "
+        f"each time, while {outcome.killed} was killed, {outcome.joined} joined and {outcome.drained} was drained; the copies that "
+        f"{outcome.killed} had were made again in {outcome.repair_seconds:.1f} s. {outcome.deleted} was deleted and brought back."
+    )
+
+
+def _interrupt(_number: int, _frame: FrameType | None) -> None:
+    """Once: a second one in the middle of the first one's cleaning up would leave processes behind."""
+    for each in _ENDING:
+        signal.signal(each, signal.SIG_IGN)
+    raise KeyboardInterrupt

@@ -1,0 +1,232 @@
+"""The course of the demo, and the proof: every step ends by what was really seen on all nodes, or the demo fails."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from rich.console import Group
+from rich.live import Live
+from rich.text import Text
+
+from ralnode.api import ClusterStatus, Health, Liveness, RalnodeError, UnavailableError
+from ralnode.api.quantities import format_size
+from ralnode.cliapi.content import verify_copy
+from ralnode.cliapi.node import render_status
+from ralnode.cliapi.terminal import clean, count
+from ralnode_command_demo.files import BACKUP, FILM, make_files
+from ralnode_command_demo.processes import COPIES, DemoCluster, DemoNode, capacities
+
+LOOK_SECONDS: Final = 0.4
+LINE_SECONDS: Final = 2.0
+"""Between two lines of progress where there is no terminal."""
+
+NOTICE_SECONDS_MAX: Final = 60.0
+"""To start, and to notice a death: 6 s with 6 nodes; a slow machine gets more."""
+
+SPREAD_SECONDS_MAX: Final = 120.0
+SPREAD_BYTES_PER_SECOND_MIN: Final = 2_000_000
+"""Besides: a Raspberry Pi hashing, encrypting and syncing for six nodes at once."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What was proved. The demo returns one only if all of it was seen."""
+
+    nodes: int
+    files: int
+    size_bytes: int
+    killed: str
+    repair_seconds: float
+    repaired_bytes: int
+    compared_bytes: int
+    deleted: str
+    """Deleted on one node, and brought back on another."""
+    joined: str
+    joined_bytes: int
+    """What it has taken over from the others."""
+    drained: str
+    drained_bytes: int
+    """What the others have taken over from it."""
+    page: str
+
+
+class Story:
+    """Shown live on a terminal, as lines elsewhere."""
+
+    def __init__(self, cluster: DemoCluster, live: Live) -> None:
+        self._cluster = cluster
+        self._live = live
+        self._line, self._line_at = "", 0.0
+
+    def tell(self, node_count: int, size_bytes: int) -> Outcome:
+        """Raises RalnodeError when something was not seen in its time, DifferenceError when bytes differ."""
+        cluster = self._cluster
+        cluster.check_room(size_bytes)
+        data_bytes = make_files(cluster.files, size_bytes)
+        entries = sorted(path.name for path in cluster.files.iterdir())
+        file_count = sum(each.is_file() for each in cluster.files.rglob("*"))
+        self._say(f"▸ {count(file_count, 'file')}, {format_size(data_bytes)}, in {cluster.files}")
+
+        cluster.start(capacities(node_count, data_bytes))
+        seconds, seen = self._until(lambda _: True, NOTICE_SECONDS_MAX, "start and find each other")
+        page = next(node.page_url for node in seen[0].nodes if node.is_me)
+        self._say(f"▸ {node_count} nodes found each other after {seconds:.1f} s. Status page: {page}", "bold")
+
+        def is_whole(seen: Sequence[ClusterStatus]) -> bool:
+            """All know all files, have the same plan, and see all blocks with their copies."""
+            return len({status.plan_digest for status in seen}) == 1 and all(
+                status.plan_digest
+                and len(status.entries) == len(entries)
+                and status.health in (Health.HEALTHY, Health.FULL)
+                for status in seen
+            )
+
+        film_bytes = (cluster.files / FILM).stat().st_size
+        cluster.seed()
+        self._say(f"▸ {cluster.seeder.name} has the files; the other nodes copy them")
+        if film_bytes > max(node.capacity_bytes for node in cluster.nodes):
+            self._say(
+                f"▸ {FILM} ({format_size(film_bytes)}) is larger than the disk of any node, and goes in through the smallest "
+                f"({format_size(cluster.seeder.capacity_bytes)})"
+            )
+        patience = SPREAD_SECONDS_MAX + data_bytes * COPIES / SPREAD_BYTES_PER_SECOND_MIN
+        seconds, seen = self._until(is_whole, patience, "spread every block to its copies")
+        self._say(f"▸ every file is on {COPIES} nodes after {seconds:.1f} s", "bold")
+        compared = self._compare(entries)
+        deleted = self._delete_and_bring_back(BACKUP)
+        _, seen = self._until(is_whole, patience, f"have {deleted} again")
+
+        stored = {node.name: node.copy_bytes for status in seen for node in status.nodes if node.is_me}
+        victim = max(cluster.nodes[1:], key=lambda node: stored[node.name])
+        victim.kill()
+        self._say(f"▸ killed {victim.name} (SIGKILL), with {format_size(stored[victim.name])} of copies", "bold red")
+        noticed, seen = self._until(
+            lambda seen: all(status.health is Health.REPAIRING for status in seen), NOTICE_SECONDS_MAX, f"notice that {victim.name} is gone"
+        )  # fmt: skip
+        lacking = stored[victim.name]
+        self._say(f"▸ noticed after {noticed:.1f} s: {format_size(lacking)} have too few copies; making them again")
+        repaired, _ = self._until(is_whole, patience, "make the lost copies again")
+        self._say(f"▸ every block has {COPIES} copies again after {noticed + repaired:.1f} s", "bold")
+        compared += self._compare(entries)
+
+        (new,) = cluster.join([victim.capacity_bytes])
+        seconds, seen = self._until(
+            lambda seen: is_whole(seen) and _copy_bytes(seen, new) > 0 and not _moves(seen), patience, f"share with {new.name}"
+        )  # fmt: skip
+        joined_bytes = _copy_bytes(seen, new)
+        self._say(
+            f"▸ {new.name} joined and took over {format_size(joined_bytes)} from the others in {seconds:.1f} s", "bold"
+        )
+
+        leaver = cluster.running[1]
+        drained_bytes = _copy_bytes(seen, leaver)
+        leaver.client.command("drain", {"draining": True})
+        seconds, _ = self._until(
+            lambda _: leaver.client.command("drain")["is_done"], patience, f"take over everything from {leaver.name}"
+        )  # fmt: skip
+        leaver.retire()
+        self._say(
+            f"▸ drained {leaver.name}: the others took over {format_size(drained_bytes)} in {seconds:.1f} s, and it was "
+            "switched off for good", "bold",
+        )  # fmt: skip
+        self._until(is_whole, patience, "have everything without it")
+        compared += self._compare(entries)
+        return Outcome(
+            node_count, file_count, data_bytes, victim.name, repaired, lacking, compared, deleted, new.name, joined_bytes,
+            leaver.name, drained_bytes, page,
+        )  # fmt: skip
+
+    def _delete_and_bring_back(self, name: str) -> str:
+        """Each on another node, and neither is the one with the original."""
+        deleter, rescuer = self._cluster.running[1:3]
+        deleter.client.command("rm", {"path": name})
+        self._until(
+            lambda seen: all(name not in _names(status) for status in seen), NOTICE_SECONDS_MAX, f"remove {name}"
+        )
+        rescuer.client.command("undelete", {"path": name})
+        self._until(
+            lambda seen: all(name in _names(status) for status in seen), NOTICE_SECONDS_MAX, f"see {name} again"
+        )
+        size_bytes = verify_copy(rescuer.client, name, self._cluster.seeded / name)
+        self._say(
+            f"▸ deleted {name} on {deleter.name}: gone on all nodes; brought it back on {rescuer.name}: {format_size(size_bytes)} "
+            "identical", "bold",
+        )  # fmt: skip
+        return name
+
+    def _compare(self, entries: Sequence[str]) -> int:
+        """Every file and folder through a node that did not seed it, each of those in turn."""
+        readers = self._cluster.running[1:]
+        compared = 0
+        for place, name in enumerate(entries):
+            compared += verify_copy(readers[place % len(readers)].client, name, self._cluster.seeded / name)
+        through = ", ".join(node.name for node in readers)
+        self._say(
+            f"▸ read all of it through {through} and compared every byte: {format_size(compared)} identical", "green"
+        )
+        return compared
+
+    def _until(
+        self, reached: Callable[[Sequence[ClusterStatus]], bool], seconds_max: float, what: str
+    ) -> tuple[float, Sequence[ClusterStatus]]:
+        """(seconds it took, what the nodes said then): all answer, know who lives, and `reached` is true. Raises when a node
+        ends by itself, or time is up."""
+        began, running = time.monotonic(), self._cluster.running
+        names = {node.name for node in running}
+        while True:
+            seen = [status for status in map(_status, running) if status is not None]
+            self._show(seen)
+            passed = time.monotonic() - began
+            if len(seen) == len(running) and all(_live(status) == names for status in seen) and reached(seen):
+                return passed, seen
+            for node in running:
+                if not node.is_running:
+                    raise RalnodeError(f"node {node.name} stopped by itself; the end of its log:\n{node.last_words()}")
+            if passed > seconds_max:
+                words = "\n".join(node.last_words(3) for node in running)
+                raise UnavailableError(
+                    f"the nodes did not {what} within {seconds_max:.0f} s. The end of their logs:\n{words}"
+                )
+            time.sleep(LOOK_SECONDS)
+
+    def _say(self, text: str, style: str = "") -> None:
+        """A line that stays."""
+        self._live.console.print(Text(text, style=style))
+
+    def _show(self, seen: Sequence[ClusterStatus]) -> None:
+        if not seen:
+            return
+        if self._live.console.is_terminal:
+            view = Group(Text(), render_status(seen[0]))
+            self._live.update(view, refresh=True)
+        elif seen[0].sentence != self._line and time.monotonic() - self._line_at >= LINE_SECONDS:
+            self._line, self._line_at = seen[0].sentence, time.monotonic()
+            self._say(f"  {clean(self._line)}")
+
+
+def _status(node: DemoNode) -> ClusterStatus | None:
+    try:
+        return node.client.ask(ClusterStatus, "status")
+    except RalnodeError:
+        return None
+
+
+def _names(status: ClusterStatus) -> set[str]:
+    return {entry.name for entry in status.entries}
+
+
+def _copy_bytes(seen: Sequence[ClusterStatus], of: DemoNode) -> int:
+    return next((node.copy_bytes for status in seen for node in status.nodes if node.is_me and node.name == of.name), 0)
+
+
+def _moves(seen: Sequence[ClusterStatus]) -> bool:
+    """Whether copies are on their way."""
+    return any(node.missing_bytes for status in seen for node in status.nodes if node.is_me)
+
+
+def _live(status: ClusterStatus) -> set[str]:
+    """Whom it believes alive, itself among them."""
+    return {node.name for node in status.nodes if node.liveness in (Liveness.ALIVE, Liveness.SUSPECT)}

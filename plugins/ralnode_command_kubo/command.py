@@ -1,0 +1,118 @@
+"""`ralnode import --from-kubo`: everything that a Kubo has, file by file, and what could not be taken."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import typer
+from rich.text import Text
+
+from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableError
+from ralnode.cliapi.content import AddedAnswer, Imported, Job, Pulls
+from ralnode.cliapi.node import NodeClient, node_client
+from ralnode.cliapi.terminal import Meter, clean, count, show
+from ralnode_command_kubo.rpc import Item, Kubo
+
+FOLDER: Final = "from-kubo"
+_SHOWN_MAX: Final = 50
+_TEXT_MAX: Final = 400
+"""Of a name or reason: a Kubo may have names of any length."""
+
+
+@dataclass(frozen=True, slots=True)
+class KuboReport:
+    folder: str
+    items: tuple[Imported, ...]
+    keys: tuple[str, ...]
+    """Names of IPNS keys, which stay in Kubo."""
+
+    @property
+    def failed(self) -> list[Imported]:
+        return [item for item in self.items if item.state == "failed"]
+
+
+def import_from_kubo(ctx: typer.Context, url: str, params: Mapping[str, Any]) -> None:
+    """Import all files and pins of the Kubo at `url` and print the report. `params`: the other options of `import`."""
+    report = take_over(ctx, node_client(ctx), Kubo.at(url), params)
+    show(ctx, report, format_taken)
+    if report.failed:
+        raise typer.Exit(1)
+
+
+def take_over(ctx: typer.Context, client: NodeClient, kubo: Kubo, params: Mapping[str, Any]) -> KuboReport:
+    """Folders of which Kubo lacks blocks are taken in parts. Raises RalnodeError when nothing could be listed."""
+    folder, taken = str(params.get("to") or FOLDER), list[Imported]()
+    with Meter(ctx, f"looking at {kubo.url}", None) as meter:
+        pulls = Pulls(client, [kubo.place], meter, "from Kubo")
+        items = dict[int, Item]()
+
+        def add(item: Item) -> None:
+            into, _, name = f"{folder}/{item.name}".rpartition("/")
+            job = Job(item.cid, {**params, "to": into, "name": name}, item.size_bytes)
+            items[id(job)] = item
+            pulls.add(job)
+
+        for item in kubo.items():
+            if item.problem:
+                taken.append(_failed(folder, item, item.problem))
+            else:
+                add(item)
+        for job, outcome in pulls.run():
+            item = items[id(job)]
+            if isinstance(outcome, AddedAnswer):
+                is_new = outcome.new_count or outcome.changed_count
+                taken.append(Imported(outcome.path, item.cid, "added" if is_new else "already there"))
+            elif isinstance(outcome, NotFoundError) and (parts := _parts(kubo, item)):
+                for part in parts:
+                    add(part)
+            else:
+                taken.append(_failed(folder, item, _reason(item, outcome)))
+        return KuboReport(folder, tuple(sorted(taken, key=lambda each: each.name)), tuple(kubo.key_names()))
+
+
+def _failed(folder: str, item: Item, reason: str) -> Imported:
+    return Imported(_short(f"{folder}/{item.name}"), item.cid, "failed", _short(reason))
+
+
+def _short(text: str) -> str:
+    return text if len(text) <= _TEXT_MAX else f"{text[:_TEXT_MAX]}…"
+
+
+def _parts(kubo: Kubo, item: Item) -> list[Item]:
+    """None of a file, or if Kubo cannot list the folder either."""
+    try:
+        return [] if item.is_direct else [replace(e, name=f"{item.name}/{e.name}") for e in kubo.entries(item.cid)]
+    except (RefusedError, UnavailableError):
+        return []
+
+
+def _reason(item: Item, error: RalnodeError) -> str:
+    if item.is_direct and isinstance(error, NotFoundError):
+        return "only its first block is pinned there (a direct pin)"
+    return str(error)
+
+
+def format_taken(report: KuboReport) -> Text:
+    added = sum(item.state == "added" for item in report.items)
+    same = sum(item.state == "already there" for item in report.items)
+    lines = [f"added {_files(added)} to {clean(report.folder)}" + (f", {same:,} were there already" if same else "")]
+    if report.failed:
+        lines.append(f"not taken: {_files(len(report.failed))}")
+        lines += [f"  {clean(item.name)}: {clean(item.reason)}" for item in report.failed[:_SHOWN_MAX]]
+        lines += [f"  and {len(report.failed) - _SHOWN_MAX:,} more; --json lists all"] * (
+            len(report.failed) > _SHOWN_MAX
+        )
+    if report.keys:
+        lines.append(
+            f"not taken: {count(len(report.keys), 'IPNS key')} ({clean(', '.join(report.keys))}); `ipfs key export` saves them"
+        )
+    lines.append(
+        "Kubo still has everything. Before you remove it there, wait until `ralnode status` says that all is stored"
+    )
+    return Text("\n".join(lines))
+
+
+def _files(number: int) -> str:
+    return count(number, "file or folder", "files and folders")

@@ -1,0 +1,10 @@
+"""`ralnode mount`: the WebDAV gateway as a local folder, through rclone."""
+
+from ralnode.cliapi import FILES, CommandPlugin
+
+COMMAND = CommandPlugin(
+    "Show the pool as a folder of this machine, for any program.",
+    "ralnode_command_mount.command:command",
+    FILES,
+    before="export",
+)

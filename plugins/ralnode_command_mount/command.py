@@ -1,0 +1,155 @@
+"""`ralnode mount`."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import signal
+import socket
+import time
+from pathlib import Path
+from types import FrameType
+from typing import Annotated, Final
+
+import typer
+
+from ralnode.api import LocalError, RalnodeError, UnavailableError
+from ralnode.cliapi.node import NodeClient, node_client
+from ralnode.cliapi.process import notify_ready, program
+from ralnode.cliapi.terminal import clean, count
+from ralnode_command_mount.rclone import PoolMount
+
+_LOOK_SECONDS: Final = 0.2
+_UNIT: Final = """\
+[Unit]
+Description=The ralnode pool at {folder}
+After=ralnode.service
+Wants=ralnode.service
+
+[Service]
+Type=notify
+ExecStart={command}
+Restart=on-failure
+RestartSec=10s
+# Files that the pool does not have yet are stored first. What is left then follows after the next start.
+TimeoutStopSec=5min
+KillMode=mixed
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+def command(
+    ctx: typer.Context,
+    target: Annotated[Path, typer.Argument(metavar="FOLDER", help="An empty folder, or one to be made.")],
+    folder: Annotated[str, typer.Option(metavar="NAME", help="Show only this folder of the pool.")] = "",
+    read_only: Annotated[bool, typer.Option("--read-only", help="Nothing can be changed there.")] = False,
+    unit: Annotated[bool, typer.Option("--unit", help="Print a systemd unit that does this at every start.")] = False,
+) -> None:
+    """Show the pool as a folder of this machine, for any program.
+
+    Runs until Ctrl-C. Needs rclone and fuse3. Only you can use the folder; if root mounts it, all users can read it.
+    Written files pass through ~/.cache/ralnode, which keeps up to 1 GiB of those that the pool already has.
+
+    \b
+    Examples:
+      ralnode mount ~/pool
+      sudo ralnode mount /mnt/photos --folder photos --read-only
+      ralnode mount /mnt/pool --unit | sudo tee /etc/systemd/system/ralnode-mount.service
+    """
+    target = target.absolute()
+    if unit:
+        words = [
+            "mount",
+            str(target),
+            *(["--folder", folder] if folder else []),
+            *(["--read-only"] if read_only else []),
+        ]
+        typer.echo(_UNIT.format(folder=target, command=" ".join(map(_quoted, [*program(), *words]))), nl=False)
+        return
+    for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(each, _interrupt)
+    mount = PoolMount(target, os.environ, folder, is_read_only=read_only)
+    mount.prepare()
+    client, key = node_client(ctx), _key_name(target)
+    try:
+        fields = _new_key(client, key, folder, "read" if read_only else "write")
+        mount.start(fields["Address"], fields["User name"], fields["Password"])
+        notify_ready()
+        typer.echo(f"The pool is at {target}. Press Ctrl-C to unmount it.", err=True)
+        _run(mount)
+    except KeyboardInterrupt:
+        pass
+    finally:
+        mount.stop()
+        _remove_key(client, key)
+    if unsaved := mount.unsaved():
+        raise LocalError(
+            f"the pool does not have {count(len(unsaved), 'file')} yet, such as {clean(unsaved[0])}. They are in {mount.files}. "
+            "Run the same command again to store them"
+        )
+
+
+def _run(mount: PoolMount) -> None:
+    """Until somebody ends it; then until the pool has all files that it takes, or somebody ends that, too."""
+    failed: set[str] = set()
+
+    def look() -> None:
+        time.sleep(_LOOK_SECONDS)
+        for name, reason in mount.new_failures().items():
+            if name not in failed:
+                failed.add(name)
+                typer.echo(clean(f"{name} is not in the pool yet: {reason}"), err=True)
+
+    try:
+        while mount.is_running:
+            look()
+            if failed:
+                failed.intersection_update(mount.unsaved())
+    except KeyboardInterrupt:
+        look()  # until rclone has noted what was closed just now
+        if waiting := set(mount.unsaved()) - failed:
+            typer.echo(
+                f"Storing {count(len(waiting), 'file')} first. Press Ctrl-C again to do that next time.", err=True
+            )
+        while mount.is_running and set(mount.unsaved()) - failed:
+            look()
+        return
+    raise LocalError("rclone has ended by itself, and the pool is not mounted any more. Run the same command again")
+
+
+def _new_key(client: NodeClient, name: str, folder: str, scope: str) -> dict[str, str]:
+    """What signs in to the drive; the key that was left when the last mount was killed is replaced. Raises RalnodeError."""
+    if any(token["name"] == name for token in client.command("token")["tokens"]):
+        client.command("token", {"action": "remove", "name": name})
+    params = {"action": "add", "name": name, "scopes": [scope], "folder": folder}
+    for each in client.command("token", params)["sign_in"]:
+        if "Password" in each["fields"]:
+            return dict(each["fields"])
+    raise UnavailableError('this node has no WebDAV: add "webdav" to [use] gateway in its configuration')
+
+
+def _remove_key(client: NodeClient, name: str) -> None:
+    try:
+        client.command("token", {"action": "remove", "name": name})
+    except RalnodeError:
+        return  # the node has ended first: the next mount replaces it
+
+
+def _key_name(target: Path) -> str:
+    """For `ralnode token list`: which machine, which folder. The hash tells `/mnt/a-b` from `/mnt/a/b`."""
+    name = f"mount-{socket.gethostname()}{target}"
+    return f"{re.sub(r'[^A-Za-z0-9.]+', '-', name)[:55]}-{hashlib.sha256(os.fsencode(name)).hexdigest()[:8]}"
+
+
+def _quoted(word: str) -> str:
+    """For ExecStart."""
+    for each in ("\\", '"', "%", "$"):
+        word = word.replace(each, ("\\" if each in '"\\' else each) + each)
+    return f'"{word}"' if re.search(r"[\s'\"\\;]", word) else word
+
+
+def _interrupt(_number: int, _frame: FrameType | None) -> None:
+    raise KeyboardInterrupt

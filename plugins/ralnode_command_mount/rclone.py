@@ -1,0 +1,188 @@
+"""A folder of this machine that shows the pool: `rclone mount` over WebDAV. We have no file system of our own.
+
+What programs write into it lies in rclone's cache until the pool has it, a second after the file is closed.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import json
+import os
+import re
+import shutil
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, TypeVar
+from urllib.parse import urlsplit
+
+from ralnode.api import LocalError, RefusedError, UnavailableError
+from ralnode.api.files import atomic_write
+from ralnode.cliapi import process
+
+T = TypeVar("T")
+
+START_SECONDS_MAX: Final = 30.0
+STOP_SECONDS_MAX: Final = 10.0
+_LOOK_SECONDS: Final = 0.1
+_LOG_BYTES: Final = 2000
+_FAILURE: Final = re.compile(r"ERROR : (.+?): Failed to copy: (.*)")
+_FLAGS: Final = (
+    "--vfs-cache-mode=writes",  # programs may write in any order, and read meanwhile
+    "--vfs-write-back=1s",
+    "--vfs-cache-max-size=1G",  # rclone never evicts what is open, or not in the pool yet
+    "--vfs-cache-poll-interval=10s",
+    "--dir-cache-time=10s",  # so late does it show what other machines have changed
+)
+_CONFIG: Final = """\
+[ralnode]
+type = webdav
+vendor = owncloud
+url = {url}
+user = {user}
+pass = {password}
+pacer_min_sleep = 1ms
+"""
+
+
+class PoolMount:
+    """At `folder`, from `start` to `stop`. Its cache has the same place each time, so that what was not stored is stored next time."""
+
+    def __init__(self, folder: Path, environ: Mapping[str, str], shown: str = "", *, is_read_only: bool) -> None:
+        """`shown`: the folder of the pool; what was written for one must never go to another. Raises UnavailableError when a program is missing."""
+        self._rclone, self._unmount = _programs()
+        self._folder = folder
+        self._is_read_only = is_read_only
+        caches = Path(environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+        both = hashlib.sha256(os.fsencode(f"{folder}\0{shown.strip('/')}")).hexdigest()[:16]
+        self._cache = caches / "ralnode" / f"mount-{both}"
+        self.files = self._cache / "vfs" / "ralnode"
+        """Where those lie that are `unsaved`."""
+        self._log = self._cache / "rclone.log"
+        self._log_read_bytes = 0
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def prepare(self) -> None:
+        """Makes the folder if there is none. Raises RefusedError, LocalError."""
+        try:
+            with suppress(FileExistsError):  # since Python 3.14, exist_ok hides the error of a dead mount
+                self._folder.mkdir(parents=True)
+            is_empty = next(self._folder.iterdir(), None) is None
+        except OSError as error:
+            if error.errno != errno.ENOTCONN:
+                raise LocalError(f"cannot use {self._folder}: {error.strerror}. Nothing was changed") from None
+            self._detach()  # somebody killed the last one
+            is_empty = True
+        if os.path.ismount(self._folder) or not is_empty:
+            raise RefusedError(f"{self._folder} is in use: choose an empty folder. Nothing was changed")
+
+    def start(self, url: str, user: str, password: str) -> None:
+        """Returns when files can be used. Raises LocalError, UnavailableError."""
+        obscured = subprocess.run(
+            [self._rclone, "obscure", "-"],
+            input=password.encode(),
+            capture_output=True,
+            check=True,
+            env=process.environment(),
+        )
+        self._cache.mkdir(parents=True, exist_ok=True, mode=0o700)
+        config, self._log_read_bytes = self._cache / "rclone.conf", 0
+        text = _CONFIG.format(url=_reachable(url), user=user, password=obscured.stdout.decode().strip())
+        atomic_write(config, text.encode())
+        command = [self._rclone, "mount", "ralnode:", str(self._folder), *_FLAGS]
+        command += [f"--cache-dir={self._cache}", f"--config={config}"]
+        command += ["--read-only"] if self._is_read_only else []
+        if os.geteuid() == 0:  # for services, which have users of their own; others than root may only read
+            command += ["--allow-other", "--default-permissions"]
+        with self._log.open("wb") as output:  # in a session of its own: Ctrl-C is for us, who wait for its uploads
+            self._process = subprocess.Popen(
+                command, stdout=output, stderr=output, start_new_session=True, env=process.environment()
+            )
+        _wait(lambda: os.path.ismount(self._folder) or not self.is_running, START_SECONDS_MAX)
+        if not os.path.ismount(self._folder):
+            self.stop()
+            said = self._log.read_bytes()[-_LOG_BYTES:].decode(errors="replace").strip()
+            raise LocalError(f"rclone cannot mount the pool at {self._folder}: {said or 'it does not say why'}")
+
+    @property
+    def is_running(self) -> bool:
+        return self._process is not None and self._process.poll() is None
+
+    def unsaved(self) -> list[str]:
+        """Files whose last changes the pool does not have yet."""
+        notes = self._cache / "vfsMeta" / "ralnode"
+        return sorted(str(path.relative_to(notes)) for path in notes.rglob("*") if _is_unsaved(path))
+
+    def new_failures(self) -> dict[str, str]:
+        """Files that could not be stored since it was asked last, and why. rclone tries again, and does not tell the program that wrote."""
+        try:
+            with self._log.open("rb") as log:
+                log.seek(self._log_read_bytes)
+                text = log.read()
+        except OSError:  # somebody has cleared the cache
+            return {}
+        self._log_read_bytes += len(text)
+        return dict(_FAILURE.findall(text.decode(errors="replace")))
+
+    def stop(self) -> None:
+        """Without waiting for uploads."""
+        self._detach()
+        if self._process is not None:
+            self._process.terminate()
+            try:
+                self._process.wait(STOP_SECONDS_MAX)
+            except subprocess.TimeoutExpired:
+                self._process.kill()
+                self._process.wait()
+
+    def _detach(self) -> None:
+        """Also while programs have files open there."""
+        process.run([*self._unmount, self._folder])
+
+
+def _programs() -> tuple[str, list[str]]:
+    """rclone, and what unmounts."""
+    rclone, unmount = shutil.which("rclone"), shutil.which("fusermount3") or shutil.which("fusermount")
+    if rclone and unmount:
+        return rclone, [unmount, "-u", "-z"]
+    missing = " and ".join(name for name, found in (("rclone", rclone), ("fuse3", unmount)) if not found)
+    raise UnavailableError(
+        f"this needs {missing}, which this machine does not have. On Debian and Ubuntu: sudo apt install rclone fuse3. Nothing was changed"
+    )
+
+
+def _reachable(url: str) -> str:
+    """By way of this machine itself if the drive listens there, so that it works without a network. It opens when the first key is
+    made, so it may take a moment. Raises UnavailableError."""
+    parts = urlsplit(url)
+    assert parts.hostname and parts.port
+
+    def connected() -> str:
+        for host in ("127.0.0.1", parts.hostname):
+            with suppress(OSError), socket.create_connection((host, parts.port), 1):
+                return host or ""
+        return ""
+
+    host = _wait(connected, START_SECONDS_MAX)
+    if not host:
+        raise UnavailableError(f"the node does not answer at {url}; see its log")
+    return parts._replace(netloc=f"{f'[{host}]' if ':' in host else host}:{parts.port}").geturl()
+
+
+def _is_unsaved(path: Path) -> bool:
+    """By rclone's note on a file in its cache."""
+    try:
+        return path.is_file() and bool(json.loads(path.read_bytes()).get("Dirty"))
+    except (OSError, ValueError):
+        return False
+
+
+def _wait(condition: Callable[[], T], seconds: float) -> T:
+    deadline = time.monotonic() + seconds
+    while not (found := condition()) and time.monotonic() < deadline:
+        time.sleep(_LOOK_SECONDS)
+    return found

@@ -1,0 +1,120 @@
+"""Compares planners: each plans for every scene, and what comes out is measured. The dataclasses are what `--json` prints."""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from ralnode.api import Planner, PluginError
+from ralnode.api.measures import Movement, Shares, copies_of, kept_bytes, planned
+from ralnode_command_simulate.scene import Machine, Scene
+
+
+@dataclass(frozen=True, slots=True)
+class Situation:
+    title: str
+    machines: tuple[Machine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Figures:
+    """One planner in one situation."""
+
+    planner: str
+    situation: str
+    histogram: tuple[int, ...]
+    """Element c: blocks that c nodes keep."""
+    below_count: int
+    """Blocks with fewer copies than asked for."""
+    kept_bytes: tuple[int, ...]
+    """Of each machine, in the order of the situation."""
+    moved_bytes: int
+    """That nodes newly keep because of the change; 0 in the situation as it is."""
+    bound_bytes: int
+    """No plan that fills the nodes like this one can move less."""
+    lost_count: int
+    """Blocks all copies of which were on the machines that are lost."""
+    cpu_seconds: float
+    """Of the median plan."""
+    cpu_seconds_max: float
+    one_zone_count: int
+    """Blocks whose two or more copies all lie in one named zone."""
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """`figures` planner by planner, each through all situations; a planner that failed has a reason instead."""
+
+    situations: tuple[Situation, ...]
+    figures: tuple[Figures, ...]
+    failures: Mapping[str, str]
+    block_count: int
+    data_bytes: int
+    """Each block counted once."""
+
+
+def compare(planners: Mapping[str, Planner], scenes: Sequence[Scene], clock: Callable[[], float]) -> Comparison:
+    """`scenes`: first the pool as it is, then what it may become. `clock` gives seconds of processor time."""
+    figures: list[Figures] = []
+    failures = {}
+    for name, planner in planners.items():
+        try:
+            figures += _of_planner(name, planner, scenes, clock)
+        except PluginError as error:
+            failures[name] = str(error)
+    blocks = scenes[0].blocks
+    situations = tuple(Situation(scene.title, scene.machines) for scene in scenes)
+    return Comparison(situations, tuple(figures), failures, len(blocks), int(blocks.sizes.sum(dtype=np.int64)))
+
+
+def _of_planner(name: str, planner: Planner, scenes: Sequence[Scene], clock: Callable[[], float]) -> list[Figures]:
+    """Every change begins with the plan for the pool as it is."""
+    made: list[Figures] = []
+    first: Shares = {}
+    for scene in scenes:
+        shares, seconds = _planned_everywhere(planner, scene, clock)
+        first = first or shares
+        blocks, copies = scene.blocks, copies_of(scene.blocks, shares)
+        moved = Movement.of(blocks, first, shares)
+        had = copies_of(blocks, {node: mine for node, mine in first.items() if node in shares})
+        made.append(
+            Figures(
+                planner=name,
+                situation=scene.title,
+                histogram=tuple(np.bincount(copies, minlength=1).tolist()),
+                below_count=int(np.count_nonzero(copies < blocks.copies)),
+                kept_bytes=tuple(kept_bytes(blocks, shares[each.id]) for each in scene.machines),
+                moved_bytes=moved.moved_bytes,
+                bound_bytes=moved.bound_bytes,
+                lost_count=int(np.count_nonzero((copies_of(blocks, first) > 0) & (had == 0))),
+                cpu_seconds=statistics.median(seconds),
+                cpu_seconds_max=max(seconds),
+                one_zone_count=_count_in_one_zone(scene, shares),
+            )
+        )
+    return made
+
+
+def _planned_everywhere(planner: Planner, scene: Scene, clock: Callable[[], float]) -> tuple[Shares, list[float]]:
+    """What each machine would keep, and the time of each plan."""
+    view, shares, seconds = scene.view(), {}, []
+    for node in view.nodes:
+        began = clock()
+        shares[node.id] = planned(planner, replace(view, me=node.id)).mine
+        seconds.append(clock() - began)
+        if (kept := kept_bytes(view.blocks, shares[node.id])) > node.room_bytes:
+            raise PluginError(
+                f"planner {planner.name!r} gives a node {kept:,} bytes that has room for {node.room_bytes:,}"
+            )
+    return shares, seconds[:1] if getattr(planner, "reuses_plans", False) else seconds
+
+
+def _count_in_one_zone(scene: Scene, shares: Shares) -> int:
+    copies, count = copies_of(scene.blocks, shares), 0
+    for zone in {each.zone for each in scene.machines if each.zone}:
+        inside = copies_of(scene.blocks, {each.id: shares[each.id] for each in scene.machines if each.zone == zone})
+        count += int(np.count_nonzero((inside == copies) & (copies > 1)))
+    return count

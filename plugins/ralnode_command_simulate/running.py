@@ -1,0 +1,116 @@
+"""Carries out `ralnode plan simulate`: pool, planners, comparison."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import typer
+
+from ralnode.api import PluginError, UnavailableError, UsageError
+from ralnode.cliapi.node import node_client
+from ralnode.cliapi.planners import ViewAnswer, load_planners
+from ralnode.cliapi.terminal import show
+from ralnode_command_simulate import describing, pool_file, render
+from ralnode_command_simulate import scene as scenes
+from ralnode_command_simulate.comparing import compare
+from ralnode_command_simulate.compat import check_options, with_old_keys, write_report
+from ralnode_command_simulate.scene import File, Machine, Scene
+
+USUAL_FILLING: Final = 0.6
+"""Of the whole room: what is kept with two copies when nothing is said about files."""
+
+
+@dataclass(frozen=True, slots=True)
+class Asked:
+    """The options as typed."""
+
+    planners: tuple[str, ...]
+    plugins_dirs: tuple[Path, ...]
+    nodes: str | None
+    files: str | None
+    lose: str | None
+    grow: str | None
+    blocks: int
+    seed: int
+    rounds: int | None = None
+    out: Path | None = None
+
+
+def run(ctx: typer.Context, asked: Asked) -> None:
+    """Raises RalnodeError. Nothing is written but `out`."""
+    planners = load_planners(ctx, tuple(dict.fromkeys(asked.planners)), asked.plugins_dirs, asked.seed)
+    check_options(planners, asked.rounds, asked.out)
+    scene, files = _scene(ctx, asked)
+    situations = _changes(scene, asked)
+    found = compare(planners, situations, time.thread_time)
+    if not found.figures:
+        raise PluginError("no planner could be simulated: " + "; ".join(found.failures.values()))
+    if asked.out:
+        write_report(asked.out, render.whole(found))
+    show(ctx, with_old_keys(found, situations, files, asked.seed), lambda _: render.whole(found))
+
+
+def _scene(ctx: typer.Context, asked: Asked) -> tuple[Scene, list[File]]:
+    """As described; the present pool for what is not described."""
+    if not asked.nodes:
+        machines, files = _present(ctx)
+    elif asked.nodes.endswith(pool_file.SUFFIXES):
+        machines, files = pool_file.read_pool(Path(asked.nodes), asked.seed)
+    else:
+        machines, files = describing.machines(asked.nodes, asked.seed, set()), []
+    if asked.files:
+        files = describing.files(asked.files)
+    if not files:
+        files = [File("data", int(sum(machine.room_bytes for machine in machines) * USUAL_FILLING / 2))]
+    try:
+        return Scene("as it is", tuple(machines), scenes.blocks_of(files, asked.blocks)), files
+    except ValueError as error:
+        raise UsageError(f"--blocks: {error}") from error
+
+
+def _present(ctx: typer.Context) -> tuple[list[Machine], list[File]]:
+    try:
+        answer = node_client(ctx).ask(ViewAnswer, "plan_view")
+    except UnavailableError as error:
+        raise UnavailableError(f"{error}; or describe a cluster: --nodes 4TB,2TB,500GB") from error
+    taken: set[str] = set()
+    machines = [
+        Machine(node.id, scenes.free_name(name or node.id.hex()[:12], taken), node.room_bytes, node.zone)
+        for node, name in zip(answer.nodes, answer.names, strict=True)
+    ]
+    files = [
+        File(s.root.hex(), s.leaf_bytes, s.copies, s.priority, s.block_bytes) for s in answer.sources if s.leaf_bytes
+    ]
+    return machines, files
+
+
+def _changes(scene: Scene, asked: Asked) -> list[Scene]:
+    made = [scene]
+    if asked.lose:
+        made.append(scenes.without(scene, _lost(scene, asked.lose, asked.seed)))
+    if asked.grow:
+        made.append(scenes.with_more(scene, _grown(scene, asked.grow, asked.seed)))
+    return made
+
+
+def _lost(scene: Scene, words: str, seed: int) -> Sequence[str]:
+    names = [machine.name for machine in scene.machines]
+    count = int(words[:6]) if words.isdecimal() else 0
+    chosen = [word.strip() for word in words.split(",")] if not count else []
+    if unknown := sorted(set(chosen) - set(names)):
+        raise UsageError(f"--lose: there is no node {unknown[0]!r}; there are: {', '.join(names[:20])}")
+    if not 1 <= (count or len(set(chosen))) < len(names):
+        raise UsageError(f"--lose {words}: of {len(names)} nodes 1 to {len(names) - 1} can be lost")
+    return chosen or scenes.chosen_to_lose(scene.machines, count, seed)
+
+
+def _grown(scene: Scene, words: str, seed: int) -> Sequence[Machine]:
+    if not words.isdecimal():
+        return describing.machines(words, seed, {machine.name for machine in scene.machines}, "new")
+    if not 1 <= int(words[:6]) <= describing.COUNT_MAX:
+        raise UsageError(f"--grow {words}: 1 to {describing.COUNT_MAX:,} nodes can be added")
+    return scenes.usual_machines(scene, int(words), seed)

@@ -1,0 +1,248 @@
+"""`Follower`: one list. Fetches what it names and is not in the pool; with `mirror`, what has left it goes to the trash."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from ralnode.api import NodeApi, RalnodeError, RefusedError, Root, StorageFullError, UnavailableError
+from ralnode.api.quantities import format_size
+from ralnode.dag import cid as cids
+from ralnode_service_lists.listfile import FileList, Listed
+from ralnode_service_lists.model import RETRY_SECONDS, SERVICE, Followed, ListStatus, Missing
+from ralnode_service_lists.reader import ListReader
+
+LOOK_SECONDS: Final = 300.0
+"""Between two looks at a URL."""
+FILE_SECONDS: Final = 5.0
+"""Between two looks at the date of a file."""
+AT_ONCE: Final = 3
+"""Files, each with several requests."""
+LOST_MAX: Final = 3
+"""So many files in a row that no IPFS node in reach had, each after half a minute: then the gateway is asked first."""
+SHOWN_MAX: Final = 20
+ANYONE: Final = "ipfs"
+"""The place of `NodeApi.pull` that stands for whoever has the content."""
+
+
+class Follower:
+    """`run` never ends; `look` comes first, and tells whether the list can be read at all."""
+
+    def __init__(self, followed: Followed, node: NodeApi) -> None:
+        self.followed = followed
+        self.trouble = ""
+        self.problems: dict[str, str] = {}
+        """Name -> why it could not be fetched."""
+        self._node = node
+        self._reader = ListReader(followed.where, node)
+        self._listed = FileList(())
+        self._looked_ms = 0
+        self._lost_count = 0
+        self._prefix = followed.where.encode() + b"\0"
+        self._ours: dict[str, bytes] | None = None
+        """Name -> key of the content that this list has put there."""
+
+    async def run(self) -> None:
+        """Nothing that a list can say ends the node."""
+        fetching: asyncio.Task[None] | None = None
+        try:
+            while True:
+                has_changed = await self._look_again()
+                if fetching is not None and has_changed:
+                    fetching.cancel()  # what has come stays
+                    await asyncio.wait([fetching])
+                if fetching is None or fetching.done():
+                    fetching = asyncio.create_task(self._keep_up(), name=f"list {self.followed.where}")
+                await self._wait()
+        finally:
+            if fetching is not None:
+                fetching.cancel()
+                await asyncio.wait([fetching])
+
+    async def look(self) -> bool:
+        """Reads the list, if it has changed. Raises RalnodeError; what was known of it stays."""
+        found = await self._reader.read()
+        self._looked_ms, self.trouble = time.time_ns() // 1_000_000, ""
+        if found is not None:
+            self._listed = found
+        return found is not None
+
+    async def _look_again(self) -> bool:
+        try:
+            return await self.look()
+        except RalnodeError as error:
+            trouble = str(error)
+        except Exception as error:
+            trouble = f"this is a bug in ralnode: {error!r}"
+        if trouble != self.trouble:
+            self.trouble = trouble
+            self._node.note("warning", f"cannot read the list {self.followed.where}: {trouble}. Nothing was removed")
+        return False
+
+    async def _wait(self) -> None:
+        """Until it is time for the next look, or the file has changed."""
+        for _ in range(int(LOOK_SECONDS / FILE_SECONDS)):
+            await asyncio.sleep(FILE_SECONDS)
+            if await self._reader.has_changed():
+                return
+
+    # --- the pool ---------------------------------------------------------------------------------------------------
+
+    async def status(self) -> ListStatus:
+        found = await self._compare()
+        told = [Missing(name, reason) for name, reason in self.problems.items()]
+        told += [Missing("", problem) for problem in self._listed.problems]
+        return ListStatus(
+            self.followed.where, self.followed.to, self.followed.mirror, len(self._listed.files), len(found.here), found.removed_count, tuple(told[:SHOWN_MAX]),
+            len(self.problems), len(self._listed.problems), self._looked_ms, self.trouble,
+        )  # fmt: skip
+
+    async def forget(self) -> None:
+        """What it has put into the pool stays there."""
+        await self._note(dict.fromkeys(await self._load()))
+
+    @property
+    def warning(self) -> str:
+        """For the status; empty while all is well."""
+        if self.trouble:
+            return f"it cannot read the list {self.followed.where}: {self.trouble}"
+        if self.problems:
+            return f"{len(self.problems):,} of the files in {self.followed.where} cannot be fetched: ralnode sources"
+        unread_count = len(self._listed.problems)
+        return (
+            f"{unread_count:,} of the lines in {self.followed.where} cannot be read: ralnode sources"
+            if unread_count
+            else ""
+        )
+
+    async def _compare(self) -> _Compared:
+        roots = await self._node.contents(self.followed.to)
+        return await asyncio.to_thread(_compare, self._listed, self.followed.to, roots, dict(await self._load()))
+
+    async def _load(self) -> dict[str, bytes]:
+        if self._ours is None:
+            found = await self._node.load_state(SERVICE, self._prefix)
+            self._ours = {key[len(self._prefix) :].decode(): value for key, value in found.items()}
+        return self._ours
+
+    async def _note(self, changes: Mapping[str, bytes | None]) -> None:
+        ours = await self._load()
+        for name, key in changes.items():
+            if key is None:
+                ours.pop(name, None)
+            else:
+                ours[name] = key
+        await self._node.save_state(SERVICE, {self._prefix + name.encode(): key for name, key in changes.items()})
+
+    # --- keeping up -------------------------------------------------------------------------------------------------
+
+    async def _keep_up(self) -> None:
+        await self._fetch_missing()
+        while self.problems:
+            await asyncio.sleep(RETRY_SECONDS)
+            await self._fetch_missing()
+
+    async def _fetch_missing(self) -> None:
+        try:
+            found = await self._compare()
+            await self._note(found.news)
+            await self._drop_unlisted(found.there)
+            self.problems = {
+                each.name: self.problems[each.name] for each in found.missing if each.name in self.problems
+            }
+            waiting = iter(sorted(found.missing, key=lambda each: each.name in self.problems))  # the hopeless ones last
+            async with asyncio.TaskGroup() as group:
+                for _ in range(AT_ONCE):
+                    group.create_task(self._work(waiting, found.there))
+        except Exception as error:  # tried again at the next look
+            self._node.note("warning", f"the list {self.followed.where} cannot be followed now: {error!r}")
+
+    async def _work(self, waiting: Iterator[Listed], there: Mapping[str, Root]) -> None:
+        for listed in waiting:
+            try:
+                await self._bring(listed, there.get(listed.name))
+                await self._note({listed.name: self._listed.keys[listed.name]})
+                self.problems.pop(listed.name, None)
+            except RalnodeError as error:
+                self.problems[listed.name] = str(error)
+            except Exception as error:  # one odd file must not keep the others from coming
+                self.problems[listed.name] = f"this is a bug in ralnode: {error!r}"
+
+    async def _bring(self, listed: Listed, before: Root | None) -> None:
+        """From the pool, else from whoever has it, else from the gateway. Raises RalnodeError."""
+        root, path, node = cids.parse(listed.cid), f"{self.followed.to}/{listed.name}", self._node
+        if before is not None and _key_of(before) != (await self._load()).get(listed.name):
+            raise RefusedError(f"{path} is there already, and did not come from this list. Move it away: ralnode mv")
+        source = node.find(root)
+        if source is not None:
+            _check_size(listed, source.size_bytes)
+            try:
+                if await node.name(source.root, path, replace=before is not None):
+                    return
+            except UnavailableError:
+                pass  # its machine is off; others may have it
+        capacity_bytes = node.nodes()[0].capacity_bytes
+        if listed.size_bytes > capacity_bytes:
+            raise StorageFullError(
+                f"it has {format_size(listed.size_bytes)}, and this machine shares {format_size(capacity_bytes)}"
+            )
+        places, troubles = [ANYONE, *([self.followed.gateway] if self.followed.gateway else [])], []
+        for place in reversed(places) if self._lost_count >= LOST_MAX else places:
+            try:
+                await node.pull([place], root, path, replace=before is not None, size_bytes=listed.size_bytes)
+            except (StorageFullError, RefusedError):
+                raise
+            except RalnodeError as error:
+                troubles.append(str(error))
+                self._lost_count += place == ANYONE
+            else:
+                self._lost_count = 0 if place == ANYONE else self._lost_count
+                return
+        raise UnavailableError("; ".join(troubles))
+
+    async def _drop_unlisted(self, there: Mapping[str, Root]) -> None:
+        """An empty list, or one with lines that cannot be read, removes nothing."""
+        if not self.followed.mirror or not self._listed.files or self._listed.problems:
+            return
+        listed, ours = {each.name for each in self._listed.files}, await self._load()
+        gone = [name for name in ours if name not in listed]
+        for name in gone:
+            if name in there and _key_of(there[name]) == ours[name]:
+                path = f"{self.followed.to}/{name}"
+                await self._node.tree.delete(path)
+                self._node.note("info", f"{path} has left the list {self.followed.where} and is in the trash now")
+        await self._note(dict.fromkeys(gone))
+
+
+class _Compared(NamedTuple):
+    """A list, and what is in its folder."""
+
+    there: Mapping[str, Root]
+    """Name -> CID of a file, or of a folder that came by its CID."""
+    here: Sequence[str]
+    """Names that are there as the list has them."""
+    missing: Sequence[Listed]
+    removed_count: int
+    news: Mapping[str, bytes]
+    """Names that are there as the list has them, and that it did not know as its own."""
+
+
+def _compare(listed: FileList, folder: str, roots: Mapping[str, Root], ours: Mapping[str, bytes]) -> _Compared:
+    there = {path[len(folder) + 1 :]: root for path, root in roots.items()}
+    here = [name for name, key in listed.keys.items() if name in there and _key_of(there[name]) == key]
+    known = set(here)
+    others = [each for each in listed.files if each.name not in known]
+    missing = [each for each in others if each.name in there or ours.get(each.name) != listed.keys[each.name]]
+    news = {name: listed.keys[name] for name in here if ours.get(name) != listed.keys[name]}
+    return _Compared(there, here, missing, len(others) - len(missing), news)
+
+
+def _key_of(root: Root) -> bytes:
+    return cids.to_key(root) if root else b""
+
+
+def _check_size(listed: Listed, size_bytes: int) -> None:
+    if size_bytes != listed.size_bytes:
+        raise RefusedError(f"it has {size_bytes:,} bytes, and should have {listed.size_bytes:,}. It was not added")

@@ -1,0 +1,68 @@
+"""`ListReader`: the file or URL of one list, read again only when it has changed."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import LocalError, NodeApi, NotFoundError
+from ralnode_service_lists.listfile import LIST_BYTES_MAX, FileList, decode
+
+URLS: Final = ("http://", "https://")
+
+
+class ListReader:
+    """`where`: an absolute path, or a URL."""
+
+    def __init__(self, where: str, node: NodeApi) -> None:
+        self._node = node
+        self.is_url = where.startswith(URLS)
+        self._where = where
+        self._stamp: tuple[int, ...] = ()
+        self._headers: dict[str, str] = {}
+        self._digest = b""
+        """Of what came last: a server may tell neither ETag nor date."""
+
+    async def read(self) -> FileList | None:
+        """None if it has not changed. Raises UsageError for what is no list at all; RalnodeError when it cannot be read."""
+        return await (self._fetch() if self.is_url else asyncio.to_thread(self._open))
+
+    async def has_changed(self) -> bool:
+        """Of a file only, by its date: a URL would have to be asked."""
+        return not self.is_url and await asyncio.to_thread(self._look) != self._stamp
+
+    def _look(self) -> tuple[int, ...]:
+        try:
+            found = Path(self._where).stat()
+        except OSError:
+            return ()
+        return found.st_ino, found.st_size, found.st_mtime_ns
+
+    def _open(self) -> FileList | None:
+        stamp = self._look()
+        if stamp and stamp == self._stamp:
+            return None
+        try:
+            with Path(self._where).open("rb") as file:
+                data = file.read(LIST_BYTES_MAX + 1)
+        except FileNotFoundError:
+            raise NotFoundError(f"there is no file {self._where}") from None
+        except OSError as error:
+            raise LocalError(f"the node cannot read {self._where}: {error.strerror}") from error
+        self._stamp = stamp
+        return decode(data)
+
+    async def _fetch(self) -> FileList | None:
+        found = await self._node.download(self._where, self._headers, LIST_BYTES_MAX)
+        if found is None:
+            return None
+        digest = hashlib.sha256(found.data).digest()
+        if digest == self._digest:
+            return None
+        decoded = await asyncio.to_thread(decode, found.data)
+        self._digest = digest
+        asked = {"If-None-Match": found.etag, "If-Modified-Since": found.modified}
+        self._headers = {name: value for name, value in asked.items() if value}
+        return decoded

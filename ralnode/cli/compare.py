@@ -1,0 +1,50 @@
+"""Compares what a node sends of a file or folder with the local original: every name, every byte."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from ralnode.api import PeerError
+from ralnode.cli.packing import pack
+from ralnode.node.control.frames import Entry, Frame, FrameReader, Tag
+
+
+class DifferenceError(PeerError):
+    """What came is not what was added."""
+
+
+def compare(frames: Iterable[Frame], original: Path) -> int:
+    """Returns how many bytes were equal. Raises DifferenceError."""
+    came, size_bytes = _contents(frames)
+    made, _ = _contents(_packed(original))
+    for name in sorted(came.keys() | made.keys()):
+        if came.get(name) != made.get(name):
+            raise DifferenceError(f"{original / name} did not come back as it was")
+    return size_bytes
+
+
+def _packed(top: Path) -> Iterator[Frame]:
+    reader = FrameReader()
+    for piece in pack(top, lambda items: [0] * len(items), lambda _descriptor: "", hidden=False):
+        yield from reader.feed(piece)
+
+
+def _contents(frames: Iterable[Frame]) -> tuple[dict[str, str], int]:
+    """(path -> kind, target of a link, SHA-256 of a file; bytes of all files)."""
+    found: dict[str, str] = {}
+    path, size_bytes, digest = "", 0, hashlib.sha256()
+    for frame in frames:
+        if frame.tag == Tag.ENTRY:
+            entry = Entry.decode(frame.payload)
+            path, digest = entry.path, hashlib.sha256()
+            if path in found:
+                raise DifferenceError(f"{path!r} came twice")
+            found[path] = f"{entry.kind} {entry.target}"
+        elif frame.tag == Tag.DATA:
+            digest.update(frame.payload)
+            size_bytes += len(frame.payload)
+        elif frame.tag == Tag.FILE_END:
+            found[path] = digest.hexdigest()
+    return found, size_bytes

@@ -1,1 +1,0 @@
-"""`ralnode demo`: a real cluster of processes on this machine that shows itself and then proves that it loses nothing."""

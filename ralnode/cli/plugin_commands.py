@@ -1,0 +1,105 @@
+"""Finds the commands of plugins: entry points of `ralnode.commands`, and the hook `register_commands`.
+
+Built-in names always win. The plugin host is loaded only if a plugin that is not built in may be installed, since
+that takes as long as all the rest of `ralnode --help`.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
+from importlib.metadata import distributions, entry_points
+from pathlib import Path
+from typing import Any, Final
+
+import typer
+
+from ralnode.cli.lazy import load
+from ralnode.cli.text import clean
+from ralnode.cli.words import BY_NAME
+from ralnode.cliapi import COMMAND_GROUP, PLUGINS, CommandPlugin
+
+OPTION_HANDLERS: Final = frozenset({"import.from-kubo"})
+"""Names that stand for an option of a core command, which calls `load_target` itself."""
+
+
+def find_commands(word: str | None) -> tuple[dict[str, CommandPlugin], typer.Typer]:
+    """Return the declared commands by name, and an app with those of `register_commands`; None asks for all words.
+
+    Raises PluginError if the built-in plugin of `word` is broken; of other broken ones it only warns."""
+    builtin, offered = builtin_commands(), typer.Typer()
+    if word is not None and word in builtin:
+        with _loading(word):
+            return {word: builtin[word]()}, offered
+    found = {}
+    for name in sorted(builtin.keys() - OPTION_HANDLERS):
+        try:
+            with _loading(name):
+                found[name] = builtin[name]()
+        except Exception as error:
+            warn(str(error))
+    if may_have_strangers(os.environ):
+        found |= _third_party(offered, {*BY_NAME, *builtin})
+    return found, offered
+
+
+def load_target(name: str, command: CommandPlugin | None = None) -> Any:
+    """Import the code of a command, by default of the built-in one of that name. Raises PluginError."""
+    with _loading(name):
+        module, attribute = (command or builtin_commands()[name]()).target.split(":")
+        return load(module, attribute)
+
+
+def builtin_commands() -> dict[str, Callable[[], CommandPlugin]]:
+    """Return, by name, what loads the declaration of each built-in command plugin."""
+    ours = next(iter(distributions(name="ralnode")), None)
+    return {point.name: point.load for point in ours.entry_points.select(group=COMMAND_GROUP)} if ours else {}
+
+
+@contextmanager
+def _loading(name: str) -> Iterator[None]:
+    try:
+        yield
+    except (Exception, SystemExit) as error:
+        message = f"the plugin for the command {name!r} cannot be loaded: {type(error).__name__}: {error}"
+        raise load("ralnode.api.errors", "PluginError")(message) from error
+
+
+def _third_party(offered: typer.Typer, taken: Collection[str]) -> dict[str, CommandPlugin]:
+    def is_free(name: str) -> bool:
+        if name in taken:
+            warn(f"ignored a plugin's command {name!r}: there is a built-in one")
+        return name not in taken
+
+    where = load("ralnode.node.settings.plugin_find", "Where")(os.environ)
+    plugins = load("ralnode.node.settings.plugins", "load")(where, builtin=False)
+    plugins.register_commands(offered)
+    offered.registered_commands = [each for each in offered.registered_commands if is_free(_command_name(each))]
+    offered.registered_groups = [each for each in offered.registered_groups if is_free(str(each.name))]
+    registered: list[Any] = [*offered.registered_commands, *offered.registered_groups]
+    for each in registered:
+        each.rich_help_panel = PLUGINS
+    for each in plugins.refused:
+        warn(f"plugin {each.name} ({each.origin}) adds no commands: {each.reason}")
+    return {name: command for name, (_, command) in plugins.cli_commands.items() if is_free(name)}
+
+
+def may_have_strangers(environ: Mapping[str, str]) -> bool:
+    """Whether it is worth loading the plugin host. Too often True does no harm; the rules are in plugin_dirs.py."""
+    configuration = environ.get("XDG_CONFIG_HOME") or Path(environ.get("HOME") or "/") / ".config"
+    places = (Path("/etc/ralnode/plugins"), Path(configuration) / "ralnode/plugins")
+    if environ.get("RALNODE_PLUGINS_DIR") or any(place.is_dir() for place in places):
+        return True
+    installed = entry_points()
+    points = (point for group in ("ralnode.plugins", COMMAND_GROUP) for point in installed.select(group=group))
+    return any(not (each and each.name == "ralnode") for each in {point.dist for point in points})
+
+
+def _command_name(command: Any) -> str:
+    """As typer makes it from the function when none was given."""
+    return str(command.name or command.callback.__name__.replace("_", "-"))
+
+
+def warn(text: str) -> None:
+    typer.echo(f"ralnode: {clean(text)}", err=True)

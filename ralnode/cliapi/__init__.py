@@ -1,0 +1,30 @@
+"""The public interface for command plugins; plugins/README.md is its guide.
+
+`ralnode --help` imports this module, so it imports nothing of ralnode. The helpers are in its submodules.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+COMMAND_GROUP: Final = "ralnode.commands"
+
+FILES: Final = "Files"
+CLUSTER: Final = "Cluster"
+NODE: Final = "This machine"
+PLUGINS: Final = "Added by plugins"
+
+
+@dataclass(frozen=True, slots=True)
+class CommandPlugin:
+    """What an entry point of `COMMAND_GROUP` refers to. Its name is the command: `mount`, `plan.simulate`."""
+
+    summary: str
+    """The line in `ralnode --help`."""
+    target: str
+    """`module:name` of a typer command function or a `typer.Typer`. Imported only when the command is used."""
+    panel: str = PLUGINS
+    """The section of `ralnode --help`."""
+    before: str = ""
+    """The core command that it is listed before; by default it comes last."""

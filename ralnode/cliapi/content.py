@@ -1,0 +1,57 @@
+"""Hashing, adding, pulling and verifying files, as `ralnode cid` and `ralnode add` do it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import typer
+
+from ralnode.cli.client import NodeClient
+from ralnode.cli.commands.add import add_linked, add_streamed
+from ralnode.cli.compare import compare
+from ralnode.cli.context import node_client
+from ralnode.cli.cutting import ChunkSize, MaxLinks, ProfileName, RawLeaves
+from ralnode.cli.cutting import chosen as choose_profile
+from ralnode.cli.hashing import built_of as hash_path
+from ralnode.cli.pulling import Job, Pulls
+from ralnode.node.commands.answers import AddedAnswer
+
+__all__ = [
+    "AddedAnswer",
+    "ChunkSize",
+    "Imported",
+    "Job",
+    "MaxLinks",
+    "ProfileName",
+    "Pulls",
+    "RawLeaves",
+    "add_path",
+    "choose_profile",
+    "hash_path",
+    "verify_copy",
+]
+
+
+@dataclass(frozen=True, slots=True)
+class Imported:
+    """One row in the report of an import."""
+
+    name: str
+    cid: str
+    state: str
+    """added, already there, listed, missing or failed."""
+    reason: str = ""
+
+
+def add_path(ctx: typer.Context, path: Path, params: Mapping[str, Any], *, link: bool = False) -> AddedAnswer:
+    """Add a local file or folder, hidden files too. `params`: `name`, `to`, `copies`, `profile`. Raises RalnodeError."""
+    send = add_linked if link else add_streamed
+    return send(ctx, node_client(ctx), path, dict(params), [], hidden=True)
+
+
+def verify_copy(client: NodeClient, reference: str, original: Path) -> int:
+    """Read a file or folder from the pool and return its size. Raises PeerError if it differs from `original`."""
+    return compare(client.frames("/v1/read", {"ref": reference}), original)

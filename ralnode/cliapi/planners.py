@@ -1,0 +1,27 @@
+"""The installed planners, built without a node, and the descriptions of pools that they plan for."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import typer
+
+from ralnode.api import Planner
+from ralnode.cli.context import load_config, load_plugins
+from ralnode.compat.api.planner import ROUNDS_MAX, PlannerAdapter
+from ralnode.node.commands.answers import ViewAnswer
+from ralnode.node.settings.options import parse_request
+from ralnode.node.trial_planners import build_planners
+
+__all__ = ["ViewAnswer", "load_planners", "parse_request", "planning_rounds"]
+
+
+def load_planners(ctx: typer.Context, names: Sequence[str], folders: Sequence[Path], seed: int) -> dict[str, Planner]:
+    """Build the planners named, or all, with their configured options; `folders` are searched too. Raises RalnodeError."""
+    return build_planners(load_plugins(folders), load_config(ctx), names, seed)
+
+
+def planning_rounds(planner: Planner) -> int:
+    """Return how many rounds a plan takes at most: several only for planners of 5bd0c8b that look at holdings."""
+    return ROUNDS_MAX if isinstance(planner, PlannerAdapter) and planner.planner.needs_holdings else 1

@@ -1,0 +1,28 @@
+"""Starting ralnode and the host's programs, also from the frozen executable."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import sys
+
+from ralnode.cli.system import environment, run
+from ralnode.node.identity.join_code import JoinCode
+from ralnode.node.process.notify import Notifier
+
+__all__ = ["environment", "new_join_code", "notify_ready", "program", "run"]
+
+
+def program() -> list[str]:
+    """Return the command line that starts this same ralnode."""
+    return [sys.executable] if getattr(sys, "frozen", False) else [sys.executable, "-m", "ralnode"]
+
+
+def new_join_code() -> str:
+    """Make the join code of a new pool, to start its nodes with."""
+    return JoinCode(secrets.token_bytes(32)).encode()
+
+
+def notify_ready() -> None:
+    """Tell systemd, if it started this process, that the start is complete."""
+    Notifier(os.environ).ready()

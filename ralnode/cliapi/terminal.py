@@ -1,0 +1,24 @@
+"""Output in the style of the core commands: `--json`, tables, progress bars, and names made safe for a terminal."""
+
+from __future__ import annotations
+
+from ralnode.cli.context import global_options
+from ralnode.cli.output import grid, plain, show, show_json
+from ralnode.cli.progress import Meter
+from ralnode.cli.render.nodes import bar
+from ralnode.cli.text import clean, count, quoted
+from ralnode.node.commands.jsonable import to_jsonable
+
+__all__ = [
+    "Meter",
+    "bar",
+    "clean",
+    "count",
+    "global_options",
+    "grid",
+    "plain",
+    "quoted",
+    "show",
+    "show_json",
+    "to_jsonable",
+]

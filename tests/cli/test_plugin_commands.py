@@ -1,0 +1,88 @@
+"""Command plugins are listed without being imported, and a broken one fails only its own command."""
+
+import inspect
+import subprocess
+import sys
+
+import pytest
+
+from ralnode.cli.main import main
+from ralnode.cli.plugin_commands import builtin_commands, load_target
+
+LINES = {
+    "ralnode_command_demo": ["demo", "--help"],
+    "ralnode_command_mount": ["mount", "--help"],
+    "ralnode_command_simulate": ["plan", "simulate", "--help"],
+    "ralnode_command_kubo": ["import", "--from-kubo", "no-repository"],
+    "ralnode_service_lists": ["sources", "--help"],
+}
+
+
+@pytest.fixture(autouse=True)
+def alone(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("RALNODE_SOCKET", "no-node.sock")
+
+
+@pytest.mark.parametrize("only", ["", "storage_sqlite"])
+@pytest.mark.parametrize("name", ["demo", "mount", "sources", "plan.simulate"])
+def test_built_in_commands_are_there_whatever_plugins_are_chosen(name, only, monkeypatch, capsys):
+    monkeypatch.setenv("RALNODE_PLUGINS", only)
+    words, target = name.split("."), load_target(name)
+    assert main([*words[:-1], "--help"]) == 0
+    assert f"\n  {words[-1]} " in capsys.readouterr().out
+    assert main([*words, "--help"]) == 0
+    assert f"ralnode {' '.join(words)}" in capsys.readouterr().out.split("Example", 1)[1]
+    documented = target if inspect.isfunction(target) else target.registered_callback.callback
+    assert inspect.getdoc(documented).splitlines()[0] == builtin_commands()[name]().summary
+
+
+@pytest.mark.parametrize("part", ["", ".command"])
+@pytest.mark.parametrize("package", LINES)
+def test_a_broken_plugin_fails_only_its_own_command(package, part, monkeypatch, capsys):
+    monkeypatch.setitem(sys.modules, package + part, None)
+    assert main(LINES[package]) != 0
+    assert "cannot be loaded: ModuleNotFoundError" in capsys.readouterr().err
+    for line in (["--help"], ["plan", "--help"], ["import", "--help"], ["status", "--help"]):
+        assert main(line) == 0
+
+
+def test_core_commands_look_for_no_plugin():
+    script = (
+        "import sys; from ralnode.cli.main import main; main(['status']); main(['plan']); main(['import', 'x.car']);"
+        "print([name for name in sys.modules if name.startswith('ralnode_') or name.endswith('plugin_commands')])"
+    )
+    assert subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "[]\n"
+
+
+@pytest.mark.parametrize(
+    ("typed", "offered"), [("dem", "demo"), ("plan sim", "simulate"), ("mount --re", "--read-only")]
+)
+def test_the_shell_completes_commands_of_plugins(typed, offered, monkeypatch, capsys):
+    monkeypatch.setenv("_RALNODE_COMPLETE", "complete_bash")
+    monkeypatch.setenv("COMP_WORDS", f"ralnode {typed}")
+    monkeypatch.setenv("COMP_CWORD", str(len(typed.split())))
+    with pytest.raises(SystemExit):
+        main([])
+    assert capsys.readouterr().out.split() == [offered]
+
+
+@pytest.mark.slow
+def test_an_installed_distribution_adds_commands_but_replaces_none(cli):
+    folder = cli.home / "plugins"
+    info = folder / "greet-1.dist-info"
+    info.mkdir(parents=True)
+    (info / "METADATA").write_text("Metadata-Version: 2.1\nName: greet\nVersion: 1\n")
+    names = ("greet", "plan.greet", "demo", "nothing.greet")
+    (info / "entry_points.txt").write_text("[ralnode.commands]\n" + "".join(f"{n} = greet:COMMAND\n" for n in names))
+    (folder / "greet.py").write_text(
+        "from ralnode.cliapi import CommandPlugin\nCOMMAND = CommandPlugin('Say hello.', 'greet:greet')\n"
+        "def greet(name: str): print('hello', name)\n"
+    )
+    cli.env["RALNODE_PLUGINS_DIR"] = str(folder)
+    assert cli.ok("greet", "you").out == cli.ok("plan", "greet", "you").out == "hello you\n"
+    listing = cli.ok("--help")
+    assert listing.out.count("Say hello.") == 1
+    assert "'demo': there is a built-in one" in listing.err
+    assert "'nothing greet': it is no new subcommand" in listing.err

@@ -1,0 +1,169 @@
+"""The pool as a folder, with the real rclone and FUSE, over a drive in memory."""
+
+import asyncio
+import os
+import shutil
+import subprocess
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+from webdav_drive import SECRET, Drive, MemoryNode
+
+from ralnode.api import LocalError, RefusedError, UnavailableError
+from ralnode_command_mount.command import _key_name, _quoted
+from ralnode_command_mount.rclone import PoolMount
+from ralnode_gateway_webdav.options import WebdavOptions
+
+needs_fuse = pytest.mark.skipif(
+    not (shutil.which("rclone") and shutil.which("fusermount3") and os.access("/dev/fuse", os.W_OK)),
+    reason="no rclone, no fuse3 or no /dev/fuse on this machine: apt-get install rclone fuse3",
+)
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def folder() -> Iterator[Path]:
+    """That other users may look into."""
+    with TemporaryDirectory(prefix="ral-", dir="/tmp") as name:
+        Path(name).chmod(0o755)
+        yield Path(name) / "pool"
+
+
+@pytest.fixture
+def mount(folder: Path, tmp_path: Path) -> Iterator[PoolMount]:
+    found = PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, is_read_only=False)
+    yield found
+    found.stop()
+
+
+@pytest.fixture
+async def drive(tmp_path: Path) -> AsyncIterator[Drive]:
+    found = Drive(MemoryNode(), tmp_path, WebdavOptions(port=0))
+    await found.gateway.start()
+    yield found
+    found.close()
+    await found.gateway.stop()
+
+
+def start(mount: PoolMount, drive: Drive) -> None:
+    mount.prepare()
+    mount.start(f"http://192.0.2.1:{drive.port}/", "ann", SECRET)  # it goes by way of this machine
+
+
+@needs_fuse
+async def test_what_was_not_stored_before_a_crash_is_stored_at_the_next_mount(
+    mount: PoolMount, drive: Drive, folder: Path
+) -> None:
+    def write() -> None:
+        (folder / "photos").mkdir()
+        descriptor = os.open(folder / "photos/a.txt", os.O_CREAT | os.O_WRONLY)
+        os.write(descriptor, b"hello")
+        assert mount.unsaved() == ["photos/a.txt"]
+        assert mount._process is not None
+        mount._process.kill()
+        mount._process.wait()
+        with pytest.raises(OSError, match="not connected"):
+            os.close(descriptor)
+
+    async def is_stored() -> bool:
+        return (await drive.ask("GET", "/photos/a.txt")).body == b"hello"
+
+    await asyncio.to_thread(start, mount, drive)
+    await asyncio.to_thread(write)
+    assert not await is_stored()
+    await asyncio.to_thread(start, mount, drive)
+    async with asyncio.timeout(20):
+        while not await is_stored() or mount.unsaved():
+            await asyncio.sleep(0.1)
+    await asyncio.to_thread(mount.stop)
+    assert not os.path.ismount(folder)
+
+
+@needs_fuse
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be another user")
+async def test_other_users_read_what_root_has_mounted_and_change_nothing(
+    mount: PoolMount, drive: Drive, folder: Path
+) -> None:
+    await drive.ask("PUT", "/a.txt", b"hello")
+    await asyncio.to_thread(start, mount, drive)
+
+    async def other(*command: str) -> bytes | None:
+        """Its output; None: it may not."""
+        done = await asyncio.to_thread(
+            subprocess.run, command, cwd=folder, capture_output=True, user=65534, group=65534, extra_groups=[]
+        )
+        return done.stdout if done.returncode == 0 else None
+
+    assert await other("cat", "a.txt") == b"hello"
+    assert await other("touch", "b.txt") is None
+    assert await other("rm", "-f", "a.txt") is None
+    assert (await drive.ask("GET", "/a.txt")).body == b"hello"
+    await asyncio.to_thread(mount.stop)
+
+
+@needs_fuse
+async def test_what_the_pool_refuses_is_named_and_goes_to_no_other_folder(
+    mount: PoolMount, drive: Drive, folder: Path, tmp_path: Path
+) -> None:
+    name = "no\u202ename"
+    await asyncio.to_thread(start, mount, drive)
+    await asyncio.to_thread((folder / name).write_bytes, b"hello")
+    async with asyncio.timeout(40):
+        while not (failures := mount.new_failures()):
+            await asyncio.sleep(0.1)
+    await asyncio.to_thread(mount.stop)
+    assert "cannot be a name" in failures[name]
+    assert mount.unsaved() == [name]
+    assert (mount.files / name).read_bytes() == b"hello"
+    assert not PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, "public", is_read_only=False).unsaved()
+
+
+@needs_fuse
+def test_a_folder_in_use_is_left_alone(mount: PoolMount, folder: Path) -> None:
+    folder.mkdir()
+    (folder / "file").touch()
+    with pytest.raises(RefusedError, match="choose an empty folder"):
+        mount.prepare()
+    (folder / "file").unlink()
+    folder.rmdir()
+    folder.touch()
+    with pytest.raises(LocalError):
+        mount.prepare()
+
+
+def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(UnavailableError, match=r"needs rclone and fuse3.* sudo apt install rclone fuse3"):
+        PoolMount(tmp_path, {}, is_read_only=False)
+
+
+@needs_fuse
+def test_a_drive_that_does_not_answer_is_no_mount(mount: PoolMount, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ralnode_command_mount.rclone.START_SECONDS_MAX", 0.3)
+    mount.prepare()
+    with pytest.raises(UnavailableError, match="does not answer"):
+        mount.start("http://127.0.0.1:1/", "ann", SECRET)
+
+
+@pytest.mark.parametrize(
+    ("word", "expected"),
+    [
+        ("/mnt/pool", "/mnt/pool"),
+        ("my photos", '"my photos"'),
+        ('a"b', '"a\\"b"'),
+        ("50%$x", "50%%$$x"),
+        ("a\\", '"a\\\\"'),
+    ],
+)
+def test_units_name_any_folder(word: str, expected: str) -> None:
+    assert _quoted(word) == expected
+
+
+def test_each_folder_has_a_key_of_its_own() -> None:
+    folders = ["/mnt/a-b", "/mnt/a/b", "/mnt/фото", "/mnt/кино", "/mnt/" + "a" * 90, "/mnt/" + "a" * 91]
+    names = {_key_name(Path(each)) for each in folders}
+    assert len(names) == len(folders)
+    assert max(map(len, names)) <= 64
