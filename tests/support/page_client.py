@@ -236,6 +236,8 @@ class RecordingNode(ToldNode):
                 return {"secret": "abc", "sign_in": []}
             case "invite":
                 return {"code": "ral1abc", "group": "home"}
+            case "source":
+                raise NotFoundError("no file or folder is called so")
             case "drain":
                 return {"node": who, "draining": params["draining"], "is_done": False}
             case "verify":

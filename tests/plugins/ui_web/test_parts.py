@@ -9,6 +9,7 @@ import pytest
 from page_status import NOW_MS, entry, node, status
 
 from ralnode.api import CheckStatus, EventLine, Health, Liveness, PlanChange
+from ralnode.api.tree_answers import HolderLine
 from ralnode_ui_web import blockmap, words
 from ralnode_ui_web.copies import copies
 from ralnode_ui_web.filelist import Query, Row, page_of, short, state
@@ -190,7 +191,7 @@ def test_a_map_is_as_high_as_there_are_copies() -> None:
         {"name": "attic", "copies": "9900", "there": "9909"},
         {"name": "cellar", "copies": "0000", "there": "0000"},
     ]
-    (row,) = blockmap.rows(holders)
+    (row,) = blockmap.rows(HolderLine(**{"node": "", **each}) for each in holders)
     assert (row.node, row.cells) == ("attic", 4)
     assert (row.copies, row.there) == ("M0 9V0h1V0h1V9h1V9h1V9z", "M0 9V0h1V0h1V9h1V0h1V9z")
     assert row.text == "attic has copies of about 50 % of it, and can send 75 %"
