@@ -149,9 +149,9 @@ class Files:
         return self._replies.page(request, "trash.html", tab="files", path=path, above=above(path), trash=found)
 
     async def settings(self, request: Request) -> Response:
-        item = await self._node.tree.stat(request.path_params["path"].strip("/"))
-        if not item.path:
-            raise NotFoundError("settings belong to a file or folder; open one first")
+        item = await self._node.tree.browse(request.path_params["path"].strip("/"), limit=1)
+        if not item.path or item.is_fixed:
+            raise NotFoundError("this has no settings of its own; open a file or folder first")
         found = await self._node.tree.policy(item.path)
         return self._replies.page(
             request, "settings.html", tab="files", path=item.path, settings=found, lines=setting_lines(found)

@@ -77,7 +77,7 @@ class PathPolicies:
         if policy.sync and online_count < policy.copies:
             yield f"{need}, and the pool has {online_count} online. With sync, writes here are refused until it has enough."
         elif len(members) < policy.copies:
-            yield f"{need}, and the pool has {len(members)}. To add one: ralnode invite"
+            yield f"{need}, and the pool has {len(members)}. `ralnode invite` adds one."
         for use in answer.quotas:
             if use.used_bytes > use.quota_bytes:
                 advice = retention.trash_advice(use.trash_bytes, use.folder)
