@@ -27,8 +27,6 @@ _DELETE_BYTES_MAX: Final = 2 * 1024 * 1024
 """1,000 keys of 1,024 bytes, escaped."""
 _AT_ONCE: Final = 32
 """Deletions; they share their syncs of the disk."""
-_LARGE_BYTES: Final = 16 * 1024 * 1024
-"""More is refused before it comes, if there is no room."""
 _COPY_SOURCE: Final = "x-amz-copy-source"
 
 
@@ -99,10 +97,8 @@ class Objects:
 
     async def stage(self, call: Call, *, is_part: bool = False) -> Staged:
         """The content of this request. Raises S3Error when it is damaged."""
-        size_bytes = call.body.size_bytes or 0
-        if size_bytes > _LARGE_BYTES and size_bytes > (await self._tree.room()).free_bytes:
-            raise S3Error("XMinioStorageFull", "The pool has no room for it. Nothing was changed")
-        staged = await self._tree.stage(call.body.pieces(), is_part=is_part)
+        path, size_bytes = call.path(writes=True), call.body.size_bytes
+        staged = await self._tree.stage(call.body.pieces(), is_part=is_part, path=path, size_bytes=size_bytes)
         try:
             check_md5(call.asked.headers, staged.md5)
         except S3Error:

@@ -100,7 +100,9 @@ class Uploads:
             spans = wanted_spans({"range": wanted}, source.size_bytes, "") or [Span(0, source.size_bytes)]
         except UnsatisfiableError as error:
             raise S3Error("InvalidRange", str(error)) from None
-        return await self._tree.stage(await self._tree.open(source, *spans[0]), is_part=True)
+        return await self._tree.stage(
+            await self._tree.open(source, *spans[0]), is_part=True, path=call.path(writes=True)
+        )
 
     async def complete(self, call: Call) -> Response:
         upload = self._find(call)

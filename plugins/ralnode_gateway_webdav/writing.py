@@ -11,7 +11,6 @@ from starlette.responses import Response
 
 from ralnode.api import ANY, Condition, Facts, Item, NodeApi, NotFoundError, UsageError
 from ralnode.api.httpconditions import status_of
-from ralnode.api.limits import MIB
 from ralnode_gateway_webdav.call import Call, href_of, path_in
 from ralnode_gateway_webdav.conditions import StateList
 from ralnode_gateway_webdav.documents import (
@@ -28,8 +27,6 @@ from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.properties import OTHERS, read_time, updated
 from ralnode_gateway_webdav.reading import XML
 
-LARGE_BYTES: Final = 16 * MIB
-"""Then it is worth while to ask first whether there is room."""
 _CONDITIONS: Final = ("if", "if-match", "if-none-match", "if-unmodified-since")
 _LENGTH: Final = re.compile(r"[0-9]{1,19}")
 _CHECKSUM: Final = re.compile(r"(MD5|SHA1):([0-9a-f]+)", re.IGNORECASE)
@@ -47,10 +44,8 @@ class Writing:
         await self._check_put(call)
         expected = call.headers.get("x-expected-entity-length", "")  # Finder sends no Content-Length
         size_bytes = call.body.size_bytes or (int(expected) if _LENGTH.fullmatch(expected) else 0)
-        if size_bytes > LARGE_BYTES and size_bytes > (await self._node.tree.room()).free_bytes:
-            raise DavError(507, "the pool has no room for it; nothing was changed")
         checked = _Checked(call.body.pieces(), call.headers.get("oc-checksum", ""))
-        staged = await self._node.tree.stage(checked.pieces())
+        staged = await self._node.tree.stage(checked.pieces(), path=call.path, size_bytes=size_bytes or None)
         mtime_ms = read_time(call.headers.get("x-oc-mtime", ""))
         try:
             if staged.size_bytes < size_bytes:

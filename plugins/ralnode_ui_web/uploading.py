@@ -18,6 +18,7 @@ from ralnode.api import (
     NotFoundError,
     RalnodeError,
     RefusedError,
+    StorageFullError,
     UnavailableError,
     UsageError,
     numbered_paths,
@@ -109,16 +110,15 @@ class Uploading:
         raise UsageError("no file was chosen. Nothing was stored")
 
     async def _refusal(self, content: Content, offset: int) -> str:
-        """Empty when there seems to be room in the pool, or for a first copy on this machine; the store has the last word."""
-        here_bytes = sum(node.free_bytes for node in self._node.status().nodes if node.is_me)
-        free_bytes = max(here_bytes, (await self._node.tree.room()).free_bytes)
-        needed_bytes = content.size_bytes - offset
-        if needed_bytes <= free_bytes:
-            return ""
-        return (
-            f"there is no room for {content.name}: it needs {format_size(needed_bytes)}, but your machines have room for "
-            f"{format_size(free_bytes)}. Nothing was stored. Add a machine, let one share more space, or empty the trash."
-        )
+        """Return why the node would refuse the rest of an upload: begin it, and break off before its first byte."""
+        try:
+            with suppress(EOFError):
+                await self._node.tree.stage(
+                    _no_content(), is_part=True, path=_path(content), size_bytes=content.size_bytes - offset
+                )
+        except (StorageFullError, UnavailableError, RefusedError) as error:
+            return str(error)
+        return ""
 
     async def _is_there(self, content: Content) -> bool:
         """By size and date; also under the number that an earlier upload gave it."""
@@ -175,6 +175,11 @@ async def _pieces(request: Request) -> AsyncIterator[bytes]:
             return
         if piece:
             yield piece
+
+
+async def _no_content() -> AsyncIterator[bytes]:
+    yield b""
+    raise EOFError
 
 
 async def _drain(pieces: AsyncIterator[bytes]) -> None:

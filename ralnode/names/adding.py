@@ -50,9 +50,9 @@ class Place:
     path: str
     origin: str = ""
     """From where they are, as `machine_mark` and `/home/ann/photos`."""
-    copies: int = 2
+    copies: int = 0
     priority: int = 0
-    """Both as they will be in force there. They change no setting."""
+    """Defaults for a new top-level name; 0 copies are the node's. They change no setting."""
     replaces: bool = False
     """Whatever is there; of what came from elsewhere nothing stays."""
     mirrors: bool = False

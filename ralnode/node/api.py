@@ -41,7 +41,7 @@ from ralnode.core.questions import is_question
 from ralnode.dag import cid
 from ralnode.names.adding import NewFile, Place, add
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.rows import joined, split
+from ralnode.names.rows import split
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add import Added, AddOptions, UploadFile
 from ralnode.node.add.ingest import uploaded_totals
@@ -201,7 +201,7 @@ class Api:
         return offset
 
     async def name(self, root: Root, path: str, *, replace: bool = False) -> bool:
-        place = Place(path, copies=self._node.config.node.copies, replaces=replace)
+        place = Place(path, replaces=replace)
 
         def work(writing: WriteBatch) -> Root | None:
             rows = (row for form in _forms(root) for row in writing.table.rows("r.root = :root LIMIT 1", root=form))
@@ -211,7 +211,8 @@ class Api:
             add(writing, [NewFile("", found.content)], place)
             return found.content.root
 
-        found = await self._node.tree.change(work)
+        async with self._node.writes.syncing(path):
+            found = await self._node.tree.change(work)
         if found is not None:
             await self._node.tree.copies.confirm([found])
         return found is not None
@@ -229,7 +230,7 @@ class Api:
         node = self._node
         node.check_clock()
         folder, name = split(path)
-        options = AddOptions(name, copies=node.config.node.copies, to=folder, replaces=replace)
+        options = AddOptions(name, to=folder, replaces=replace)
         return await self._publish(
             await node.puller.pull(cid, places, options, lambda _progress: None, dialled=address, size_bytes=size_bytes)
         )
@@ -245,15 +246,14 @@ class Api:
         }
 
     def _options(self, content: Content) -> AddOptions:
-        copies, priority = self._node.tree.options_at(joined(content.folder, content.name))
-        copies = copies if content.copies is None else content.copies
-        if not 1 <= copies <= COPIES_MAX:
+        copies = content.copies
+        if copies is not None and not 1 <= copies <= COPIES_MAX:
             raise UsageError(f"copies = {copies}: from 1 to {COPIES_MAX} copies can be kept. Nothing was stored")
         if not content.name or FORBIDDEN_IN_NAMES.search(content.name):
             raise UsageError(f"{content.name[:80]!r} cannot be the name of a file or folder. Nothing was stored")
         if content.size_bytes < 0 or not 0 <= content.offset <= content.size_bytes:
             raise UsageError("the sizes of this upload make no sense. Nothing was stored")
-        return AddOptions(content.name, copies=copies, priority=priority, to=content.folder, replaces=True)
+        return AddOptions(content.name, to=content.folder, replaces=True, asked={"copies": copies} if copies else {})
 
     # --- commands ---------------------------------------------------------------------------------------------------
 

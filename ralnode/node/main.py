@@ -114,7 +114,7 @@ async def _main(
         await stack.enter_async_context(serve_control(app, socket_path))
         await stack.enter_async_context(receiver)
         if (folder := config.node.sources_dir or node.data.sources()) is not None:
-            node.seeder = await stack.enter_async_context(Seeder(folder, node, config.node.copies))
+            node.seeder = await stack.enter_async_context(Seeder(folder, node))
         if on_ready is not None and is_first:
             await on_ready(node)
         is_first = False

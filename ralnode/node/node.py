@@ -44,6 +44,7 @@ from ralnode.api import (
     Transport,
     Ui,
 )
+from ralnode.api.policy import PolicyChange
 from ralnode.api.quantities import format_size
 from ralnode.compat.node.memo import Memo
 from ralnode.core.border import Border
@@ -65,24 +66,22 @@ from ralnode.names.store import Names, move_aside
 from ralnode.names.table import DamagedError
 from ralnode.names.writing import WriteRules
 from ralnode.node import limits
-from ralnode.node.add.before import Before
-from ralnode.node.add.growing import GrowingAdds
 from ralnode.node.add.ingest import Ingest
 from ralnode.node.add.model import Added
-from ralnode.node.add.publishing import Publisher
+from ralnode.node.add.publishing import publish
 from ralnode.node.add.pull import Puller
 from ralnode.node.add.resume import forget_old
-from ralnode.node.add.small import SmallFiles
 from ralnode.node.add.staging import Staging
+from ralnode.node.add.unchanged import UnchangedFiles
 from ralnode.node.add.watch import Seeder
 from ralnode.node.blocks.border import GuardedTransport
 from ralnode.node.blocks.capacity import fitting, room_bytes
 from ralnode.node.blocks.check import VerifyJob
 from ralnode.node.blocks.fetch import Fetches
 from ralnode.node.blocks.finder import BlockFinder
+from ralnode.node.blocks.gc_guard import GcGuard
 from ralnode.node.blocks.index import DagIndex
 from ralnode.node.blocks.inventory import Inventory, LostBlocks
-from ralnode.node.blocks.publishing import Publishing
 from ralnode.node.clock import clock
 from ralnode.node.effects import LEVELS, Dispatcher
 from ralnode.node.identity.data_dir import NODE_FILE, DataDir
@@ -128,6 +127,8 @@ from ralnode.node.tree.trash import Trash
 from ralnode.node.tree.tree import Tree
 from ralnode.node.upgrade.format1 import Format1Upgrade
 from ralnode.node.upgrade.readd import make_way
+from ralnode.node.write.destination import Destinations
+from ralnode.node.write.transaction import WritePath
 
 T = TypeVar("T")
 
@@ -167,8 +168,7 @@ class Node:
     pulling: NamespaceSync
 
     # What people's commands use.
-    growing: GrowingAdds
-    publisher: Publisher
+    writes: WritePath
     trash: Trash
     policies: PathPolicies
     folders: Folders
@@ -205,7 +205,7 @@ class Node:
         """It stops only to be opened again at once, by another `Node`."""
         self.seeder: Seeder | None = None
         """Of the folder that it watches."""
-        self.inbox, self.border, self.publishing = Inbox(), Border(), Publishing()
+        self.inbox, self.border, self.gc_guard = Inbox(), Border(), GcGuard()
         self.udp = UdpEndpoint(self.inbox)
         self._environ = environ
         self._extras = extras
@@ -451,7 +451,7 @@ class Node:
         stored = self.usage.changed
         fetches = Fetches(self.storage, self.transport, self.inbox, self._tasks, stored)
         self.inventory = Inventory(
-            self.storage, self.transport, self.dag, self.inbox, self._tasks, self.publishing, self.say, stored,
+            self.storage, self.transport, self.dag, self.inbox, self._tasks, self.gc_guard, self.say, stored,
         )  # fmt: skip
         self.saver = Saver(self.storage, self.say)
         self.pulling = NamespaceSync(
@@ -475,25 +475,20 @@ class Node:
     def _make_jobs(self) -> None:
         self.folders = Folders(self.storage, self.keeper)
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
-        self.tree = Tree(self.keeper, self.engine, self.finder, self.config.node.copies, clock, self.check_clock)
+        self.tree = Tree(self.keeper, self.engine, self.finder, clock, self.check_clock)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.tree)
-        self.publisher = Publisher(self.storage, self.publishing, self.keeper, self.tree.copies.are_elsewhere)
         self.trash = Trash(self.keeper, self.engine, clock, self.tree.copies.of)
         self.policies = PathPolicies(self.tree, self.engine, clock, self.config.node.copies, self.require_feature)
-        self.growing = GrowingAdds(
-            self.storage, self.dag, self.engine, self.publisher.publish,
-            lambda path: self.keeper.change(lambda writing: writing.erase(path)),
+        self.writes = WritePath(
+            storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
+            guard=self.gc_guard, trash=self.trash,
+            destinations=Destinations(self.keeper, self.config.node.copies, self._check_write),
         )  # fmt: skip
-        before = partial(Before, self.keeper, self.tree.copies.whole)
-        self.ingest = Ingest(self.storage, self.dag, self.growing, self.trash.make_room, before)
-        self.puller = Puller(self.storage, self.dag, [each.service for each in self.gateways])
-        self.staging = Staging(
-            self.storage, self.dag, self.growing, self.trash.make_room,
-            lambda root, size_bytes: self.tree.reader.content(root, 0, size_bytes),
-            self.engine, self.publishing,
-        )  # fmt: skip
-        self._small_files = SmallFiles(self.storage, self.publishing, self.keeper)
-        contents = ContentWriter(self.tree, self.staging, self._small_files, self.publisher, self.engine, clock)
+        before = partial(UnchangedFiles, self.keeper, self.tree.copies.whole)
+        self.ingest = Ingest(self.writes, before)
+        self.puller = Puller(self.writes, [each.service for each in self.gateways])
+        self.staging = Staging(self.writes, lambda root, size_bytes: self.tree.reader.content(root, 0, size_bytes))
+        contents = ContentWriter(self.tree, self.staging, self.writes, self.trash, self.engine, clock)
         browser = Browser(self.tree, self.policies, self.engine, self.finder, self.status)
         self.items = Items(self.tree, contents, browser, self.policies, self.engine, clock)
         self.verify_job = VerifyJob(lambda: self.storage)
@@ -511,9 +506,10 @@ class Node:
             "check of all blocks": self.verify_job.run(),
             "addresses": self._watch_addresses(limits.ADDRESS_SECONDS),
             "next secret": self.rotation.watch(),
-            "parts of adds": self.growing.tend(),
+            "parts of adds": self.writes.spiller.run(),
+            "abandoned writes": self.writes.run(),
             "names": self.keeper.run(),
-            "small files": self._small_files.run(),
+            "small files": self.writes.group_commit.run(),
             "trash": self.trash.run(),
         }
         for name, work in essential.items():
@@ -593,17 +589,22 @@ class Node:
     # --- content ----------------------------------------------------------------------------------------------------
 
     async def publish(self, added: Added) -> Outcome:
-        """Files whose blocks are all in the store, staged or in the user's file; on return they are copies, and everybody can find them.
-        Raises RefusedError, nothing changed, and UnavailableError when blocks of it have gone meanwhile."""
-        self.check_clock()
-        try:
+        """Commit an add: its blocks become copies, and its files get their names. Raises as `publish_all`."""
+        return (await self.publish_all([added]))[0]
+
+    async def publish_all(self, adds: Sequence[Added]) -> list[Outcome]:
+        """Commit the adds of one transaction, all or none. Raises RefusedError, StorageFullError, UnavailableError."""
+
+        async def prepare(added: Added) -> None:
+            self.check_clock()
             await self.tree.prepare(added.place.path)
-            await self.policies.prepare(added.place.path, added.place.asked)
             await make_way(self.tree, added, self.say)
-            return await self.publisher.publish(added)
-        finally:
-            if added.add:
-                self.growing.published(added.add)
+
+        return await publish(self.writes, adds, prepare)
+
+    async def _check_write(self, path: str, asked: PolicyChange) -> None:
+        self.check_clock()
+        await self.policies.prepare(path, asked)
 
     async def lost(self, keys: Sequence[BlockKey]) -> None:
         """Tells the engine that these are not here any more."""

@@ -83,7 +83,11 @@ class MemoryTree:
         data = self._contents[file.cid][start:end]
         return _pieces(data)
 
-    async def stage(self, source: AsyncIterator[bytes], *, is_part: bool = False) -> Staged:
+    async def stage(
+        self, source: AsyncIterator[bytes], *, is_part: bool = False, path: str = "", size_bytes: int | None = None
+    ) -> Staged:
+        if size_bytes and size_bytes > (await self.room()).free_bytes:
+            raise StorageFullError(f"there is no room for {path or 'this upload'}. Nothing was stored")
         data = bytearray()
         async for piece in source:
             data += piece

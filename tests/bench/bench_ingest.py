@@ -22,6 +22,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from lone_writes import lone_writes
 from pairs import Figure, report, seconds
 
 from ralnode.api import Context, Settings
@@ -68,7 +69,7 @@ async def add(
     store = make_store(folder / "store")
     await store.open(lambda keys: None)
     index = DagIndex(store)
-    ingest = Ingest(store, index)
+    ingest = Ingest(lone_writes(store, index))
     between()
     watching = asyncio.create_task(watch.run())
     try:

@@ -27,10 +27,10 @@ from ralnode.api import (
 from ralnode.api.limits import GIB
 from ralnode.core.events import Event
 from ralnode.node.blocks.fetch import Fetches
+from ralnode.node.blocks.gc_guard import GcGuard
 from ralnode.node.blocks.index import DagIndex
 from ralnode.node.blocks.inventory import Inventory
 from ralnode.node.blocks.listing import states_of
-from ralnode.node.blocks.publishing import Publishing
 from ralnode.node.loop.inbox import Inbox
 from ralnode.node.loop.tasks import Tasks
 from ralnode.testing.memory_peer import MemoryPeer
@@ -122,7 +122,7 @@ class Bench:
     def fetches(self, **options: Any) -> Fetches:
         return Fetches(self.storage, self.transport, self.inbox, self.tasks, self.stored, **options)
 
-    def inventory(self, publishing: Publishing | None = None) -> Inventory:
+    def inventory(self, guard: GcGuard | None = None) -> Inventory:
         say = lambda level, text: self.said.append((level, text))  # noqa: E731
         return Inventory(
             self.storage,
@@ -130,7 +130,7 @@ class Bench:
             self.dag,
             self.inbox,
             self.tasks,
-            publishing or Publishing(),
+            guard or GcGuard(),
             say,
             self.stored,
         )

@@ -141,9 +141,14 @@ class Tree(Protocol):
         the generator if you stop early."""
         ...
 
-    async def stage(self, source: AsyncIterator[bytes], *, is_part: bool = False) -> Staged:
+    async def stage(
+        self, source: AsyncIterator[bytes], *, is_part: bool = False, path: str = "", size_bytes: int | None = None
+    ) -> Staged:
         """Takes content that has no name yet, in pieces of any size. If `source` raises, nothing is left. It may be larger than this
-        node. Less than 1 MiB may stay in memory until `put`, unless it `is_part` of an upload that other requests go on with."""
+        node. Less than 1 MiB may stay in memory until `put`, unless it `is_part` of an upload that other requests go on with.
+
+        Give the `path` that it is meant for and its size, where they are known. Then room is found for that path's copies,
+        and what would be stored now but cannot be committed is refused before `source` is read."""
         ...
 
     async def forget(self, staged: Staged) -> None:
@@ -189,4 +194,6 @@ class Tree(Protocol):
         """Of a file, the newest first, also those that were deleted and are still kept."""
         ...
 
-    async def room(self) -> Room: ...
+    async def room(self) -> Room:
+        """Estimate the room for display; trash that would give way counts as free. Leave refusing to `stage`."""
+        ...

@@ -106,7 +106,7 @@ def command(
         for answer in pull(ctx, client, places, list(map(str, paths)), {**given, "insecure": insecure}):
             show_added(ctx, answer, format_added)
             if wait:
-                await_copies(ctx, client, answer)
+                await_copies(ctx, client, answer, copies)
         return
     if insecure:
         raise UsageError("--insecure works with --from only; leave it out")
@@ -121,7 +121,7 @@ def command(
         show_added(ctx, answer, format_added)
         sizes.append(answer.size_bytes)
         if wait:
-            await_copies(ctx, client, answer)
+            await_copies(ctx, client, answer, copies)
     if len(sizes) > 1 and not global_options(ctx).json:
         typer.echo(f"{len(sizes):,} added, {format_size(sum(sizes))} in total")
     lacking = [name for name in left_out if wait or not _is_hidden(name)]
@@ -193,26 +193,32 @@ def _follow(lines: Iterator[dict[str, Any]], meter: Meter) -> AddedAnswer:
     return next(results(lines, lambda told: meter.at(told.bytes_done, told.bytes_total or None)))
 
 
-def await_copies(ctx: typer.Context, client: NodeClient, added: AddedAnswer) -> None:
-    """Raises UnavailableError when there are too few machines, or there is no room, for all copies."""
-    total_bytes, stuck = 0, 0
+def await_copies(ctx: typer.Context, client: NodeClient, added: AddedAnswer, asked_copies: int | None = None) -> None:
+    """Wait until the machines confirm the copies that were asked for, and those that each file inherits.
+
+    Raises UnavailableError when there are too few machines, or there is no room, for all of them.
+    """
+    total_bytes = left_bytes = stuck = 0
     with Meter(ctx, f"copying {added.path}", None) as meter:
         while True:
-            status = client.ask(ClusterStatus, "status")
-            health = next(
-                (entry.health for entry in status.entries if entry.name == added.path.partition("/")[0]), None
-            )
-            if (
-                health is Health.HEALTHY
-                or client.ask(CopiesAnswer, "copies", {"path": added.path}).copies >= added.copies
-            ):
+            try:
+                found = client.ask(CopiesAnswer, "copies", {"path": added.path})
+            except NotFoundError:
+                raise NotFoundError(f"{added.path} was removed while it was copied") from None
+            least = added.copies if found.is_complete is None else asked_copies or 0
+            if found.is_complete is not False and found.copies >= least:
                 return
-            if health is None:
-                raise NotFoundError(f"{added.path} was removed while it was copied")
-            stuck = stuck + 1 if health in (Health.TOO_FEW_MACHINES, Health.NO_ROOM) else 0
+            status, top = client.ask(ClusterStatus, "status"), added.path.partition("/")[0]
+            health = next((entry.health for entry in status.entries if entry.name == top), None)
+            wanted = max(least, found.wanted_copies)
+            has_no_place = (
+                health in (Health.TOO_FEW_MACHINES, Health.NO_ROOM) and not 0 < status.deficit_bytes < left_bytes
+            )
+            is_unplanned = found.is_complete or (found.is_complete is None and health is Health.HEALTHY)
+            stuck, left_bytes = stuck + 1 if has_no_place or is_unplanned else 0, status.deficit_bytes
             if stuck > _STUCK_MAX:
                 raise UnavailableError(
-                    f"{added.path} was added, but not all of its {added.copies} copies can be made now. {status.sentence}"
+                    f"{added.path} was added, but not all of its {wanted} copies can be made now. {status.sentence}"
                 )
             total_bytes = max(total_bytes, status.deficit_bytes)
             what = f"copying {added.path}" if status.deficit_bytes else status.sentence

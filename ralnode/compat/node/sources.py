@@ -57,7 +57,7 @@ async def show_source(node: Node, params: SourceParams) -> Json:
             }
         )
     sums = {key: sum(getattr(c, key) for c in contents) for key in ("leaf_bytes", "interior_count", "interior_bytes")}
-    return {"status": described[0], **sums, "priority": node.tree.options_at(name)[1], "holders": holders}
+    return {"status": described[0], **sums, "priority": (await node.policies.at(name)).priority, "holders": holders}
 
 
 async def describe_sources(node: Node, entries: Sequence[EntryStatus], files_max: float = math.inf) -> list[Json]:

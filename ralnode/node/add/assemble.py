@@ -55,7 +55,6 @@ class Output:
     file_count: int = 0
     content_bytes: int = 0
     reused_bytes: int = 0
-    leaves: list[Leaf] = field(default_factory=list)
 
     @property
     def finished(self) -> list[tuple[Item, Built]]:
@@ -125,7 +124,6 @@ class Assembly:
         output.blocks += part.blocks
         output.reused_bytes += part.content_bytes if part.is_resumed else 0
         file.slices += part.slices
-        output.leaves += part.leaves
         for leaf in part.leaves:
             file.dag.leaves.append(cids.to_key(leaf.cid), leaf.stored_bytes)
             self._interior(file, file.builder.add(leaf), output)

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from ralnode.api import Block, Reservation, Storage, StorageFullError, UsageError
+from ralnode.api import Block, UsageError
 from ralnode.api.limits import KIB, MIB
 from ralnode.dag import cid
 from ralnode.dag.car import CarReader
@@ -16,9 +16,7 @@ from ralnode.dag.errors import DagError
 from ralnode.node.add import Added, AddOptions, Progress
 from ralnode.node.add.model import Report
 from ralnode.node.add.publishing import added_by_root
-from ralnode.node.blocks.index import DagIndex, untrusted_bounds
-from ralnode.node.blocks.listing import all_held
-from ralnode.node.blocks.writer import GroupWriter
+from ralnode.node.write.transaction import WriteOptions, WritePath, WriteSize, WriteTransaction
 
 READ_BYTES: Final = 4 * MIB
 """Hashed at once in a thread: 3 ms, which is worth the hop."""
@@ -36,9 +34,8 @@ ROOTS_MAX: Final = 1000
 class CarImport:
     """One import. `size_bytes` is the size of the file, 0 if unknown: then nothing is reserved beforehand."""
 
-    def __init__(self, storage: Storage, index: DagIndex, options: AddOptions, size_bytes: int, report: Report) -> None:
-        self._storage = storage
-        self._index = index
+    def __init__(self, writes: WritePath, options: AddOptions, size_bytes: int, report: Report) -> None:
+        self._writes = writes
         self._options = options
         self._size_bytes = size_bytes
         self._report = report
@@ -46,40 +43,35 @@ class CarImport:
         self._read_bytes = 0
 
     async def run(self, body: AsyncIterator[bytes]) -> list[Added]:
-        """Raises UsageError for a file that is malformed, cut off, or whose DAG is not whole; StorageFullError before
-        anything is stored."""
-        reservation = await self._reserve() if self._size_bytes else None
+        """Store the blocks in one transaction, and return an add for each root.
+
+        Raises UsageError for a file that is malformed, cut off, or whose DAG is not whole; and StorageFullError.
+        """
         try:
-            await self._store(body, reservation)
-        finally:
-            if reservation is not None:
-                await asyncio.shield(reservation.release())
+            return await self._import(_gathered(body))
+        except DagError as error:
+            raise UsageError(f"the CAR file cannot be imported: {error}. Nothing was added") from error
+
+    async def _import(self, pieces: AsyncIterator[bytes]) -> list[Added]:
+        blocks, head_bytes = list[Block](), 0
+        while self._reader.roots is None and (piece := await anext(pieces, b"")):  # the header names the destination
+            blocks, head_bytes = await asyncio.to_thread(self._blocks, piece), head_bytes + len(piece)
+        if self._reader.roots is None:
+            self._reader.finish()
         roots = self._reader.roots or ()
         if not 0 < len(roots) <= ROOTS_MAX:
             raise UsageError(f"the CAR file names {len(roots)} roots; 1 to {ROOTS_MAX} can be added. Nothing was added")
-        return [await self._source(root, len(roots)) for root in dict.fromkeys(roots)]
-
-    async def _reserve(self) -> Reservation:
-        needed = self._size_bytes + self._size_bytes // MEAN_BLOCK_BYTES * BLOCK_OVERHEAD_BYTES + 64 * KIB
-        try:
-            return await self._storage.reserve(needed)
-        except StorageFullError as error:
-            raise StorageFullError(
-                f"cannot import the CAR file: {error} Raise the capacity (ralnode capacity), import it on another machine, or "
-                "remove a file or folder (ralnode rm)"
-            ) from error
-
-    async def _store(self, body: AsyncIterator[bytes], reservation: Reservation | None) -> None:
-        try:
-            async with GroupWriter(self._storage, reservation, staged=True) as writer:
-                async for piece in _gathered(body):
-                    await writer.add(
-                        await asyncio.to_thread(self._blocks, piece), then=partial(self._count, len(piece))
-                    )
-                self._reader.finish()
-                await writer.finish()
-        except DagError as error:
-            raise UsageError(f"the CAR file cannot be imported: {error}. Nothing was added") from error
+        name = self._options.name if len(roots) == 1 else ""
+        named = {root: replace(self._options, name=name or cid.to_text(root)) for root in roots}
+        stored_bytes = self._size_bytes + self._size_bytes // MEAN_BLOCK_BYTES * BLOCK_OVERHEAD_BYTES + 64 * KIB
+        size = WriteSize(self._size_bytes, stored_bytes) if self._size_bytes else None
+        async with await self._writes.begin(named[roots[0]].place, size, WriteOptions(reserves=True)) as transaction:
+            await transaction.put(blocks, partial(self._count, head_bytes))
+            async for piece in pieces:
+                await transaction.put(await asyncio.to_thread(self._blocks, piece), partial(self._count, len(piece)))
+            self._reader.finish()
+            await transaction.flush()
+            return [await _checked(transaction, root, options) for root, options in named.items()]
 
     def _blocks(self, piece: bytes) -> list[Block]:
         return list(self._reader.feed(piece))
@@ -88,17 +80,17 @@ class CarImport:
         self._read_bytes += size_bytes
         self._report(Progress(self._read_bytes, self._size_bytes))
 
-    async def _source(self, root: bytes, root_count: int) -> Added:
-        options, text = self._options, cid.to_text(root)
-        name = options.name if options.name and root_count == 1 else text
-        bounds = untrusted_bounds(self._storage.usage().capacity_bytes)
-        try:
-            dag = await self._index.walk(root, strict=True, bounds=bounds)
-        except DagError as error:
-            raise UsageError(f"the CAR file does not hold all of {text}: {error}. Nothing was published") from error
-        if not await all_held(self._storage, dag.leaves.keys):
-            raise UsageError(f"the CAR file does not hold all of {text}. Nothing was published")
-        return added_by_root(root, dag, replace(options, name=name))
+
+async def _checked(transaction: WriteTransaction, root: bytes, options: AddOptions) -> Added:
+    """Return the add for a root. Raises UsageError if its DAG is not whole."""
+    text = cid.to_text(root)
+    try:
+        dag = await transaction.walk_untrusted(root)
+    except DagError as error:
+        raise UsageError(f"the CAR file does not hold all of {text}: {error}. Nothing was published") from error
+    if not (await transaction.has(dag.leaves.keys)).all():
+        raise UsageError(f"the CAR file does not hold all of {text}. Nothing was published")
+    return replace(added_by_root(root, dag, options), transaction=transaction)
 
 
 async def _gathered(body: AsyncIterator[bytes]) -> AsyncIterator[bytes]:

@@ -1,7 +1,7 @@
 """`Ingest`: adds content, for the control socket and for whatever seeds a folder.
 
     local tree / upload  →  jobs  →  hash in threads  →  DAG in a thread  →  store, note checkpoints  →  Source
-       sources.py            pipeline.py  hash.py        assemble.py         blocks/writer.py, resume.py
+       sources.py            pipeline.py  hash.py        assemble.py         node/write, resume.py
 
 Several jobs are under way at once, and the sum of what they hold is bounded, whatever the size of the content. Nothing is
 published here: the caller gets the files, whose blocks are all durable.
@@ -19,15 +19,11 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias, TypeVar
 
-from ralnode.api import LocalError, Reservation, Storage, StorageFullError, UsageError
-from ralnode.api.limits import COPIES_MAX, MIB, NAME_BYTES_MAX
-from ralnode.api.quantities import format_size
+from ralnode.api import LocalError, UsageError
+from ralnode.api.limits import COPIES_MAX, NAME_BYTES_MAX
 from ralnode.dag.errors import MissingBlockError
 from ralnode.dag.profile import V1_2025, Profile
-from ralnode.node.add import growing
 from ralnode.node.add.assemble import Assembly, LinkedRun, Output
-from ralnode.node.add.before import Before
-from ralnode.node.add.growing import GrowingAdd, GrowingAdds
 from ralnode.node.add.hash import Hasher, Part, Span
 from ralnode.node.add.link import link_runs
 from ralnode.node.add.model import FILE, Added, AddOptions, Item, Made, Progress, Report, UploadEntry, UploadFile
@@ -35,24 +31,18 @@ from ralnode.node.add.pipeline import in_order
 from ralnode.node.add.resume import Checkpoints
 from ralnode.node.add.sources import Hash, Jobs, item_of, local_jobs, proven_jobs, uploaded_jobs
 from ralnode.node.add.tree import ENTRY_BYTES, LEAF_BYTES, Totals, measure, resolve, scan, text_of
-from ralnode.node.blocks.index import DagIndex
+from ralnode.node.add.unchanged import UnchangedFiles
 from ralnode.node.blocks.listing import all_held, all_keys
-from ralnode.node.blocks.writer import Budget, GroupWriter
-from ralnode.node.limits import ROOM_SECONDS
+from ralnode.node.write.transaction import WriteOptions, WritePath, WriteSize, WriteTransaction
 
 T = TypeVar("T")
 _Files: TypeAlias = Callable[[], list[Item]]
 """Looked for only when it matters."""
 
-_ROOM_LOOKS: Final = 60
 _THREADS: Final = 2
 """SHA-256 and reads of the disk leave the interpreter to others; two keep a disk and a core busy."""
 _JOBS_AHEAD: Final = 6
 """Hashed and not yet part of the DAG; with what is being written about 44 MiB of content."""
-_GROUP_BYTES: Final = 8 * MIB
-"""Stored at a time. Half as much took a tenth longer."""
-_GROUPS_BYTES_MAX: Final = 4 * _GROUP_BYTES
-"""Gathered and not written yet."""
 
 
 def _silent(_progress: object) -> None:
@@ -73,17 +63,13 @@ class _Add:
     """Durable, not noted yet."""
     runs: list[LinkedRun] = field(default_factory=list)
     """Hashed, not linked yet."""
-    growing: GrowingAdd | None = None
-    """When there is no room here for all of it at once."""
     made: list[Made] = field(default_factory=list)
 
-    def count(self, output: Output) -> None:
-        """It has become durable."""
+    def count(self, output: Output, transaction: WriteTransaction) -> None:
+        """Record output that has become durable. What may leave this machine gets no checkpoint."""
         self.made += output.made
-        if self.growing is None:
+        if self.options.link or not transaction.is_spilling:
             self.stored.append(output)
-        else:
-            self.growing.leaves += output.leaves
         self.reused_bytes += output.reused_bytes
         done, total, files = self.progress.bytes_done, self.totals.content_bytes, self.progress.files_done
         self.progress = Progress(done + output.content_bytes, total, files + output.file_count)
@@ -97,30 +83,14 @@ class _Add:
 _BEFORE_SECONDS: Final = 30.0
 
 
-class _LackError(StorageFullError):
-    def __init__(self, size_bytes: int, text: str) -> None:
-        super().__init__(text)
-        self.size_bytes = size_bytes
-
-
 class Ingest:
     """One per node. Adds may run beside each other; each takes its own bounded memory."""
 
-    def __init__(
-        self,
-        storage: Storage,
-        index: DagIndex,
-        growing: GrowingAdds | None = None,
-        make_room: Callable[[int], Awaitable[bool]] | None = None,
-        make_before: Callable[[AddOptions], Before] | None = None,
-    ) -> None:
-        """`make_room`: lets go of old deleted files, at least so many bytes; whether there were enough."""
+    def __init__(self, writes: WritePath, make_before: Callable[[AddOptions], UnchangedFiles] | None = None) -> None:
         self._make_before = make_before
-        self._before_last: tuple[AddOptions, float, Before] | None = None
-        self._make_room = make_room
-        self._growing = growing
-        self._storage = storage
-        self._index = index
+        self._before_last: tuple[AddOptions, float, UnchangedFiles] | None = None
+        self._writes = writes
+        self._storage = writes.storage
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="ingest")
 
     def close(self) -> None:
@@ -191,7 +161,7 @@ class Ingest:
         checkpoints = Checkpoints(self._storage, options.profile, self._before(options), link=options.link)
         return _Add(options, totals, checkpoints, report, Progress())
 
-    def _before(self, options: AddOptions) -> Before | None:
+    def _before(self, options: AddOptions) -> UnchangedFiles | None:
         """A client asks about the files of one folder again and again, 256 at a time."""
         if self._make_before is None or options.link:  # references are made again where they are lacking
             return None
@@ -201,70 +171,22 @@ class Ingest:
         return last[2]
 
     async def _run(self, add: _Add, jobs: Jobs, files: _Files = list) -> Added | None:
-        """None when a block is missing in the end although an earlier add had left a note about it. `files`: of which an
-        earlier add may have stored a part. Raises what reading raises, StorageFullError before anything is stored."""
-        reservation = await self._reserve(add, files)
-        try:
-            await self._store(add, jobs, reservation)
-            added = await self._whole(add)
-            if self._growing is not None and add.growing is not None and added is not None:
-                self._growing.whole(add.growing)
-            return added
-        finally:
-            if reservation is not None:
-                await asyncio.shield(reservation.release())
-            if self._growing is not None and add.growing is not None:
-                await asyncio.shield(self._growing.end(add.growing))
+        """Store an add in a transaction. Return None if a block that an earlier add of `files` had left is gone."""
+        totals, is_linked = add.totals, add.options.link
 
-    async def _reserve(self, add: _Add, files: _Files) -> Reservation | None:
-        """As `_take_room`; old deleted files go for it."""
-        try:
-            return await self._take_room(add, files)
-        except _LackError as lack:
-            if self._make_room is None or not await self._make_room(lack.size_bytes):
-                raise
-        for _ in range(_ROOM_LOOKS):  # what was let go becomes free within seconds
-            try:
-                return await self._take_room(add, files)
-            except _LackError:
-                await asyncio.sleep(ROOM_SECONDS)
-        return await self._take_room(add, files)
+        async def present_bytes() -> int:
+            return sum([await add.checkpoints.here_bytes(item) for item in await asyncio.to_thread(files)])
 
-    async def _take_room(self, add: _Add, files: _Files) -> Reservation | None:
-        """For what is still to come, since more could evict what has come; None when it has to grow. The refusal names the ways out."""
-        options, totals = add.options, add.totals
-        needed_bytes = totals.linked_bytes if options.link else max(0, totals.stored_bytes - totals.here_bytes)
-        try:
-            return await self._storage.reserve(needed_bytes)
-        except StorageFullError:
-            here = [await add.checkpoints.here_bytes(item) for item in await asyncio.to_thread(files)]
-            needed_bytes = max(0, needed_bytes - sum(here))
-        try:
-            return await self._storage.reserve(needed_bytes)
-        except StorageFullError as error:
-            pool = self._growing if not options.link else None
-            lacking_bytes = await pool.lacks_in_the_end(needed_bytes, options.copies) if pool is not None else None
-            if pool is not None and lacking_bytes == 0:
-                add.growing = await pool.begin(options, needed_bytes)
-                return None
-            if lacking_bytes:
-                raise _LackError(
-                    lacking_bytes,
-                    f"cannot add {options.name}: {format_size(lacking_bytes)} are missing for {options.copies} copies of it. "
-                    "Nothing was stored. You can add a machine or a disk, raise a capacity (ralnode capacity), delete other "
-                    "files for good (ralnode rm --now; also what is in the trash: ralnode ls --deleted), or keep fewer copies of this "
-                    "one (--copies)",
-                ) from error
-            usage = self._storage.usage()
-            free_bytes = max(0, usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes + usage.cache_bytes)
-            by_reference = "" if options.link else "add it by reference where it lies (--link); "
-            raise _LackError(
-                needed_bytes - free_bytes,
-                f"cannot add {options.name}: it needs {format_size(needed_bytes)}, but this machine has only "
-                f"{format_size(free_bytes)} of its {format_size(usage.capacity_bytes)} left. Nothing was stored. You can "
-                f"{by_reference}raise the capacity (ralnode capacity), add it on another machine, or delete other files "
-                "for good (ralnode rm --now; also what is in the trash: ralnode ls --deleted)",
-            ) from error
+        needed_bytes = totals.linked_bytes if is_linked else max(0, totals.stored_bytes - totals.here_bytes)
+        size = WriteSize(totals.content_bytes, needed_bytes, present_bytes)
+        options = WriteOptions(reserves=True, is_resumable=True, notes=add.notes, beside=partial(self._link, add))
+        async with await self._writes.begin(add.options.place, size, options) as transaction:
+            await self._store(add, jobs, transaction)
+        async with transaction:  # the last checkpoints are saved by now
+            added = await self._whole(add, transaction)
+        if added is None:
+            await transaction.abort()
+        return added
 
     def _hashing(self, options: AddOptions) -> Hash:
         hasher = Hasher(options.profile, link=options.link)
@@ -274,57 +196,44 @@ class Ingest:
 
         return begin
 
-    async def _store(self, add: _Add, jobs: Jobs, reservation: Reservation | None) -> None:
+    async def _store(self, add: _Add, jobs: Jobs, transaction: WriteTransaction) -> None:
         assembly = Assembly(add.options.profile)
-        if self._growing is not None and add.growing is not None:
-            writer = GroupWriter(
-                self._storage, reserve=partial(self._growing.room_for, add.growing), group_bytes=growing.GROUP_BYTES,
-                budget=Budget(_GROUPS_BYTES_MAX), staged=True,
-            )  # fmt: skip
-        else:
-            writer = GroupWriter(
-                self._storage, reservation, notes=add.notes, beside=partial(self._link, add),
-                group_bytes=_GROUP_BYTES, budget=Budget(_GROUPS_BYTES_MAX), staged=True,
-            )  # fmt: skip
-        async with writer, aclosing(in_order(jobs, _JOBS_AHEAD)) as parts:
+        async with aclosing(in_order(jobs, _JOBS_AHEAD)) as parts:
             async for each in parts:
                 work = partial(assembly.take, each)
-                await self._write(add, writer, work() if assembly.is_quick(each) else await self._in_thread(work))
-            await writer.finish()
+                await self._write(add, transaction, work() if assembly.is_quick(each) else await self._in_thread(work))
 
-    async def _write(self, add: _Add, writer: GroupWriter, output: Output) -> None:
-        """`output` forgets its blocks, so that they take no memory once the store has written them."""
+    async def _write(self, add: _Add, transaction: WriteTransaction, output: Output) -> None:
+        """Move the blocks out of `output`, so that they take no memory once the store has written them."""
         blocks, output.blocks = output.blocks, []
         add.runs += output.runs
-        await writer.add(blocks, then=partial(add.count, output))
+        await transaction.put(blocks, then=partial(add.count, output, transaction))
         if output.runs and output.checkpoints:  # 64 MiB of content, and hardly a block that would fill a group
-            await writer.begin()
-        if self._growing is not None and add.growing is not None:
-            await self._growing.stored(add.growing)
+            await transaction.flush(waits=False)
 
     async def _link(self, add: _Add) -> None:
         runs, add.runs = add.runs, []
         await link_runs(self._storage, runs)
 
-    async def _whole(self, add: _Add) -> Added | None:
+    async def _whole(self, add: _Add, transaction: WriteTransaction) -> Added | None:
         """None when a block has gone that an earlier add had left."""
         files: list[Made] = []
         for made in add.made:
             if made.built is not None and made.dag is None:  # finished by an earlier add
                 try:
-                    made = replace(made, dag=await self._index.walk(made.built.cid))
+                    made = replace(made, dag=await self._writes.index.walk(made.built.cid))
                 except MissingBlockError:
                     return None
                 if made.dag is None or made.dag.content_bytes != made.item.stamp.size_bytes:
                     return None
             files.append(made)
         options, dags = add.options, [made.dag for made in files if made.dag is not None]
-        if add.growing is not None:  # some blocks are elsewhere by now; publishing looks whether all are known
+        if transaction.is_spilling and not options.link:  # the commit checks that peers have what has left
             await add.checkpoints.forget([made.item for made in files if made.dag is not None])
         elif not await all_held(self._storage, await asyncio.to_thread(all_keys, dags)):
             return None
         await add.checkpoints.published()
-        return Added(files, options.place, add.reused_bytes, options.link, add.growing.id if add.growing else "")
+        return Added(files, options.place, add.reused_bytes, options.link, transaction)
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
@@ -347,7 +256,7 @@ def _check(options: AddOptions) -> None:
             f"cannot add by reference with profile {options.profile.name}: its blocks wrap the content, so they do not "
             "lie in the file as they are. Leave --link out, or choose a profile with raw leaves. Nothing was stored."
         )
-    if not 1 <= options.copies <= COPIES_MAX:
+    if options.copies is not None and not 1 <= options.copies <= COPIES_MAX:
         raise UsageError(
             f"cannot add with {options.copies} copies: from 1 to {COPIES_MAX} copies can be kept. Nothing was stored."
         )

@@ -6,7 +6,7 @@ import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 from threading import Lock
-from typing import NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from ralnode.api import Facts
 from ralnode.api.policy import PolicyChange
@@ -15,6 +15,9 @@ from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.walk import Dag
 from ralnode.names.adding import Place
 from ralnode.names.rows import Content
+
+if TYPE_CHECKING:  # the command line imports this module, and must start quickly
+    from ralnode.node.write.transaction import WriteTransaction
 
 FILE = "file"
 DIRECTORY = "directory"
@@ -30,8 +33,9 @@ class AddOptions:
     """By reference: the file stays where it is and no second copy is made. Needs raw leaves."""
     hidden: bool = False
     """Take in entries whose name begins with a dot."""
-    copies: int = 2
+    copies: int | None = None
     priority: int = 0
+    """Defaults for a new top-level name, instead of the node's. What a user demands goes in `asked`."""
     to: str = ""
     """The folder that it goes into; empty is the top."""
     origin: str = ""
@@ -45,7 +49,7 @@ class AddOptions:
     def place(self) -> Place:
         path = f"{self.to.strip('/')}/{self.name}" if self.to.strip("/") else self.name
         origin = "".join(each if each.isprintable() else "\ufffd" for each in self.origin)
-        return Place(path, origin, self.copies, self.priority, self.replaces, self.mirrors, asked=self.asked)
+        return Place(path, origin, self.copies or 0, self.priority, self.replaces, self.mirrors, asked=self.asked)
 
 
 class Stamp(NamedTuple):
@@ -177,8 +181,8 @@ class Added:
     reused_bytes: int = 0
     """Of content that did not have to be read again."""
     is_linked: bool = False
-    add: str = ""
-    """Of one that was larger than this machine: its parts go once the whole is published."""
+    transaction: WriteTransaction | None = None
+    """Holds the blocks until they are published."""
 
     @property
     def size_bytes(self) -> int:

@@ -1,30 +1,21 @@
-"""From blocks that are stored to names that everybody sees: copies first, then the rows, then the engine."""
+"""Turns what an add, an import or a pull has stored into rows of the namespace, and commits them."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
-import numpy as np
-
-from ralnode.api import Keys, RefusedError, Root, Storage, UnavailableError
-from ralnode.core.blocktable import ABSENT
-from ralnode.core.keysets import distinct
+from ralnode.api import RefusedError, Root
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
 from ralnode.dag.node import FsNode
 from ralnode.dag.walk import Dag
 from ralnode.names.adding import NewFile, Outcome, add
 from ralnode.names.rows import Content, Kind, encode_facts
-from ralnode.names.writing import WriteBatch
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, Item, Made, Stamp
-from ralnode.node.blocks.listing import all_keys, aside, count_of, keep_all, list_files
-from ralnode.node.blocks.publishing import Publishing
-from ralnode.node.namespace.db import NamespaceDb
-
-T = TypeVar("T")
+from ralnode.node.write.commit import content_of
+from ralnode.node.write.transaction import WritePath
 
 
 def added_by_root(root: Root, dag: Dag, options: AddOptions, top: FsNode | None = None) -> Added:
@@ -46,13 +37,6 @@ def new_files(files: Sequence[Made]) -> list[NewFile]:
     ]
 
 
-def content_of(built: Built, dag: Dag) -> Content:
-    return Content(
-        Kind.DAG if dag.is_directory else Kind.FILE, built.cid, dag.content_bytes, built.tsize, len(dag.leaves),
-        dag.leaves.total_bytes, len(dag.interior), dag.interior_bytes,
-    )  # fmt: skip
-
-
 def _new_file(made: Made) -> NewFile:
     path, facts = b"/".join(made.item.path).decode(), encode_facts(made.item.facts)
     if made.same is not None:
@@ -69,42 +53,17 @@ def _new_file(made: Made) -> NewFile:
     return NewFile(path, content_of(built, dag), facts)
 
 
-class Publisher:
-    """`are_elsewhere`: whether other machines have blocks that have left this one meanwhile."""
+async def publish(
+    writes: WritePath, adds: Sequence[Added], prepare: Callable[[Added], Awaitable[None]]
+) -> list[Outcome]:
+    """Commit adds that share a transaction, all or none, after `prepare` has made their places ready.
 
-    def __init__(
-        self,
-        storage: Storage,
-        publishing: Publishing,
-        keeper: NamespaceDb,
-        are_elsewhere: Callable[[Keys], Awaitable[bool]],
-    ) -> None:
-        self._storage = storage
-        self._publishing = publishing
-        self._keeper = keeper
-        self._are_elsewhere = are_elsewhere
-
-    async def publish(self, added: Added) -> Outcome:
-        """On return all is durable, and others can find it. Raises RefusedError when something else has its name, UnavailableError when
-        blocks of it have gone meanwhile."""
-        dags = [(made.built.cid, made.dag) for made in added.files if made.built and made.dag]
-        files = await asyncio.to_thread(new_files, added.files)
-        return await self.name(added.place.path, dags, lambda writing: add(writing, files, added.place))
-
-    async def name(self, path: str, dags: Sequence[tuple[Root, Dag]], work: Callable[[WriteBatch], T]) -> T:
-        """Makes copies of what is stored of these, and then the change of names by which somebody sees it. Raises what `work` raises, and
-        UnavailableError as `publish`."""
-        count = count_of([dag for _, dag in dags])
-        keys = await aside(count, lambda: all_keys([dag for _, dag in dags]))
-        short = await aside(count, lambda: distinct(keys.short_keys()))
-        with self._publishing.relying_on(short):
-            await self._publishing.wait_for_removals(short)
-            await keep_all(self._storage, keys)
-            blocks = await list_files(self._storage, dags)
-            absent = [listed.leaves.keys[listed.held == ABSENT] for listed in blocks if listed.leaves is not None]
-            lacking = distinct(np.concatenate(absent)) if absent else np.empty(0, np.uint64)
-            if len(lacking) and not await self._are_elsewhere(lacking):
-                raise UnavailableError(
-                    f"blocks of {path} have gone while it was added. Nothing was published. Add it again"
-                )
-            return await self._keeper.change(work, blocks)
+    Raises RefusedError when something else has one of the names, and what `WriteTransaction.commit` raises.
+    """
+    async with adds[0].transaction or await writes.begin(adds[0].place) as transaction:
+        for added in adds:
+            await prepare(added)
+        named = [(await asyncio.to_thread(new_files, added.files), added.place) for added in adds]
+    dags = [(made.built.cid, made.dag) for added in adds for made in added.files if made.built and made.dag]
+    contents = ((f"{place.path}/{file.path}".rstrip("/"), file.content) for files, place in named for file in files)
+    return await transaction.commit(dags, contents, lambda batch: [add(batch, *each) for each in named])

@@ -25,8 +25,8 @@ from ralnode.dag import cid
 from ralnode.dag.build import Built, Leaf
 from ralnode.dag.profile import Profile
 from ralnode.node.add.assemble import Checkpoint, Output, leaves_per_checkpoint
-from ralnode.node.add.before import Before
 from ralnode.node.add.model import Item, Stamp
+from ralnode.node.add.unchanged import UnchangedFiles
 
 FILE_PREFIX: Final = b"ingest/file/"
 HEAD_PREFIX: Final = b"ingest/head/"
@@ -47,7 +47,7 @@ class Finished:
 class Checkpoints:
     """Of adds with one profile, kept or linked. Remembers the documents of the folder it was asked about last."""
 
-    def __init__(self, storage: Storage, profile: Profile, before: Before | None = None, *, link: bool) -> None:
+    def __init__(self, storage: Storage, profile: Profile, before: UnchangedFiles | None = None, *, link: bool) -> None:
         self.before = before
         self._storage = storage
         self._profile = profile

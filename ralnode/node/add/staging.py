@@ -1,34 +1,28 @@
-"""Content that comes before its name: uploads of any size, and parts of uploads that become one file. What never gets a name goes after a
-day."""
+"""Cuts the uploads of gateways into blocks, and joins the parts of an upload into one file when it gets its name."""
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
-from array import array
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
-from ralnode.api import Block, BlockKey, NotFoundError, Reservation, Root, Staged, Storage, StorageFullError
+from ralnode.api import Block, Root, Staged
 from ralnode.api.limits import MIB
 from ralnode.api.workers import Workers
-from ralnode.core.engine import Engine
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, FileBuilder, Leaf, leaf_cid, make_leaf
-from ralnode.dag.errors import DagError
 from ralnode.dag.profile import V1_2025
 from ralnode.dag.walk import Dag
-from ralnode.node.add.growing import GROUP_BYTES, GrowingAdd, GrowingAdds
-from ralnode.node.add.model import AddOptions
-from ralnode.node.add.nameless import NAMELESS_SECONDS, Nameless
-from ralnode.node.add.tree import LEAF_BYTES
-from ralnode.node.blocks.index import DagIndex
-from ralnode.node.blocks.publishing import Publishing
-from ralnode.node.blocks.writer import Budget, GroupWriter
-from ralnode.node.limits import ROOM_SECONDS
+from ralnode.names.adding import Place
+from ralnode.names.rows import Content
+from ralnode.names.writing import WriteBatch
+from ralnode.node.blocks.writer import Budget
+from ralnode.node.write.commit import content_of
+from ralnode.node.write.transaction import WriteOptions, WritePath, WriteSize, WriteTransaction
 
+T = TypeVar("T")
 _TURNS: Final = 4
 """Chunks that are hashed and written at once. Other uploads wait with one chunk in memory, and read no more from their clients."""
 _QUICK_BYTES: Final = 65_536
@@ -39,34 +33,16 @@ _GROUPS_MAX: Final = 3
 """Not durable yet, of each upload. Small files beside it wait for the disk behind them."""
 _HELD_BYTES_MAX: Final = 16 * MIB
 """Of all uploads together, gathered and not written yet."""
-_SPARE_BYTES: Final = 6 * MIB
-"""Left when other machines begin to take what is stored: a full one could not even say what that is."""
-_ROOM_LOOKS: Final = 60
 
 
 class Staging:
-    """`make_room`: see `Trash.make_room`. `read`: the content of a file."""
+    """One per node. `read` returns the content of a file by its root and size."""
 
-    def __init__(
-        self,
-        storage: Storage,
-        index: DagIndex,
-        growing: GrowingAdds,
-        make_room: Callable[[int], Awaitable[bool]],
-        read: Callable[[Root, int], AsyncIterator[bytes]],
-        engine: Engine,
-        publishing: Publishing,
-    ) -> None:
-        self._storage = storage
-        self._index = index
-        self._growing = growing
-        self._make_room = make_room
+    def __init__(self, writes: WritePath, read: Callable[[Root, int], AsyncIterator[bytes]]) -> None:
+        self._writes = writes
         self._read = read
-        self._engine = engine
-        self._publishing = publishing
-        self._nameless = Nameless()
         self._turns = asyncio.Semaphore(_TURNS)
-        self._budget = Budget(_HELD_BYTES_MAX)
+        self._options = WriteOptions(budget=Budget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
         self._cutter = Workers("upload cut")
         self._summer = Workers("upload md5")
         """One thread, so in order. It is the slowest step, and has the next chunks waiting."""
@@ -76,109 +52,79 @@ class Staging:
         self._cutter.stop()
         self._summer.stop()
 
-    async def stage(self, source: AsyncIterator[bytes], copies: int, *, is_part: bool) -> Staged:
-        """See `ralnode.api.Tree.stage`; in bounded memory. Raises what `source` raises, and StorageFullError."""
+    async def stage(self, source: AsyncIterator[bytes], path: str, size_bytes: int | None, *, is_part: bool) -> Staged:
+        """Store an upload in a transaction that stays open. See `ralnode.api.Tree.stage`."""
         chunks = _Chunks(source)
-        if not is_part and (content := await chunks.all_if_small()) is not None:
+        may_be_small = not is_part and (size_bytes or 0) < V1_2025.chunk_bytes
+        if may_be_small and (content := await chunks.all_if_small()) is not None:
             return _in_memory(content) if len(content) <= _QUICK_BYTES else await asyncio.to_thread(_in_memory, content)
-        return await self._store(chunks, copies)
-
-    async def _store(self, chunks: _Chunks, copies: int) -> Staged:
-        room = _Room(self._storage, self._growing, self._make_room, copies)
-        writer = GroupWriter(
-            self._storage,
-            reserve=room.reserve,
-            group_bytes=GROUP_BYTES,
-            budget=self._budget,
-            staged=True,
-            under_way_max=_GROUPS_MAX,
-        )
-        stored: list[BlockKey] = []
-        needed = array("I")
-        builder, md5 = FileBuilder(V1_2025), hashlib.md5(usedforsecurity=False)
-
-        async def write(blocks: Sequence[Block], leaves: Sequence[Leaf]) -> None:
-            keys = [block.key for block in blocks]
-            self._nameless.add(needed, cids.short_keys(keys))
-            stored.extend(keys)
-            await writer.add(blocks, then=partial(room.stored, leaves))
-
-        async def store(chunk: bytes) -> None:
-            leaf, blocks = await self._cutter.run(partial(_cut, builder, chunk))
-            await write(blocks, [leaf])
-            await room.publish_part()
-
-        try:
-            async with writer:
-                chunk = await chunks.next()
-                while True:
-                    await self._turns.acquire()
-                    storing = asyncio.create_task(store(chunk), name="store a chunk")
-                    summing = self._summer.run(partial(md5.update, chunk))
-                    both = asyncio.gather(storing, summing, return_exceptions=True)
-                    both.add_done_callback(lambda _: self._turns.release())
-                    chunk = b""  # it goes as soon as it is written
-                    try:
-                        chunk = await chunks.next()  # comes in while the one before is hashed
-                    finally:
-                        await storing
-                    if not chunk:
-                        break
-                built, last = builder.finish()
-                await write(last, [])
-                await writer.finish()
-            await summing
-            id = room.whole()
-            self._nameless.keep(id, needed)
-        except BaseException:
-            self._nameless.remove(needed)
-            await asyncio.shield(self._let_go(stored))
-            raise
-        finally:
-            await asyncio.shield(room.end())
-        return Staged(built.cid, built.content_bytes, md5.hexdigest(), id)
-
-    def named(self, staged: Staged) -> None:
-        """It has a name now."""
-        self._nameless.end(staged.id)
-        self._growing.published(staged.id)
+        async with await self._writes.begin(Place(path), _size(size_bytes), self._options) as transaction:
+            return await self._store(chunks, transaction)
 
     async def forget(self, staged: Staged) -> None:
-        """It will never have one."""
-        self._nameless.end(staged.id)
-        self._growing.published(staged.id)
-        with suppress(NotFoundError, DagError):  # it has gone already
-            dag = await self._walk(staged.cid, staged.size_bytes)
-            await self._let_go([*dag.leaves, *dag.interior])
+        """Discard an upload that will not be committed."""
+        if (transaction := self._writes.open.get(staged.id)) is not None:
+            await transaction.abort()
 
-    async def _let_go(self, keys: Sequence[BlockKey]) -> None:
-        """At once: nothing else would make room on a full machine for a day."""
-        short = cids.short_keys(keys)
-        unused = self._engine.table.of_no_file(short[self._publishing.free(short) & ~self._nameless.need(short)])
-        are_files_known = self._engine.is_listed() and not self._engine.files.is_lost
-        chosen = set(unused.tolist())
-        with self._publishing.removing(unused):
-            await self._storage.release(
-                [key for key in keys if cids.short_key(key) in chosen], staged_only=not are_files_known
-            )
+    async def put(self, path: str, parts: Sequence[Staged], name: Callable[[Content, WriteBatch], T]) -> T:
+        """Commit staged parts as one file, which `name` writes to `path`. After a refusal the parts stay staged."""
+        if len(parts) == 1 and parts[0].content is not None:
+            return await self._writes.write_block(path, Block(parts[0].cid, parts[0].content), name)
+        async with await self._writes.begin(Place(path), options=self._options) as transaction:
+            aligned = await self._aligned(parts, transaction)
+            built, dag = await self._join(aligned, transaction)
+        content = content_of(built, dag)
+        result = await transaction.commit([(built.cid, dag)], [(path, content)], partial(name, content))
+        for part in set(parts).difference(aligned):
+            await self.forget(part)
+        for part in aligned:
+            if (used := self._writes.open.get(part.id)) is not None:
+                used.close()
+        return result
 
-    async def aligned(self, parts: Sequence[Staged], copies: int) -> list[Staged]:
-        """The same content in parts of whole chunks, but for the last. From the first one on that is not so, it is staged again; so is
-        what is only in memory."""
+    async def _store(self, chunks: _Chunks, transaction: WriteTransaction) -> Staged:
+        builder, md5 = FileBuilder(V1_2025), hashlib.md5(usedforsecurity=False)
+
+        async def store(chunk: bytes) -> None:
+            await transaction.put(await self._cutter.run(partial(_cut, builder, chunk)))
+
+        chunk = await chunks.next()
+        while True:
+            await self._turns.acquire()
+            storing = asyncio.create_task(store(chunk), name="store a chunk")
+            summing = self._summer.run(partial(md5.update, chunk))
+            both = asyncio.gather(storing, summing, return_exceptions=True)
+            both.add_done_callback(lambda _: self._turns.release())
+            chunk = b""  # it goes as soon as it is written
+            try:
+                chunk = await chunks.next()  # comes in while the one before is hashed
+            finally:
+                await storing
+            if not chunk:
+                break
+        built, last = builder.finish()
+        await transaction.put(last)
+        await transaction.flush()
+        await summing
+        return Staged(built.cid, built.content_bytes, md5.hexdigest(), transaction.id)
+
+    async def _aligned(self, parts: Sequence[Staged], transaction: WriteTransaction) -> list[Staged]:
+        """Return the same content in stored parts of whole chunks, but for the last. What is not so is cut again."""
         full = [part for part in parts if part.size_bytes] or list(parts[:1])
         odd = next((at for at, part in enumerate(full) if part.size_bytes % V1_2025.chunk_bytes), len(full))
         odd = min(odd, len(full) - 1)
         if odd < len(full) - 1 or full[odd].content is not None:
-            full[odd:] = [await self.stage(self._contents(full[odd:]), copies, is_part=True)]
+            full[odd:] = [await self._store(_Chunks(self._contents(full[odd:])), transaction)]
         return full
 
-    async def join(self, parts: Sequence[Staged]) -> tuple[Built, Dag]:
-        """What `aligned` gave, as one file: only the nodes above the leaves are new."""
+    async def _join(self, parts: Sequence[Staged], transaction: WriteTransaction) -> tuple[Built, Dag]:
+        """Build one file of aligned parts: only the nodes above the leaves are new."""
         dags = [await self._walk(part.cid, part.size_bytes) for part in parts]
         if len(dags) == 1:
             return _built(parts[0].cid, dags[0]), dags[0]
         built, blocks = await asyncio.to_thread(_join, dags)
-        await self._storage.put(blocks, staged=True)
+        await transaction.put(blocks)
+        await transaction.flush()
         return built, await self._walk(built.cid, built.content_bytes)
 
     async def _contents(self, parts: Sequence[Staged]) -> AsyncGenerator[bytes, None]:
@@ -191,79 +137,10 @@ class Staging:
 
     async def _walk(self, root: Root, size_bytes: int) -> Dag:
         if cids.codec_of(root) != cids.RAW:
-            return await self._index.walk(root)
+            return await self._writes.index.walk(root)
         dag = Dag(content_bytes=size_bytes)
         dag.leaves.append(root, size_bytes)
         return dag
-
-
-class _Room:
-    """Where the blocks of one upload go, whose size nobody knows: onto this machine while it has room, then to the others, as with every
-    `GrowingAdd`."""
-
-    def __init__(
-        self, storage: Storage, growing: GrowingAdds, make_room: Callable[[int], Awaitable[bool]], copies: int
-    ) -> None:
-        self._storage = storage
-        self._growing = growing
-        self._make_room = make_room
-        self._options = AddOptions("the upload", copies=copies)
-        self._add: GrowingAdd | None = None
-        self._leaves: list[Leaf] = []
-        """Durable, while there is no `_add`."""
-
-    async def reserve(self, blocks: Sequence[Block]) -> Reservation:
-        """Raises StorageFullError."""
-        size_bytes = sum(len(block.data) + LEAF_BYTES for block in blocks)
-        if self._add is None:
-            try:
-                with_spare = await self._storage.reserve(size_bytes + _SPARE_BYTES)
-                await with_spare.release()  # all uploads share what is spare
-                return await self._storage.reserve(size_bytes)
-            except StorageFullError:
-                if await self._growing.lacks_in_the_end(size_bytes, self._options.copies) != 0:
-                    return await self._reserve_last(size_bytes)
-            add = await self._growing.begin(self._options, size_bytes)
-            if self._add is None:
-                add.leaves, self._add = self._leaves, add
-            else:  # another group was quicker
-                await self._growing.end(add)
-        return await self._growing.room_for(self._add, blocks)
-
-    async def _reserve_last(self, size_bytes: int) -> Reservation:
-        """Of this machine alone; old deleted files go for it."""
-        with suppress(StorageFullError):
-            return await self._storage.reserve(size_bytes)
-        if await self._make_room(size_bytes):
-            for _ in range(_ROOM_LOOKS):  # what was let go becomes free within seconds
-                try:
-                    return await self._storage.reserve(size_bytes)
-                except StorageFullError:
-                    await asyncio.sleep(ROOM_SECONDS)
-        raise StorageFullError(
-            "there is no room for the rest of this upload. Nothing was changed. Add a machine or a disk, raise a capacity (ralnode "
-            "capacity), or delete other files for good (ralnode rm --now)"
-        )
-
-    def stored(self, leaves: Sequence[Leaf]) -> None:
-        """They have become durable."""
-        (self._leaves if self._add is None else self._add.leaves).extend(leaves)
-
-    async def publish_part(self) -> None:
-        if self._add is not None:
-            await self._growing.stored(self._add)
-
-    def whole(self) -> str:
-        """All is stored. Returns the id of the add."""
-        if self._add is None:
-            self._add = self._growing.enter(self._options)
-            self._add.leaves = self._leaves
-        self._growing.whole(self._add, NAMELESS_SECONDS)
-        return self._add.id
-
-    async def end(self) -> None:
-        if self._add is not None:
-            await self._growing.end(self._add)
 
 
 class _Chunks:
@@ -300,14 +177,18 @@ class _Chunks:
         return b"".join(taken)
 
 
+def _size(size_bytes: int | None) -> WriteSize | None:
+    return WriteSize(size_bytes, V1_2025.stored_bytes(size_bytes)) if size_bytes else None
+
+
 def _in_memory(content: bytes) -> Staged:
     md5 = hashlib.md5(content, usedforsecurity=False).hexdigest()
     return Staged(leaf_cid(V1_2025, content), len(content), md5, content=content)
 
 
-def _cut(builder: FileBuilder, chunk: bytes) -> tuple[Leaf, list[Block]]:
+def _cut(builder: FileBuilder, chunk: bytes) -> list[Block]:
     leaf, block = make_leaf(V1_2025, chunk)
-    return leaf, [block, *builder.add(leaf)]
+    return [block, *builder.add(leaf)]
 
 
 def _join(dags: Sequence[Dag]) -> tuple[Built, list[Block]]:

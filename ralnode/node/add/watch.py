@@ -66,10 +66,9 @@ class Publisher(Protocol):
 class Seeder:
     """`async with Seeder(…)`: seeds in the background until it is left."""
 
-    def __init__(self, folder: Path, node: Publisher, copies: int, wall_ns: Callable[[], int] = time.time_ns) -> None:
+    def __init__(self, folder: Path, node: Publisher, wall_ns: Callable[[], int] = time.time_ns) -> None:
         self.folder = folder
         self._node = node
-        self._copies = copies
         self._wall_ns = wall_ns
         self._book = SeedIndex(node.storage)
         self._missing: dict[str, int] = {}
@@ -195,15 +194,13 @@ class Seeder:
     async def _add(self, name: str, look: Look) -> None:
         self._failed[name] = look.signature  # until it has worked
         path = self._path_of(name)
-        options = AddOptions(
-            path, link=True, copies=self._copies, origin=origin_of(self._node.engine.me, self.folder, name)
-        )
+        options = AddOptions(path, link=True, origin=origin_of(self._node.engine.me, self.folder, name))
         added = await self._node.ingest.add_path(self.folder / name, options)
         try:
             await self._publish(name, added)
         except OccupiedError:  # nobody is there to be asked, and neither of the two may be lost
             path = with_remark(text_of(name), f"from {self._node.engine.me.name}")
-            await self._publish(name, replace(added, place=replace(added.place, path=path)))
+            await self._publish(name, replace(added, place=replace(added.place, path=path), transaction=None))
             self._node.say("info", f"the pool has another {text_of(name)}; the one from {self.folder} is called {path}")
         if look.left_out:
             some = ", ".join(look.left_out[:_NAMED_MAX])
@@ -223,6 +220,8 @@ class Seeder:
                     f"to remove them: ralnode rm {shlex.quote(path)}/FILE",
                 )
             self._missing[name] = outcome.missing_count
+        elif added.transaction is not None:
+            await added.transaction.abort()
 
     def _path_of(self, name: str) -> str:
         seeded = self._book.entries.get(name)

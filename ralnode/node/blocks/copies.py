@@ -25,9 +25,12 @@ class Copies:
         self._engine = engine
         self._finder = finder
 
-    async def of(self, roots: Iterable[Root]) -> Mapping[Root, int]:
-        """On how many machines that answer, and know of as many changes, each has its blocks as copies, at least. What is not known here is left
-        out."""
+    async def of(self, roots: Iterable[Root], seen: Mapping[bytes, int] | None = None) -> Mapping[Root, int]:
+        """Count the copies of each content's rarest block. Contents that are not known here are left out.
+
+        Only peers count that answer and have `seen` these changes of names: by default, all that this node has.
+        """
+        seen = self._engine.seen() if seen is None else seen
         table = self._engine.table
         leaves = {root: keys for root in roots if root in table and len(keys := table.leaves_of(root))}
         if not leaves:
@@ -36,7 +39,7 @@ class Copies:
         counts = (table.held_of(keys) == COPY).astype(np.int64)
         for start in range(0, len(keys), KEYS_MAX):
             part = slice(start, start + KEYS_MAX)
-            for answer in (await self._finder.who_has(keys[part], self._engine.seen())).values():
+            for answer in (await self._finder.who_has(keys[part], seen)).values():
                 counts[part] += answer.copies
         starts = np.cumsum([0, *(len(each) for each in leaves.values())])[:-1]
         found = np.minimum.reduceat(counts[np.searchsorted(keys, np.concatenate(list(leaves.values())))], starts)

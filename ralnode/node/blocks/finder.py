@@ -126,9 +126,22 @@ class BlockFinder:
         here = [self._engine.me.id] if is_here != "no" or self._folders.can_make(short).any() else []
         return here + [node for node, answer in there.items() if answer.there[0]]
 
+    async def count_peers_with(self, key: BlockKey) -> int:
+        """Count the peers that have a block in their store. Unlike `who_has`, this covers interior nodes."""
+
+        async def has_it(peer: Peer) -> bool:
+            try:
+                async with asyncio.timeout(_ASKED_SECONDS_MAX):
+                    return await self._transport.has_block(peer, key)
+            except (PeerError, UnavailableError, LocalError, TimeoutError):
+                return False
+
+        return sum(await asyncio.gather(*map(has_it, self._everybody())))
+
     async def who_has(self, keys: Keys, seen: Mapping[bytes, int] | None = None) -> Mapping[NodeId, Answer]:
         """What each peer that answers in time has of these blocks. `keys` ascending. `seen`: only who knows as much may speak of copies."""
-        peers = _rotated(self._everybody(), next(self._turn))[:_ASKED_AT_ONCE_MAX]
+        peers = _rotated(self._everybody(), next(self._turn))
+        peers = peers[:_ASKED_AT_ONCE_MAX] if seen is None else peers  # a count of copies needs every answer
         answers = await asyncio.gather(*(self.ask_about(peer, keys, seen) for peer in peers))
         return {peer.id: found for peer, found in zip(peers, answers, strict=True) if peer.id and found is not None}
 

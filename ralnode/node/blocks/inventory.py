@@ -40,8 +40,8 @@ from ralnode.core.events import (
 )
 from ralnode.core.keysets import distinct
 from ralnode.dag import cid
+from ralnode.node.blocks.gc_guard import GcGuard, Watch
 from ralnode.node.blocks.index import DagIndex
-from ralnode.node.blocks.publishing import Publishing, Watch
 from ralnode.node.blocks.streams import store_stream, with_limits
 from ralnode.node.blocks.writer import GroupWriter
 from ralnode.node.limits import (
@@ -85,7 +85,7 @@ class Inventory:
         dag: DagIndex,
         inbox: Inbox,
         tasks: Tasks,
-        publishing: Publishing,
+        guard: GcGuard,
         say: Callable[[str, str], None],
         stored: Callable[[], None],
     ) -> None:
@@ -95,7 +95,7 @@ class Inventory:
         self._dag = dag
         self._inbox = inbox
         self._tasks = tasks
-        self._publishing = publishing
+        self._guard = guard
         self._say = say
         self._stored = stored
         self._interior_slots = asyncio.Semaphore(INTERIOR_TASKS_MAX)
@@ -206,7 +206,7 @@ class Inventory:
         await self._inbox.put(BlocksKept(kept, np.setdiff1d(effect.keys, kept, assume_unique=True)))
 
     def begin_let_go(self, effect: LetGo) -> None:
-        self._tasks.spawn("let go of blocks", self._let_go(effect, self._publishing.watch()))
+        self._tasks.spawn("let go of blocks", self._let_go(effect, self._guard.watch()))
 
     async def _let_go(self, effect: LetGo, watch: Watch) -> None:
         keys: Keys = _NONE
@@ -215,7 +215,7 @@ class Inventory:
             found = await self._storage.find(effect.keys)
             keys = effect.keys[watch.free(effect.keys)]
             free = set(keys.tolist())
-            with self._publishing.removing(keys):
+            with self._guard.removing(keys):
                 await self._storage.release([key for key in found if cid.short_key(key) in free])
         except StorageError as error:
             keys = await self._no_copies(found)
@@ -236,7 +236,7 @@ class Inventory:
     # --- blocks of no file ------------------------------------------------------------------------------------------
 
     def begin_delete(self, effect: DeleteBlocks) -> None:
-        self._tasks.spawn("delete blocks", self._delete(effect, self._publishing.watch()))
+        self._tasks.spawn("delete blocks", self._delete(effect, self._guard.watch()))
 
     async def _delete(self, effect: DeleteBlocks, watch: Watch) -> None:
         """In portions: what has been added meanwhile stays."""
@@ -246,7 +246,7 @@ class Inventory:
                 found = await self._storage.find(effect.keys[start : start + DELETE_BLOCKS_MAX])
                 free = watch.free(cid.short_keys(found))
                 gone = [key for key, is_free in zip(found, free, strict=True) if is_free]
-                with self._publishing.removing(cid.short_keys(gone)):
+                with self._guard.removing(cid.short_keys(gone)):
                     count += await self._storage.delete(gone)
                 keys = np.concatenate([keys, cid.short_keys(gone)])
         except StorageError as error:

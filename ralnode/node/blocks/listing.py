@@ -9,10 +9,11 @@ from typing import Final, TypeVar
 
 import numpy as np
 
-from ralnode.api import BlockKey, Held, Root, Storage
-from ralnode.core.blocktable import ABSENT, CACHED, COPY, LINKED, Leaves, States
+from ralnode.api import BlockKey, Held, Keys, Root, Storage
+from ralnode.core.blocktable import ABSENT, CACHED, COPY, LINKED, NO_KEYS, Leaves, States
 from ralnode.core.events import Listed
 from ralnode.core.keysets import distinct
+from ralnode.dag.cid import short_keys
 from ralnode.dag.keys import KeyList
 from ralnode.dag.walk import Dag
 
@@ -76,10 +77,12 @@ async def all_held(storage: Storage, keys: Sequence[BlockKey]) -> bool:
     return True
 
 
-async def keep_all(storage: Storage, keys: Sequence[BlockKey]) -> None:
-    """Makes copies of all that is cached or staged."""
+async def keep_all(storage: Storage, keys: Sequence[BlockKey]) -> Keys:
+    """Make copies of the blocks that are cached or staged. Return the short keys of those absent or only linked."""
+    others = [NO_KEYS]
     for start in range(0, len(keys), _PORTION):
-        await storage.keep(await aside(len(keys), partial(_slice, keys, start)))
+        others.append(short_keys(await storage.keep(await aside(len(keys), partial(_slice, keys, start)))))
+    return np.concatenate(others)
 
 
 def _listed(files: Sequence[tuple[Root, Dag]], states: States) -> list[Listed]:

@@ -26,6 +26,10 @@ class CopiesAnswer:
 
     path: str
     copies: int
+    wanted_copies: int = 0
+    """The most that one of its files should have."""
+    is_complete: bool | None = None
+    """Whether each file has all the copies that it should. None from a node of an earlier release."""
 
 
 @dataclass(frozen=True, slots=True)

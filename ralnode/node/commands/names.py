@@ -33,12 +33,11 @@ async def entries(node: Node, _params: Nothing) -> answers.EntriesAnswer:
 
 
 async def copies(node: Node, params: PathParams) -> answers.CopiesAnswer:
-    """All machines that answer are asked."""
-    seen = await node.tree.stat(params.path)
-    rows = await node.tree.below(seen.path)
-    roots = {row.content.root for row in rows if row.content.root}
-    found = await node.tree.copies.of(roots)
-    return answers.CopiesAnswer(seen.path, min((found.get(root, 0) for root in roots), default=len(node.engine.live())))
+    """Ask all machines whether each file at a path has the copies that its own policy wants."""
+    path = (await node.tree.stat(params.path)).path
+    wanted = await node.writes.destinations.wanted_copies(path)
+    least, is_complete = await node.writes.copies.count(wanted, node.engine.seen())
+    return answers.CopiesAnswer(path, least, max(wanted.values(), default=0), is_complete)
 
 
 async def cid_of(node: Node, params: PathParams) -> answers.CidAnswer:

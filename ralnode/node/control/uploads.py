@@ -16,7 +16,6 @@ from ralnode.dag import cid
 from ralnode.dag.errors import DagError
 from ralnode.dag.profile import V1_2025, choose
 from ralnode.names.adding import Outcome, machine_mark
-from ralnode.names.rows import joined
 from ralnode.node.add import Added, AddOptions, Progress, UploadEntry, UploadFile
 from ralnode.node.add.car_in import CarImport
 from ralnode.node.add.ingest import uploaded_totals
@@ -77,7 +76,7 @@ class AddQuery:
         if FORBIDDEN_IN_NAMES.search(self.name) or len(self.name.encode("utf-8", "replace")) > 1024:
             raise ValueError(f"name = {self.name[:80]!r}: must be printable and at most 1,024 bytes")
 
-    def options(self, default_copies: int, default_priority: int = 0, machine: str = "") -> AddOptions:
+    def options(self, machine: str = "") -> AddOptions:
         """`machine`: where the client runs, so that equal paths on two are told apart. Raises UsageError for parameters of the cut that make
         no sense."""
         cut = {"chunk_size": self.chunk_size, "max_links": self.max_links, "raw_leaves": self.raw_leaves}
@@ -85,10 +84,8 @@ class AddQuery:
             profile = choose(self.profile, **cut)  # type: ignore[arg-type]
         except DagError as error:
             raise UsageError(str(error)) from error
-        copies = default_copies if self.copies is None else self.copies
-        priority = default_priority if self.priority is None else self.priority
         return AddOptions(
-            self.name, profile, self.link, copies=copies, priority=priority, to=self.to, origin=f"{machine}{self.origin}" if self.origin else "",
+            self.name, profile, self.link, to=self.to, origin=f"{machine}{self.origin}" if self.origin else "",
             replaces=self.replace, mirrors=self.mirror,
             asked={name: value for name in ("copies", "priority") if (value := getattr(self, name)) is not None},
         )  # fmt: skip
@@ -102,10 +99,7 @@ class Uploads:
         self._take = take
 
     def _options(self, asked: AddQuery) -> AddOptions:
-        """What is not said stays as it is when something is added again."""
-        node = self._node
-        copies, priority = node.tree.options_at(joined(asked.to.strip("/"), asked.name))
-        return asked.options(copies, priority, machine_mark(node.engine.me))
+        return asked.options(machine_mark(self._node.engine.me))
 
     async def add(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Frames in (see frames.py)."""
@@ -136,7 +130,7 @@ class Uploads:
         options = self._options(asked)
 
         def work(report: Report) -> Awaitable[list[Added]]:
-            return CarImport(self._node.storage, self._node.dag, options, asked.content_bytes, report).run(body)
+            return CarImport(self._node.writes, options, asked.content_bytes, report).run(body)
 
         await self._tell(answer, work)
 
@@ -183,8 +177,8 @@ class Uploads:
                     told = progress()
                     await answer.line({"progress": _progress(told)})
                 await asyncio.wait([job], timeout=PROGRESS_SECONDS)
-            for added in job.result():
-                outcome = await self._node.publish(added)
+            adds = job.result()
+            for added, outcome in zip(adds, await self._node.publish_all(adds), strict=True):
                 await answer.line({"result": describe_added(self._answer_of(added, outcome))})
         except RalnodeError as error:
             await answer.line(error_table(error))
@@ -197,6 +191,7 @@ class Uploads:
             await asyncio.gather(job, return_exceptions=True)
 
     def _answer_of(self, added: Added, outcome: Outcome) -> AddedAnswer:
+        assert added.transaction is not None
         top = added.files[0] if added.files else None
         is_folder = top is None or top.item.kind == DIRECTORY
         return AddedAnswer(
@@ -204,7 +199,7 @@ class Uploads:
             size_bytes=added.size_bytes,
             file_count=sum(made.item.kind != DIRECTORY for made in added.files),
             leaf_count=added.leaf_count,
-            copies=added.place.copies,
+            copies=added.transaction.destination.policy.copies,
             is_folder=is_folder,
             is_linked=added.is_linked,
             root=cid.to_text(top.built.cid) if top is not None and top.built and not top.item.path else "",
@@ -214,13 +209,9 @@ class Uploads:
             missing_count=outcome.missing_count,
             removed_count=outcome.removed_count,
             reused_bytes=added.reused_bytes,
-            machine_count=self._machine_count(),
-            lacking_bytes=self._node.growing.lacking_bytes(0, 0) or 0,
+            machine_count=self._node.writes.copies.machine_count(),
+            lacking_bytes=self._node.writes.admission.unplaced_bytes(),
         )
-
-    def _machine_count(self) -> int:
-        engine = self._node.engine
-        return sum(1 for node in map(engine.node, engine.live()) if node is not None and not node.draining)
 
 
 def _lies_in(path: str, folder: Path) -> bool:

@@ -144,8 +144,10 @@ class Items:
     async def room(self) -> Room:
         return await self._contents.room()
 
-    async def stage(self, source: AsyncIterator[bytes], *, is_part: bool = False) -> Staged:
-        return await self._contents.stage(source, is_part=is_part)
+    async def stage(
+        self, source: AsyncIterator[bytes], *, is_part: bool = False, path: str = "", size_bytes: int | None = None
+    ) -> Staged:
+        return await self._contents.stage(source, path, size_bytes, is_part=is_part)
 
     async def forget(self, staged: Staged) -> None:
         await self._contents.forget(staged)

@@ -10,7 +10,7 @@ from ralnode.api import Instant, RefusedError
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
 from ralnode.names.looking import DirEntry, ReadTransaction
-from ralnode.names.rows import Row, entry_of
+from ralnode.names.rows import Row
 from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks.copies import Copies
 from ralnode.node.blocks.finder import BlockFinder
@@ -25,20 +25,18 @@ class Tree:
     """Paths are `entry/folder/file`, and "" is the top. What was answered is seen at once.
 
     Raises NotFoundError, UsageError for names that cannot be, and RefusedError when something else is there or this machine's clock is wrong;
-    then nothing was changed. `copies`: of what is new. `check_clock` raises RefusedError."""
+    then nothing was changed. `check_clock` raises RefusedError."""
 
     def __init__(
         self,
         keeper: NamespaceDb,
         engine: Engine,
         finder: BlockFinder,
-        copies: int,
         now: Callable[[], Instant],
         check_clock: Callable[[], None],
     ) -> None:
         self._keeper = keeper
         self._engine = engine
-        self._default_copies = copies
         self.check_clock = check_clock
         self.reader = Reader(finder, engine, keeper, now)
         self.opening = DagExpander(finder, keeper)
@@ -64,11 +62,6 @@ class Tree:
     async def below(self, path: str) -> Sequence[Row]:
         """A file, or everything in a folder."""
         return await self.look(lambda looking: [row for _, row in looking.below(path)])
-
-    def options_at(self, path: str) -> tuple[int, int]:
-        """Copies and priority of the entry that this is in; for a new one, as configured."""
-        there = self._engine.files.entries.get(entry_of(path))
-        return (there.copies, there.priority) if there else (self._default_copies, 0)
 
     # --- changes ----------------------------------------------------------------------------------------------------
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 import pytest
 from described import leaves_of
+from lone_writes import lone_writes
 
 from ralnode.api import Held
 from ralnode.api.limits import GIB
@@ -32,7 +33,7 @@ class Bench:
     def again(self) -> Bench:
         """As after a restart of the node: nothing is remembered but what the store has."""
         index = DagIndex(self.storage)
-        return Bench(self.storage, index, Ingest(self.storage, index))
+        return Bench(self.storage, index, Ingest(lone_writes(self.storage, index)))
 
 
 MakeBench = Callable[..., Bench]
@@ -45,7 +46,7 @@ async def make_bench() -> AsyncIterator[MakeBench]:
     def make(storage: MemoryStorage | None = None, capacity_bytes: int = GIB) -> Bench:
         store = storage or MemoryStorage(capacity_bytes)
         index = DagIndex(store)
-        bench = Bench(store, index, Ingest(store, index))
+        bench = Bench(store, index, Ingest(lone_writes(store, index)))
         made.append(bench)
         return bench
 

@@ -172,7 +172,7 @@ async def test_more_than_fits_is_refused_before_anything_is_stored(make_bench, t
     await bench.storage.open(lambda keys: None)
     (tmp_path / "x").write_bytes(content("x", 12 * MIB))
     with pytest.raises(
-        StorageFullError, match=r"(?s)x: it needs .*Nothing was stored.*--link.*capacity.*another machine.*ralnode rm"
+        StorageFullError, match=r"(?s)no room for x: 2.1 MB are missing. Nothing was stored.*capacity.*ralnode rm"
     ):
         await bench.ingest.add_path(tmp_path / "x", AddOptions())
     usage = bench.storage.usage()

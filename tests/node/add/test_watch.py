@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from lone_writes import lone_writes
 from named_files import Machine, MakeMachine
 
 from ralnode.api import Block, BlockKey, Held, NodeInfo, RefusedError, Source
@@ -16,13 +17,13 @@ from ralnode.api.limits import GIB
 from ralnode.core.blocktable import ABSENT, BlockTable
 from ralnode.dag import cid
 from ralnode.names.adding import Outcome
+from ralnode.names.writing import WriteRules
 from ralnode.node.add import Added
 from ralnode.node.add import watch as module
 from ralnode.node.add.ingest import Ingest
-from ralnode.node.add.publishing import Publisher
+from ralnode.node.add.publishing import publish
 from ralnode.node.add.watch import Seeder
 from ralnode.node.blocks.index import DagIndex
-from ralnode.node.blocks.publishing import Publishing
 from ralnode.testing.content import content
 from ralnode.testing.memory_storage import MemoryStorage
 
@@ -36,26 +37,26 @@ class Pool:
         self.folder = folder
         self.storage = storage
         self.machine = machine
+        machine.names.rules = WriteRules(default_copies=3)
         self.keeper = machine.keeper
         self.dag = DagIndex(storage)
-        self.ingest = Ingest(storage, self.dag)
+        self.writes = lone_writes(storage, self.dag, machine.keeper)
+        self.ingest = Ingest(self.writes)
         me = NodeInfo(machine.id, "pi", GIB)
         self.table = BlockTable()
         self.engine = SimpleNamespace(files=machine.files, me=me, table=self.table)
-        self.publisher = Publisher(storage, Publishing(), machine.keeper, self._are_elsewhere)
         self.gone: list[BlockKey] = []
         self.log: list[str] = []
         self.refuse = False
         self.now_ns = time.time_ns() + LATER
         """Everything was written long ago, unless a test says otherwise."""
 
-    async def _are_elsewhere(self, _keys: Any) -> bool:
-        return False
-
-    async def publish(self, added: Added) -> Outcome:
+    async def _prepare(self, _added: Added) -> None:
         if self.refuse:
             raise RefusedError("this machine's clock is wrong")
-        outcome = await self.publisher.publish(added)
+
+    async def publish(self, added: Added) -> Outcome:
+        (outcome,) = await publish(self.writes, [added], self._prepare)
         self.log.append(f"+{outcome.path}")
         for found in self.machine.told[-1].blocks:
             source = self.machine.files.get(found.root)
@@ -77,7 +78,7 @@ class Pool:
         self.log.append(f"{level}: {text}")
 
     def seeder(self) -> Seeder:
-        return Seeder(self.folder, self, 3, lambda: self.now_ns)  # type: ignore[arg-type]
+        return Seeder(self.folder, self, lambda: self.now_ns)  # type: ignore[arg-type]
 
     async def started(self) -> Seeder:
         """As after a start, without the background."""

@@ -27,8 +27,8 @@ from ralnode.core.events import (
     ListCopies,
 )
 from ralnode.node.blocks import inventory as module
+from ralnode.node.blocks.gc_guard import GcGuard
 from ralnode.node.blocks.inventory import LostBlocks
-from ralnode.node.blocks.publishing import Publishing
 from ralnode.testing.content import content
 
 SIZE_BYTES = 40 * 16 * 1024
@@ -169,22 +169,22 @@ async def test_a_store_that_takes_no_changes_keeps_copies_and_makes_none(
 
 
 async def test_what_is_being_published_is_neither_let_go_of_nor_deleted(bench: Any) -> None:
-    source, publishing = await stored(bench, content("a", SIZE_BYTES)), Publishing()
-    keys, keeping = np.sort(await bench.keys(source)), bench.inventory(publishing=publishing)
-    with publishing.relying_on(keys[:10]), publishing.relying_on(keys[5:15]):
-        with publishing.relying_on(keys[20:]):
+    source, guard = await stored(bench, content("a", SIZE_BYTES)), GcGuard()
+    keys, keeping = np.sort(await bench.keys(source)), bench.inventory(guard=guard)
+    with guard.relying_on(keys[:10]), guard.relying_on(keys[5:15]):
+        with guard.relying_on(keys[20:]):
             pass
         keeping.begin_let_go(LetGo(1, keys))
         assert (await bench.until(LetGoEnded))[0].keys.tolist() == keys[15:].tolist()
-    assert publishing.free(keys).all()
+    assert guard.free(keys).all()
 
 
 async def test_what_was_published_since_it_was_to_go_stays(bench: Any) -> None:
     """Those who have vouched for it know nothing of the new file."""
-    source, publishing = await stored(bench, content("a", SIZE_BYTES)), Publishing()
-    keys, keeping = np.sort(await bench.keys(source)), bench.inventory(publishing=publishing)
+    source, guard = await stored(bench, content("a", SIZE_BYTES)), GcGuard()
+    keys, keeping = np.sort(await bench.keys(source)), bench.inventory(guard=guard)
     keeping.begin_let_go(LetGo(1, keys))
-    with publishing.relying_on(keys[:10]):
+    with guard.relying_on(keys[:10]):
         pass
     assert (await bench.until(LetGoEnded))[0].keys.tolist() == keys[10:].tolist()
 
@@ -209,26 +209,26 @@ async def test_what_is_deleted_is_gone_and_told(bench: Any, monkeypatch: Any) ->
 
 
 async def test_what_is_being_published_is_not_deleted(bench: Any) -> None:
-    source, publishing = await stored(bench, content("a", SIZE_BYTES)), Publishing()
+    source, guard = await stored(bench, content("a", SIZE_BYTES)), GcGuard()
     keys = np.sort(await bench.keys(source))
-    with publishing.relying_on(keys[:15]):
-        assert (await deleted(bench, keys, publishing=publishing)).tolist() == keys[15:].tolist()
+    with guard.relying_on(keys[:15]):
+        assert (await deleted(bench, keys, guard=guard)).tolist() == keys[15:].tolist()
     assert len(await bench.storage.find(keys)) == 15
 
 
 async def test_what_was_added_while_blocks_go_is_not_deleted(bench: Any, monkeypatch: Any) -> None:
     """It may be over before its portion comes."""
     monkeypatch.setattr(module, "DELETE_BLOCKS_MAX", 10)
-    source, publishing, delete = await stored(bench, content("a", SIZE_BYTES)), Publishing(), bench.storage.delete
+    source, guard, delete = await stored(bench, content("a", SIZE_BYTES)), GcGuard(), bench.storage.delete
     keys = np.sort(await bench.keys(source))
 
     async def add_meanwhile(gone: Any) -> int:
-        with publishing.relying_on(keys[25:]):
+        with guard.relying_on(keys[25:]):
             pass
         return await delete(gone)  # type: ignore[no-any-return]
 
     monkeypatch.setattr(bench.storage, "delete", add_meanwhile)
-    assert (await deleted(bench, keys, publishing=publishing)).tolist() == keys[:25].tolist()
+    assert (await deleted(bench, keys, guard=guard)).tolist() == keys[:25].tolist()
     assert len(await bench.storage.find(keys)) == 15
 
 

@@ -16,6 +16,7 @@ from unittest.mock import AsyncMock
 
 import numpy as np
 import pytest
+from lone_writes import NoTrash
 from named_files import MakeMachine
 
 from ralnode.api import (
@@ -52,14 +53,12 @@ from ralnode.dag import cid
 from ralnode.dag.profile import Profile
 from ralnode.names.rows import Content, Kind
 from ralnode.names.writing import WriteBatch
-from ralnode.node.add.growing import GrowingAdds
 from ralnode.node.add.ingest import Ingest
-from ralnode.node.add.publishing import Publisher
 from ralnode.node.add.pull import Puller
 from ralnode.node.blocks.check import VerifyJob
 from ralnode.node.blocks.finder import BlockFinder
+from ralnode.node.blocks.gc_guard import GcGuard
 from ralnode.node.blocks.index import DagIndex
-from ralnode.node.blocks.publishing import Publishing
 from ralnode.node.commands.registry import answer
 from ralnode.node.control.app import control_app
 from ralnode.node.control.fd_receiver import FdReceiver
@@ -78,6 +77,8 @@ from ralnode.node.tree.items import Items
 from ralnode.node.tree.keys import ProgramKeys
 from ralnode.node.tree.policies import PathPolicies
 from ralnode.node.tree.tree import Tree
+from ralnode.node.write.destination import Destinations
+from ralnode.node.write.transaction import WritePath
 from ralnode.testing.content import Blocks, build_file
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.memory_storage import MemoryStorage
@@ -340,21 +341,23 @@ class ControlNode:
         self.transport = wire.of(self.identity.id)
         self.verify_job = VerifyJob(lambda: self.storage)
         self.dag = DagIndex(self.storage)
-        self.ingest = Ingest(self.storage, self.dag)
         self.folders = Folders(self.storage, self.keeper)
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
-        self.publishing = Publishing()
+        self.gc_guard = GcGuard()
         self.compat = Memo()
-        self.tree = Tree(self.keeper, self.engine, self.finder, 2, lambda: self.now, self.check_clock)
+        self.tree = Tree(self.keeper, self.engine, self.finder, lambda: self.now, self.check_clock)
         self.policies = PathPolicies(self.tree, self.engine, lambda: self.now, 2, AsyncMock())
         browser = Browser(self.tree, self.policies, self.engine, self.finder, self.status)
         self.items = Items(self.tree, None, browser, self.policies, self.engine, lambda: self.now)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.tree)
-        self.publisher = Publisher(self.storage, self.publishing, self.keeper, self.tree.copies.are_elsewhere)
-        self.growing = GrowingAdds(self.storage, self.dag, self.engine, self.publisher.publish, self.erase)
+        self.writes = WritePath(
+            storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
+            guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.keeper, 2, self._check_write),
+        )  # fmt: skip
+        self.ingest = Ingest(self.writes)
         self.config = Config(NodeOptions(name=name, group="lab", copies=2), UseOptions())
         self.data = SimpleNamespace(path=Path("/nowhere"))
-        self.puller = Puller(self.storage, self.dag, [])
+        self.puller = Puller(self.writes, [])
         self.api = FakeControl(self)
         self.page = FakePage()
         self.pages = [Named("ui fake", self.page)]
@@ -460,6 +463,8 @@ class ControlNode:
         """Drop the line: this node keeps no log."""
 
     publish = Node.publish
+    publish_all = Node.publish_all
+    _check_write = Node._check_write
 
     async def erase(self, path: str) -> None:
         await self.keeper.change(lambda writing: writing.erase(path))

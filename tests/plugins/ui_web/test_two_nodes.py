@@ -314,7 +314,9 @@ async def test_an_upload_may_be_larger_than_the_machine_of_the_page(
     monkeypatch.setattr("ralnode.core.engine._SETTLING_SECONDS", 0.5)  # so long a new node deletes no copy
     data = random.Random(9).randbytes(24_000_000)
     async with running(tmp_path, "desk", join_code(pair[0]), "20 MB") as desk:
-        await until(lambda: desk.status().storable_bytes > len(data) and not desk.growing.lacking_bytes(len(data), 2))
+        await until(
+            lambda: desk.status().storable_bytes > len(data) and not desk.writes.admission.lacking_bytes(len(data), 2)
+        )
         client = await page_of(desk)
         assert (await client.get(f"/actions/upload?name=film&size={len(data)}")).json["refusal"] == ""
         added = await send(client, "name=film&mtime_ms=5", data)

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from contextlib import aclosing, suppress
+from contextlib import aclosing
+from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
@@ -17,13 +18,9 @@ from ralnode.api import (
     Block,
     BlockClient,
     BlockKey,
-    Held,
     NotFoundError,
     PeerError,
-    RalnodeError,
     RefusedError,
-    Storage,
-    StorageFullError,
     UnavailableError,
     UsageError,
 )
@@ -32,16 +29,14 @@ from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError, MissingBlockError
 from ralnode.dag.keys import LeafKeys
 from ralnode.dag.node import FsNode, open_node
-from ralnode.dag.walk import Bounds, Dag
+from ralnode.dag.walk import Dag
 from ralnode.node.add import Added, AddOptions, Progress
 from ralnode.node.add.model import Report
 from ralnode.node.add.publishing import added_by_root
 from ralnode.node.add.pull.carstream import CarStream
-from ralnode.node.add.pull.room import NoRoomError, check_room, unstage
-from ralnode.node.blocks.index import DagIndex, untrusted_bounds
-from ralnode.node.blocks.listing import all_held
-from ralnode.node.blocks.writer import GroupWriter
+from ralnode.node.add.pull.present import present_bytes
 from ralnode.node.limits import SILENT_SECONDS
+from ralnode.node.write.transaction import WritePath, WriteSize, WriteTransaction
 
 LOOK_KEYS: Final = 16_384
 """Leaves looked up in the index at once: more than may be on their way into the store."""
@@ -61,25 +56,22 @@ class Pull:
 
     def __init__(
         self,
-        storage: Storage,
-        index: DagIndex,
+        writes: WritePath,
         client: BlockClient,
         options: AddOptions,
         report: Report,
         silent_seconds: float | None = SILENT_SECONDS,
     ) -> None:
         """`silent_seconds`: the pull ends when no block has come for so long; None for a client that sees to that itself."""
-        self._storage = storage
-        self._index = index
+        self._writes = writes
         self._client = client
         self._options = options
         self._report = report
         self._silent_seconds = silent_seconds
-        self._writer = GroupWriter(storage, stored=self._stored, staged=True)
+        self._transaction: WriteTransaction
         self._writing = asyncio.Lock()
         self._cars_left = CARS_BROKEN_MAX
         self._root = b""
-        self._name = ""
         self._size_bytes: int | None = None
         self._top: FsNode | None = None
         self._came_count = 0
@@ -91,47 +83,40 @@ class Pull:
         what is no file or folder; StorageFullError, as soon as the root is here; NotFoundError, UnavailableError, PeerError, RefusedError: what
         came by then stays until room is needed, and the same pull goes on from there."""
         self._root, self._size_bytes = cids.to_key(root), size_bytes
-        self._name = self._options.name or cids.to_text(root)
+        options = replace(self._options, name=self._options.name or cids.to_text(root))
         codec = cids.codec_of(root)
         if codec not in (cids.RAW, cids.DAG_PB):
             raise UsageError(f"{cids.to_text(root)} has codec {codec:#x}; only files and folders (UnixFS) can be added")
-        try:
-            dag = await self._fetch(root)
-        except BaseException as error:
-            with suppress(RalnodeError):
-                await asyncio.shield(unstage(self._storage, self._root))
-            if isinstance(error, DagError):
+        async with await self._writes.begin(options.place) as self._transaction:
+            try:
+                dag = await self._fetch(root)
+            except DagError as error:
                 raise RefusedError(
                     f"what {cids.to_text(root)} leads to cannot be added: {error}. Nothing was added"
                 ) from error
-            if isinstance(error, StorageFullError) and not isinstance(error, NoRoomError):
-                raise NoRoomError(self._name, "this machine has become full while it was fetched") from error
-            raise
-        if not (await all_held(self._storage, dag.interior) and await all_held(self._storage, dag.leaves.keys)):
-            raise _gone(root)
-        return added_by_root(root, dag, self._options, self._top)
+            for keys in (dag.interior, dag.leaves.keys):
+                if not (await self._transaction.has(keys)).all():
+                    raise _gone(root)
+        return replace(added_by_root(root, dag, options, self._top), transaction=self._transaction)
 
     async def _fetch(self, root: bytes) -> Dag:
-        async with self._writer:
-            try:
-                await self._nodes(self._root)
-                await self._writer.finish()
-                dag = await self._walk(root)
-                self._check_content(dag.content_bytes)
-                self._at(dag.interior_bytes, dag.interior_bytes + dag.leaves.total_bytes)
-                await self._leaves(dag.leaves)
-            finally:
-                await asyncio.shield(self._writer.finish())  # what came stays, whatever has failed
+        try:
+            await self._nodes(self._root)
+            await self._transaction.flush()
+            dag = await self._walk(root)
+            self._check_content(dag.content_bytes)
+            self._at(dag.interior_bytes, dag.interior_bytes + dag.leaves.total_bytes)
+            await self._leaves(dag.leaves)
+        finally:
+            await self._transaction.flush(waits=False)  # what came stays as cache, whatever has failed
+        await self._transaction.flush()
         return dag
 
     async def _walk(self, root: bytes) -> Dag:
         try:
-            return await self._index.walk(root, strict=True, bounds=self._bounds())
+            return await self._transaction.walk_untrusted(root)
         except (MissingBlockError, NotFoundError) as error:
             raise _gone(root) from error
-
-    def _bounds(self) -> Bounds:
-        return untrusted_bounds(self._storage.usage().capacity_bytes)
 
     # --- nodes ------------------------------------------------------------------------------------------------------
 
@@ -139,7 +124,7 @@ class Pull:
         """All dag-pb blocks into the store, the root whatever it is."""
         waiting, gone_into = [_Node(root, 0)], set[BlockKey]()
         under_way = set[asyncio.Task[tuple[_Node, list[_Node]]]]()
-        count_max = self._bounds().interior_count
+        count_max = self._writes.untrusted_bounds().interior_count
         try:
             while waiting or under_way:
                 at_once = self._client.at_once if len(waiting) < NODES_WAITING_MAX // 10 else 1
@@ -168,7 +153,7 @@ class Pull:
     async def _here(self, nodes: Sequence[_Node]) -> Sequence[bytes | None]:
         inline = [cids.identity_data(node.key) for node in nodes]
         stored = iter(
-            await self._storage.get_many([n.key for n, data in zip(nodes, inline, strict=True) if data is None])
+            await self._transaction.get_many([n.key for n, data in zip(nodes, inline, strict=True) if data is None])
         )
         return [next(stored) if data is None else data for data in inline]
 
@@ -199,7 +184,7 @@ class Pull:
         except (PeerError, DagError):
             self._cars_left -= 1
         async with self._writing:
-            await self._writer.finish()  # or what is below would be asked for again
+            await self._transaction.flush()  # or what is below would be asked for again
         return block
 
     async def _expect(self, key: BlockKey, block: bytes) -> None:
@@ -209,7 +194,8 @@ class Pull:
             if node.is_file:
                 self._check_content(node.size_bytes)
             self._at(self._done_bytes, node.size_bytes or sum(link.tsize for link in node.links()))
-            await check_room(self._storage, self._name, key, block, self._total_bytes)
+            present = partial(present_bytes, self._writes.storage, key, block)
+            await self._transaction.admit(WriteSize(self._total_bytes, self._total_bytes, present))
 
     def _check_content(self, size_bytes: int) -> None:
         if self._size_bytes is not None and size_bytes != self._size_bytes:
@@ -236,8 +222,8 @@ class Pull:
         for start in range(0, len(leaves), LOOK_KEYS):
             part = leaves[start : start + LOOK_KEYS]
             here_bytes, wanted = 0, list[tuple[BlockKey, int | None]]()
-            for at, (key, found) in enumerate(zip(part, await self._storage.held(part), strict=True), start):
-                if found is Held.NO and key not in asked:
+            for at, (key, found) in enumerate(zip(part, await self._transaction.has(part), strict=True), start):
+                if not found and key not in asked:
                     asked.add(key)
                     wanted.append((key, leaves.size(at)))
                 else:
@@ -284,9 +270,9 @@ class Pull:
     async def _store(self, blocks: Sequence[Block]) -> None:
         self._came_count += len(blocks)
         async with self._writing:
-            await self._writer.add(blocks)
+            await self._transaction.put(blocks, partial(self._stored, sum(len(block.data) for block in blocks)))
 
-    async def _stored(self, _keys: Sequence[BlockKey], size_bytes: int) -> None:
+    def _stored(self, size_bytes: int) -> None:
         self._at(self._done_bytes + size_bytes, self._total_bytes)
 
     def _at(self, done_bytes: int, total_bytes: int) -> None:

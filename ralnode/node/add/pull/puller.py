@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from ralnode.api import BlockClient, BlockSource, Storage, UnavailableError, UsageError
+from ralnode.api import BlockClient, BlockSource, UnavailableError, UsageError
 from ralnode.api.credentials import authorization_headers, redacted, without_credentials
 from ralnode.api.httpaddress import GatewayAddress
 from ralnode.dag import cid as cids
@@ -14,8 +14,8 @@ from ralnode.node.add.model import Report
 from ralnode.node.add.pull.client import GATEWAY, KUBO_RPC, BlockingClient
 from ralnode.node.add.pull.gateway import GatewayClient
 from ralnode.node.add.pull.pull import Pull
-from ralnode.node.blocks.index import DagIndex
 from ralnode.node.limits import SILENT_SECONDS
+from ralnode.node.write.transaction import WritePath
 
 ANYONE: Final = "ipfs"
 """The place that stands for whoever has it."""
@@ -27,9 +27,8 @@ PLACES_MAX: Final = 64
 class Puller:
     """`services`: those of the node, among which one may be a `BlockSource`."""
 
-    def __init__(self, storage: Storage, index: DagIndex, services: Sequence[object]) -> None:
-        self._storage = storage
-        self._index = index
+    def __init__(self, writes: WritePath, services: Sequence[object]) -> None:
+        self._writes = writes
         self._services = services
 
     async def pull(
@@ -46,7 +45,7 @@ class Puller:
         """`places` and `dialled`: see `NodeApi.pull`; `size_bytes`: see `Pull.run`. Raises UsageError for places that are none, and what `Pull.run` raises."""
         client, silent_seconds = self._client(root, places, insecure=insecure, dialled=dialled)
         try:
-            return await Pull(self._storage, self._index, client, options, report, silent_seconds).run(root, size_bytes)
+            return await Pull(self._writes, client, options, report, silent_seconds).run(root, size_bytes)
         finally:
             await client.close()
 

@@ -13,6 +13,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
+from lone_writes import lone_writes
 from made_dags import Made, MemoryClient, depth_first, file_of, folder_of
 
 from ralnode.api import BlockClient
@@ -168,7 +169,9 @@ class Store:
         if not self.is_open:
             await self.storage.open(lambda _keys: None)
             self.is_open = True
-        pull = Pull(self.storage, self.index, client, AddOptions(**options), self.progress.append, silent_seconds)
+        pull = Pull(
+            lone_writes(self.storage, self.index), client, AddOptions(**options), self.progress.append, silent_seconds
+        )
         try:
             return await pull.run(root)
         finally:

@@ -4,6 +4,7 @@ import asyncio
 import random
 
 import pytest
+from lone_writes import lone_writes
 from made_dags import MemorySource
 
 from ralnode.api import RefusedError, UnavailableError, UsageError
@@ -62,7 +63,7 @@ async def test_a_leaf_of_another_size_than_its_parent_says_is_refused(store, fil
 async def test_places_decide_who_is_asked(store, film) -> None:
     await store.storage.open(lambda _keys: None)
     source = MemorySource(film.blocks)
-    puller = Puller(store.storage, store.index, [object(), source])
+    puller = Puller(lone_writes(store.storage, store.index), [object(), source])
     one, two = (f"/ip4/192.0.2.{n}/tcp/4001/p2p/12D3KooWx" for n in (1, 2))
     for places in ([one, two], ["ipfs"], ["ipfs", one]):
         await puller.pull(film.root, places, AddOptions(), store.progress.append)
@@ -70,6 +71,6 @@ async def test_places_decide_who_is_asked(store, film) -> None:
     for places in ([], ["ipfs"] * 99, ["/ip4/192.0.2.1/tcp/4001"], [one, "http://192.0.2.1"], ["kubo"], ["//p2p/x"]):
         with pytest.raises(UsageError):
             await puller.pull(film.root, places, AddOptions(), store.progress.append)
-    without = Puller(store.storage, store.index, [object()])
+    without = Puller(lone_writes(store.storage, store.index), [object()])
     with pytest.raises(UnavailableError, match=r"libp2p.*\[use\]"):
         await without.pull(film.root, ["ipfs"], AddOptions(), store.progress.append)

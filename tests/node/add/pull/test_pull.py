@@ -261,7 +261,7 @@ class TestTrouble:
         origin.serve(film)
         origin.makes_cars = makes_cars
         store = make_store(100_000)
-        with pytest.raises(StorageFullError, match=r"it has 123 kB, and this machine lacks 22.9 kB of room for it"):
+        with pytest.raises(StorageFullError, match=r"22.9 kB are missing"):
             await store.pull(origin.url, film.root)
         assert len(origin.asked_blocks) <= 1
         await store.storage.put([block_of(99_000)])
@@ -274,7 +274,7 @@ class TestTrouble:
         assert added.size_bytes == 50_000
         folder = origin.serve(tools.folder({"new": new, "old": old}))
         assert (await store.pull(origin.url, folder.root)).size_bytes == 100_000
-        with pytest.raises(StorageFullError, match="lacks"):
+        with pytest.raises(StorageFullError, match="are missing"):
             await store.pull(origin.url, origin.serve(tools.file(random.Random(3).randbytes(50_000))).root)
 
     async def test_what_a_failed_pull_has_left_gives_way(self, origin, make_store, film) -> None:
@@ -299,7 +299,7 @@ class TestTrouble:
             return data
 
         origin.twist = twist
-        with pytest.raises(StorageFullError, match=r"has become full while it was fetched. Nothing was added"):
+        with pytest.raises(StorageFullError, match=r"are missing. Nothing was stored"):
             await store.pull(origin.url, film.root)
 
     async def test_a_gateway_that_is_busy_is_asked_again_when_it_says(self, origin, store, film) -> None:

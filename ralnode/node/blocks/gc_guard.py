@@ -1,10 +1,10 @@
-"""What is on its way into the catalogue: its blocks are neither deleted nor let go of, though no file has them yet."""
+"""`GcGuard`: keeps blocks that are being committed from being deleted or let go of, though no file has them yet."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 
 import numpy as np
 
@@ -20,14 +20,14 @@ class Watch:
         self._watches = watches
 
     def free(self, keys: Keys) -> Flags:
-        """Which of these nothing has relied on since; to be asked right before they go."""
+        """Tell which of these blocks nothing has relied on since the watch began. Ask right before they go."""
         return _not_in(keys, self._keys)
 
     def end(self) -> None:
         self._watches[:] = [each for each in self._watches if each is not self._keys]
 
 
-class Publishing:
+class GcGuard:
     """One per node; only the event loop touches it."""
 
     def __init__(self) -> None:
@@ -35,9 +35,16 @@ class Publishing:
         self._watches: list[list[Keys]] = []
         self._removals: dict[asyncio.Event, Keys] = {}
 
+    @asynccontextmanager
+    async def protecting(self, keys: Keys) -> AsyncIterator[None]:
+        """Bar new removals of these blocks, and enter once those under way have ended. `keys` ascending."""
+        with self.relying_on(keys):
+            await self.wait_for_removals(keys)
+            yield
+
     @contextmanager
     def relying_on(self, keys: Keys) -> Iterator[None]:
-        """From before the blocks are made copies until the engine knows their file. `keys` ascending."""
+        """Bar new removals of blocks, from before they are made copies until the engine knows their file. `keys` ascending."""
         self._keys.append(keys)
         for watch in self._watches:
             watch.append(keys)
@@ -48,7 +55,7 @@ class Publishing:
 
     @contextmanager
     def removing(self, keys: Keys) -> Iterator[None]:
-        """While the store deletes or releases blocks that were free a moment ago."""
+        """Mark blocks as being deleted or released by the store."""
         ended = asyncio.Event()
         self._removals[ended] = np.sort(keys)
         try:
@@ -58,17 +65,17 @@ class Publishing:
             ended.set()
 
     async def wait_for_removals(self, keys: Keys) -> None:
-        """Until then the store may say that it has one of these, which is gone a moment later. `keys` ascending."""
+        """Wait until none of these blocks is being removed: till then the store may still claim it. `keys` ascending."""
         for ended, removed in list(self._removals.items()):
             if overlap(keys, removed):
                 await ended.wait()
 
     def free(self, keys: Keys) -> Flags:
-        """Which of these nothing relies on; to be asked right before they are deleted."""
+        """Tell which of these blocks nothing relies on. Ask right before they are deleted."""
         return _not_in(keys, self._keys)
 
     def watch(self) -> Watch:
-        """For blocks that the engine has decided to let go of: what has been added since may be over by the time they go."""
+        """Begin recording which blocks are relied on, for a removal that is decided now and carried out later."""
         watch = list(self._keys)
         self._watches.append(watch)
         return Watch(watch, self._watches)

@@ -18,7 +18,7 @@ _SETTLED_MS: Final = 2000
 """What was written to more recently may be written to again without its date changing."""
 
 
-class Before:
+class UnchangedFiles:
     """For one add. Remembers the folder that it was asked about last."""
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Room for a pull: whether there is enough, before its leaves are fetched; and what one that failed has left gives way."""
+"""Measures how much of a DAG is in the store already, and so needs no room when it is pulled."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-from ralnode.api import BlockKey, Held, Storage, StorageFullError
-from ralnode.api.quantities import format_size
+from ralnode.api import BlockKey, Held, Storage
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
 from ralnode.dag.node import open_node
@@ -17,34 +16,8 @@ _NODES_READ: Final = 16
 """At once: 32 MiB at most."""
 
 
-class NoRoomError(StorageFullError):
-    def __init__(self, name: str, why: str) -> None:
-        super().__init__(
-            f"cannot add {name}: {why}. Nothing was added. You can raise the capacity (ralnode capacity), add it on another machine, or "
-            "delete other files for good (ralnode rm --now; also what is in the trash: ralnode ls --deleted)"
-        )
-
-
-async def check_room(storage: Storage, name: str, root: BlockKey, block: bytes, size_bytes: int) -> None:
-    """`block`: that of the root, which need not be stored yet. `size_bytes`: of all that it leads to. Raises NoRoomError."""
-    usage = storage.usage()
-    free_bytes = max(0, usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes + usage.cache_bytes)
-    lacking_bytes = size_bytes - usage.room_bytes
-    if lacking_bytes <= 0 and size_bytes > free_bytes:
-        lacking_bytes = size_bytes - free_bytes - await _here_bytes(storage, root, block)
-    if lacking_bytes > 0:
-        size, lacking = format_size(size_bytes), format_size(lacking_bytes)
-        raise NoRoomError(name, f"it has {size}, and this machine lacks {lacking} of room for it")
-
-
-async def unstage(storage: Storage, root: BlockKey) -> None:
-    """What came stays until room is needed for something else."""
-    await storage.release([root], staged_only=True)
-    async for links in _known(storage, root, await storage.get(root)):
-        await storage.release(list(links), staged_only=True)
-
-
-async def _here_bytes(storage: Storage, root: BlockKey, block: bytes) -> int:
+async def present_bytes(storage: Storage, root: BlockKey, block: bytes) -> int:
+    """Return the size of the raw leaves below a root that are here. `block` is the root's, and need not be stored."""
     size_bytes = 0
     async for links in _known(storage, root, block):
         found = await storage.held(list(links))

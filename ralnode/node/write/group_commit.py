@@ -1,5 +1,4 @@
-"""`SmallFiles`: uploads of one block each. Those that come at about the same time share one write to the store and one change of names,
-which cost more than the files do."""
+"""`GroupCommit`: files of one block that come together share one write to the store and one change of names."""
 
 from __future__ import annotations
 
@@ -7,52 +6,63 @@ import asyncio
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 import numpy as np
 
-from ralnode.api import BadNameError, Block, ChangedError, Item, Keys, OccupiedError, Storage
+from ralnode.api import BadNameError, Block, ChangedError, Keys, OccupiedError, RalnodeError, Storage
+from ralnode.api.policy import QuotaError
 from ralnode.core.blocktable import COPY, Leaves
 from ralnode.core.events import Listed
 from ralnode.dag import cid as cids
 from ralnode.names.writing import WriteBatch
-from ralnode.node.blocks.publishing import Publishing
+from ralnode.node.blocks.gc_guard import GcGuard
 from ralnode.node.namespace.db import NamespaceDb, resolve_all
 
+T = TypeVar("T")
 _GROUP_FILES_MAX: Final = 64
 """Less than 64 MiB, which the store takes at once. The content is in memory anyway: each file has a request that waits."""
 _WAIT_SECONDS_MAX: Final = 0.005
 """The longest that a group waits for the next files of the clients that were just answered."""
 
 
+class NeedsTransactionError(RalnodeError):
+    """The policy of a file's path asks for more than a group commit does."""
+
+
 class _File(NamedTuple):
     block: Block
-    name: Callable[[WriteBatch], Item]
-    done: asyncio.Future[Item]
+    name: Callable[[WriteBatch], Any]
+    done: asyncio.Future[Any]
 
 
-class SmallFiles:
+class GroupCommit:
     """`run` is an essential service."""
 
-    def __init__(self, storage: Storage, publishing: Publishing, keeper: NamespaceDb) -> None:
+    def __init__(self, storage: Storage, guard: GcGuard, keeper: NamespaceDb) -> None:
         self._storage = storage
-        self._publishing = publishing
+        self._guard = guard
         self._keeper = keeper
         self._waiting: list[_File] = []
         self._wanted_count = 1
         self._enough = asyncio.Event()
 
-    def put(self, block: Block, name: Callable[[WriteBatch], Item]) -> asyncio.Future[Item]:
-        """Done when both are durable. `name` may raise BadNameError, ChangedError or OccupiedError before it has changed anything; the
-        block is stored then. Any other error is that of the whole group: after StorageFullError this file alone may still fit."""
-        done: asyncio.Future[Item] = asyncio.get_running_loop().create_future()
+    def put(self, block: Block, name: Callable[[WriteBatch], T]) -> asyncio.Future[T]:
+        """Store a block and apply the change that names it. The future is done when both are durable.
+
+        `name` may raise BadNameError, ChangedError, OccupiedError, QuotaError or NeedsTransactionError before it changes
+        anything; the block is stored then. Any other error is that of the whole group.
+        """
+        done: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._waiting.append(_File(block, name, done))
         if len(self._waiting) >= self._wanted_count:
             self._enough.set()
         return done
 
     async def run(self) -> None:
-        """Never returns. A program that copies a folder sends the next file as soon as it is answered. So the next group waits for as many,
+        """Commit groups until cancelled.
+
+        A program that copies a folder sends the next file as soon as it is answered. So the next group waits for as many,
         but no longer than a group takes; a single client never waits."""
         while True:
             await self._wait_for(1)
@@ -80,22 +90,21 @@ class SmallFiles:
             results = [error for _ in group]
         resolve_all([file.done for file in group], results)
 
-    async def _write(self, group: Sequence[_File]) -> list[Item | Exception]:
+    async def _write(self, group: Sequence[_File]) -> list[Any]:
         blocks = [file.block for file in group]
         keys = cids.short_keys([block.key for block in blocks])
         ascending = np.sort(keys)
-        with self._publishing.relying_on(ascending):
-            await self._publishing.wait_for_removals(ascending)
+        async with self._guard.protecting(ascending):
             await self._storage.put(blocks)
             return await self._keeper.change(partial(_name_all, [file.name for file in group]), _listed(blocks, keys))
 
 
-def _name_all(names: Sequence[Callable[[WriteBatch], Item]], writing: WriteBatch) -> list[Item | Exception]:
-    results: list[Item | Exception] = []
+def _name_all(names: Sequence[Callable[[WriteBatch], Any]], writing: WriteBatch) -> list[Any]:
+    results: list[Any] = []
     for name in names:
         try:
             results.append(name(writing))
-        except (BadNameError, ChangedError, OccupiedError) as error:
+        except (BadNameError, ChangedError, OccupiedError, QuotaError, NeedsTransactionError) as error:
             results.append(error)
     return results
 

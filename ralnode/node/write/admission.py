@@ -1,0 +1,284 @@
+"""Decides whether a write fits, and finds room for its blocks: here, then on peers, then in old trash.
+
+A write is refused if it exceeds a quota, or if neither this machine has room for it nor the pool for all its copies.
+Where a user has set `copies` or `sync`, only the pool counts. Trash goes when blocks that have arrived need its room,
+never on an announcement alone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+from ralnode.api import Block, Blocks, Held, Keys, Reservation, Storage, StorageFullError
+from ralnode.api.limits import MIB
+from ralnode.api.quantities import format_size
+from ralnode.api.measures import wanted_bytes
+from ralnode.core.engine import Engine
+from ralnode.core.room import lacking_bytes, storable_bytes
+from ralnode.node.clock import clock
+from ralnode.node.limits import ROOM_SECONDS
+from ralnode.node.write.destination import Destination
+from ralnode.node.write.spill import Spill, Spiller
+
+_INDEX_BYTES: Final = 256
+"""Reserved for each block beside its content."""
+_HEADROOM_BYTES: Final = 6 * MIB
+"""Left when spilling begins: a full machine could not even tell its peers what to take."""
+_PATIENCE_SECONDS: Final = 600.0
+"""Without room for so long a write fails: nobody takes what is here."""
+_SETTLED_SECONDS: Final = 60.0
+"""So long a write waits for machines to come back before it is refused."""
+_FREEING_SECONDS: Final = 30.0
+"""The longest that the blocks of evicted trash may take to become free."""
+
+
+class Trash(Protocol):
+    """What admission needs of node/tree/trash.py. Sizes are those of all copies, except for quotas."""
+
+    async def look(self) -> None: ...
+
+    async def reclaimable_bytes(self, path: str = "") -> int: ...
+
+    async def make_room(self, size_bytes: int, path: str = "") -> bool: ...
+
+    async def check_quotas(self, path: str, size_bytes: int) -> None: ...
+
+    def advice(self) -> str: ...
+
+
+@dataclass(slots=True)
+class Claim:
+    """One write's demand for room."""
+
+    destination: Destination
+    spill: Spill
+    content_bytes: int = 0
+    """As announced, or as much as has come."""
+    is_withdrawn: bool = False
+
+
+class Admission:
+    """One per node. `discard` is `Committer.discard`."""
+
+    def __init__(
+        self,
+        storage: Storage,
+        engine: Engine,
+        spiller: Spiller,
+        trash: Trash,
+        discard: Callable[[Keys], Awaitable[None]],
+    ) -> None:
+        self.interrupted: dict[str, tuple[float, Keys]] = {}
+        """By path, since when the blocks of a resumable write stay staged. They yield to whatever needs their room."""
+        self._storage = storage
+        self._engine = engine
+        self._spiller = spiller
+        self._trash = trash
+        self._discard = discard
+        self._turn = asyncio.Lock()
+        """Groups get room in the order in which they came: leaves can only become a part after those before them."""
+        self._freeing_until = -math.inf
+        self._overcommitted: tuple[object, bool] = (None, False)
+
+    # --- the pool ---------------------------------------------------------------------------------------------------
+
+    def lacking_bytes(self, size_bytes: int = 0, copies: int = 0) -> int | None:
+        """Return how much the pool must free for its files, the open writes and this content. None without peers."""
+        spills = self._spiller.spills.values()
+        pending = [(each.leaf_bytes + each.left_bytes * each.is_active, each.copies) for each in spills]
+        return self._shortfall([*pending, (size_bytes, copies)])[1] if self._has_peers() else None
+
+    def unplaced_bytes(self) -> int:
+        """Return the size of those copies of committed files for which the pool has no room."""
+        return self._shortfall()[0]
+
+    def is_overcommitted(self) -> bool:
+        """Tell whether the plan in force lacks room for some copies. Cheap enough for every small file."""
+        made = self._engine.made
+        if made is not None and made is not self._overcommitted[0]:
+            self._overcommitted = made, bool(self._shortfall(blocks=made.view.blocks)[0])
+        return self._overcommitted[1]
+
+    def _has_peers(self) -> bool:
+        return self._engine.made is not None and len(self._engine.made.view.nodes) > 1
+
+    def _shortfall(self, extra: Sequence[tuple[int, int]] = (), blocks: Blocks | None = None) -> tuple[int, int]:
+        """Return the bytes of copies without a place, given `extra` (size, copies), and the bytes to free for them."""
+        made = self._engine.made
+        if made is None or not self._has_peers():
+            return 0, 0
+        rooms = [node.room_bytes for node in made.view.nodes]
+        blocks = self._engine.table.blocks if blocks is None else blocks
+        block_bytes = int(blocks.sizes.sum()) + sum(size for size, _ in extra)
+        copy_bytes = wanted_bytes(blocks, len(rooms)) + sum(size * min(copies, len(rooms)) for size, copies in extra)
+        if not (unplaced := lacking_bytes(rooms, block_bytes, copy_bytes)):
+            return 0, 0
+        # Where one disk is much larger than the others, a byte less on it helps no copy to a place.
+        mean_copies = copy_bytes / block_bytes
+        return unplaced, max(unplaced, copy_bytes - int(mean_copies * storable_bytes(rooms, mean_copies)))
+
+    def _may_grow(self) -> bool:
+        """Tell whether room may come soon: a machine was silent for a moment, or a failed write is being removed."""
+        return bool(self._engine.left_out(clock())) or self._spiller.has_leftovers()
+
+    # --- before any block -------------------------------------------------------------------------------------------
+
+    async def check_quotas(self, destination: Destination, new_bytes: int) -> None:
+        """Raise QuotaError if this much new content exceeds a quota of its destination."""
+        if destination.policy.quota_bytes and new_bytes:
+            try:
+                await self._trash.check_quotas(destination.path, new_bytes)
+            except StorageFullError:
+                await self._trash.look()  # a hold may be due for release
+                await self._trash.check_quotas(destination.path, new_bytes)
+
+    async def check_copies(self, destination: Destination, new_bytes: int) -> None:
+        """Raise StorageFullError if the destination needs all its copies, and old trash cannot make them fit."""
+        if destination.needs_all_copies:
+            unplaced, to_free = self._shortfall([(new_bytes, destination.policy.copies)])
+            if unplaced and unplaced > self.unplaced_bytes() and not await self._can_free(to_free, destination.path):
+                raise self.refusal(destination, to_free)
+
+    async def try_reserve(self, size_bytes: int) -> Reservation | None:
+        """Reserve room on this machine, if it has that much."""
+        with suppress(StorageFullError):
+            return await self._storage.reserve(size_bytes)
+        return None
+
+    async def fits_here(self, size_bytes: int) -> bool:
+        reservation = await self.try_reserve(max(0, size_bytes))
+        if reservation is not None:
+            await reservation.release()
+        return reservation is not None
+
+    async def admit_oversize(self, claim: Claim, size_bytes: int) -> None:
+        """Admit a write that does not fit here now, if peers or old trash have the room. Raises StorageFullError."""
+        destination, began = claim.destination, time.monotonic()
+        await self.drop_interrupted()
+        await self._expire_trash()
+        while not await self.fits_here(size_bytes):
+            lacking = self.lacking_bytes(size_bytes, destination.policy.copies)
+            if lacking is None:
+                if await self.fits_here(size_bytes - await self._trash.reclaimable_bytes(destination.path)):
+                    return
+            elif not lacking or await self._can_free(lacking, destination.path):
+                await self._spiller.activate(claim.spill)
+                return
+            if time.monotonic() - began > _SETTLED_SECONDS or not (self._may_grow() or await self._is_freeing()):
+                raise self.refusal(destination, lacking or self._lacking_here(size_bytes))
+            await asyncio.sleep(ROOM_SECONDS)
+
+    def refusal(self, destination: Destination, missing_bytes: int) -> StorageFullError:
+        """Return the error with which every entrance refuses a write for lack of room."""
+        copies = destination.policy.copies
+        purpose = f" for {copies} copies of it" if self._has_peers() and copies > 1 else ""
+        return StorageFullError(
+            f"there is no room for {destination.path or 'this upload'}: {format_size(missing_bytes)} are missing{purpose}. "
+            f"Nothing was stored. {self._trash.advice()}You can add a machine or a disk, raise a capacity (ralnode "
+            "capacity), or delete other files for good (ralnode rm --now)"
+        )
+
+    def _lacking_here(self, size_bytes: int) -> int:
+        usage = self._storage.usage()
+        free_bytes = max(0, usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes + usage.cache_bytes)
+        return size_bytes - free_bytes if size_bytes > free_bytes else size_bytes
+
+    # --- while blocks come ------------------------------------------------------------------------------------------
+
+    async def reserve(self, claim: Claim, blocks: Sequence[Block]) -> Reservation:
+        """Reserve room for a group of blocks, waiting while it is being made. Raises StorageFullError."""
+        spill, size_bytes = claim.spill, _stored_bytes(blocks)
+        is_roomy = not spill.is_active and (not self._has_peers() or await self.fits_here(size_bytes + _HEADROOM_BYTES))
+        reservation = await self.try_reserve(size_bytes) if is_roomy else None
+        if reservation is None:
+            async with self._turn:
+                reservation = await self._wait_for_room(claim, blocks)
+        spill.left_bytes = max(0, spill.left_bytes - size_bytes)
+        return reservation
+
+    async def _wait_for_room(self, claim: Claim, blocks: Sequence[Block]) -> Reservation:
+        spill, began = claim.spill, time.monotonic()
+        held = await self._storage.held([block.key for block in blocks])
+        size_bytes = _stored_bytes([block for block, how in zip(blocks, held, strict=True) if how is not Held.COPY])
+        while True:
+            if self._has_peers():
+                await self._spiller.activate(spill)
+                if spill.is_due() and not self.lacking_bytes():
+                    await self._spiller.publish(spill)
+            if (reservation := await self.try_reserve(size_bytes)) is not None:
+                return reservation
+            if await self.drop_interrupted():
+                continue
+            waited, rest_bytes = time.monotonic() - began, max(size_bytes, spill.left_bytes)
+            lacking = self.lacking_bytes(rest_bytes - spill.left_bytes, spill.copies)
+            has_hope = not claim.is_withdrawn and waited < _PATIENCE_SECONDS
+            if has_hope and lacking == 0:
+                await self._spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
+            elif not (has_hope and (self._may_grow() or await self._evict_for(claim, lacking, rest_bytes))):
+                if (reservation := await self.try_reserve(size_bytes)) is not None:  # freed while the trash was read
+                    return reservation
+                claim.is_withdrawn = True
+                raise self.refusal(claim.destination, lacking or self._lacking_here(rest_bytes))
+            await asyncio.sleep(ROOM_SECONDS)
+
+    async def drop_interrupted(self, older_than_seconds: float = 0) -> bool:
+        """Turn the blocks of interrupted writes into cache. Return whether there were any."""
+        before = time.monotonic() - older_than_seconds
+        going = [
+            self.interrupted.pop(path)[1] for path, (since, _) in list(self.interrupted.items()) if since <= before
+        ]
+        for keys in going:
+            await self._discard(keys)
+        return bool(going)
+
+    # --- trash ------------------------------------------------------------------------------------------------------
+
+    async def make_room_for_copies(self, path: str) -> None:
+        """Evict old trash if that gives every copy of the committed files a place."""
+        if self._engine.files.trash_bytes and (to_free := self._shortfall()[1]) and await self._can_free(to_free, path):
+            await self._expire_trash()
+            if to_free := self._shortfall()[1]:
+                await self._trash.make_room(to_free, path)
+
+    async def _evict_for(self, claim: Claim, lacking: int | None, rest_bytes: int) -> bool:
+        """Evict old trash if that makes the rest of a write fit. Return whether room is on its way."""
+        path = claim.destination.path
+        if await self._expire_trash() or await self._is_freeing():
+            return True
+        reclaimable = await self._trash.reclaimable_bytes(path)
+        if lacking is None:
+            if await self.fits_here(rest_bytes):
+                return True
+            lacking = min(rest_bytes, reclaimable) if await self.fits_here(rest_bytes - reclaimable) else 0
+        if not 0 < lacking <= reclaimable:
+            return False
+        await self.check_quotas(claim.destination, claim.content_bytes)  # nothing goes for a write that cannot commit
+        self._freeing_until = time.monotonic() + _FREEING_SECONDS
+        return await self._trash.make_room(lacking, path)
+
+    async def _can_free(self, size_bytes: int, path: str) -> bool:
+        return size_bytes <= await self._trash.reclaimable_bytes(path)
+
+    async def _expire_trash(self) -> bool:
+        """Let go of trash whose time is up. Return whether there was any."""
+        before = self._engine.files.trash_bytes
+        if before:
+            await self._trash.look()
+        if has_shrunk := self._engine.files.trash_bytes < before:
+            self._freeing_until = time.monotonic() + _FREEING_SECONDS
+        return has_shrunk
+
+    async def _is_freeing(self) -> bool:
+        """Tell whether trash that has just gone still has copies in the store."""
+        is_recent = time.monotonic() < self._freeing_until
+        return is_recent and len(self._engine.table.of_no_file(await self._storage.copies())) > 0
+
+
+def _stored_bytes(blocks: Sequence[Block]) -> int:
+    return sum(len(block.data) + _INDEX_BYTES for block in blocks)

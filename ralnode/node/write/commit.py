@@ -1,0 +1,80 @@
+"""Turns staged blocks into copies and names, or back into cache. Both happen under the GC guard."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TypeAlias, TypeVar
+
+import numpy as np
+
+from ralnode.api import Keys, Root, Storage, UnavailableError
+from ralnode.core.blocktable import ABSENT
+from ralnode.core.engine import Engine
+from ralnode.core.keysets import distinct
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Built
+from ralnode.dag.walk import Dag
+from ralnode.names.rows import Content, Kind
+from ralnode.names.writing import WriteBatch
+from ralnode.node.blocks.copies import Copies
+from ralnode.node.blocks.gc_guard import GcGuard
+from ralnode.node.blocks.listing import all_keys, aside, count_of, keep_all, list_files
+from ralnode.node.limits import DELETE_BLOCKS_MAX
+from ralnode.node.namespace.db import NamespaceDb
+from ralnode.node.write.uncommitted import UncommittedBlocks
+
+T = TypeVar("T")
+Dags: TypeAlias = Sequence[tuple[Root, Dag]]
+
+
+class Committer:
+    """One per node."""
+
+    def __init__(self, storage: Storage, guard: GcGuard, names: NamespaceDb, engine: Engine, copies: Copies) -> None:
+        self.uncommitted = UncommittedBlocks()
+        self._storage = storage
+        self._guard = guard
+        self._names = names
+        self._engine = engine
+        self._copies = copies
+
+    async def commit(self, path: str, dags: Dags, change: Callable[[WriteBatch], T]) -> T:
+        """Make copies of the stored blocks of these DAGs, then apply the change that names them.
+
+        Raises what `change` raises, and UnavailableError if a block is neither here nor on a peer.
+        """
+        count = count_of([dag for _, dag in dags])
+        keys = await aside(count, lambda: all_keys([dag for _, dag in dags]))
+        short = await aside(count, lambda: distinct(keys.short_keys()))
+        async with self._guard.protecting(short):
+            not_kept = await keep_all(self._storage, keys)
+            blocks = await list_files(self._storage, dags)
+            absent = [listed.leaves.keys[listed.held == ABSENT] for listed in blocks if listed.leaves is not None]
+            lacking = distinct(np.concatenate(absent)) if absent else np.empty(0, np.uint64)
+            lacks_interior = len(not_kept) and np.isin(np.concatenate([b.interior for b in blocks]), not_kept).any()
+            if lacks_interior or (len(lacking) and not await self._copies.are_elsewhere(lacking)):
+                raise UnavailableError(
+                    f"blocks of {path} have gone while it was added. Nothing was published. Add it again"
+                )
+            return await self._names.change(change, blocks)
+
+    async def discard(self, keys: Keys) -> None:
+        """Turn these blocks into cache, except those that a file or an open transaction needs."""
+        engine = self._engine
+        for start in range(0, len(keys), DELETE_BLOCKS_MAX):
+            found = await self._storage.find(distinct(keys[start : start + DELETE_BLOCKS_MAX]))
+            short = cids.short_keys(found)
+            unused = engine.table.of_no_file(short[self._guard.free(short) & ~self.uncommitted.are_needed(short)])
+            are_files_known = engine.is_listed() and not engine.files.is_lost
+            chosen = set(unused.tolist())
+            with self._guard.removing(unused):
+                going = [key for key in found if cids.short_key(key) in chosen]
+                await self._storage.release(going, staged_only=not are_files_known)
+
+
+def content_of(built: Built, dag: Dag) -> Content:
+    """Describe a DAG as a row of the namespace does."""
+    return Content(
+        Kind.DAG if dag.is_directory else Kind.FILE, built.cid, dag.content_bytes, built.tsize, len(dag.leaves),
+        dag.leaves.total_bytes, len(dag.interior), dag.interior_bytes,
+    )  # fmt: skip

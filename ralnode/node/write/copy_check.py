@@ -1,0 +1,50 @@
+"""Asks peers whether written content would outlive this machine: the evidence for `sync` and `add --wait`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import numpy as np
+
+from ralnode.api import Root
+from ralnode.core.engine import Engine
+from ralnode.node.blocks.copies import Copies
+from ralnode.node.blocks.finder import BlockFinder
+from ralnode.node.blocks.index import DagIndex
+
+
+class CopyCheck:
+    def __init__(self, engine: Engine, finder: BlockFinder, index: DagIndex) -> None:
+        self._engine = engine
+        self._finder = finder
+        self._index = index
+        self._copies = Copies(engine, finder)
+
+    def machine_count(self) -> int:
+        """Return how many machines are online and take copies."""
+        return sum(node is not None and not node.draining for node in map(self._engine.node, self._engine.live()))
+
+    async def have_all_seen(self, seen: Mapping[bytes, int]) -> bool:
+        """Tell whether every peer that answers has merged these changes of names."""
+        answers = await self._finder.who_has(np.zeros(1, np.uint64), seen)
+        return not any(answer.is_behind for answer in answers.values())
+
+    async def count(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int]) -> tuple[int, bool]:
+        """Return the fewest copies of any leaf, and whether each content has those `wanted`, on peers that have `seen`."""
+        found = await self._copies.of(wanted, seen)
+        least = min((found.get(root, 0) for root in wanted), default=len(self._engine.live()))
+        has_leaves = all(found.get(root, 0) >= copies for root, copies in wanted.items())
+        return least, has_leaves and await self._have_interiors(wanted)
+
+    async def _have_interiors(self, wanted: Mapping[Root, int]) -> bool:
+        """Check the interior nodes: a peer may have the leaves from a spill, and no way yet to put them together."""
+        engine = self._engine
+        if engine.table.is_planned and not engine.copies().disagreeing:  # equal plans are made from equal files
+            return True
+        for root, copies in wanted.items():
+            source = engine.files.get(root)
+            if source is not None and source.interior_count and copies > 1:
+                interior = (await self._index.dag(source)).interior
+                if 1 + await self._finder.count_peers_with(interior[len(interior) - 1]) < copies:  # the last one sent
+                    return False
+        return True

@@ -1,0 +1,100 @@
+"""Where a write goes, and the policy that it will have there."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, field, replace
+
+from ralnode.api import Root
+from ralnode.api.policy import Policy, PolicyChange
+from ralnode.names.adding import Place
+from ralnode.names.looking import ReadTransaction
+from ralnode.names.policy import Policies
+from ralnode.names.rows import Content, Kind
+from ralnode.node.namespace.db import NamespaceDb
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """A path, and its policy once the settings that were `asked` for with the write apply."""
+
+    path: str
+    policy: Policy = field(default_factory=Policy)
+    asked: PolicyChange = field(default_factory=dict)
+    has_sync: bool = False
+    """Whether `sync` is in force at the path or anywhere below it."""
+
+    @property
+    def needs_all_copies(self) -> bool:
+        """Tell whether room for a first copy is not enough. A raised priority takes its room from other files."""
+        return self.policy.sync or ("copies" in self.policy.set_at and self.policy.priority <= 0)
+
+
+class Destinations:
+    """Reads policies for writes. `prepare` raises RefusedError if the pool cannot take a change with these settings."""
+
+    def __init__(
+        self, names: NamespaceDb, default_copies: int, prepare: Callable[[str, PolicyChange], Awaitable[None]]
+    ) -> None:
+        self._names = names
+        self.default_copies = default_copies
+        self._prepare = prepare
+
+    async def resolve(self, place: Place) -> Destination:
+        """Return the destination of a write. Raises UsageError and RefusedError for settings that cannot be honoured."""
+        path, asked = place.path, place.asked
+        await self._prepare(path, asked)
+
+        def read(names: ReadTransaction) -> Destination:
+            policies = Policies(names.table)
+            found = policies.for_write(path, place.copies or self.default_copies)
+            priority = asked.get("priority")
+            policy = replace(
+                found,
+                copies=asked.get("copies") or found.copies,
+                priority=found.priority if priority is None else priority,
+                set_at={**found.set_at, **dict.fromkeys(asked, path)},
+            )
+            below = policies.within(path).values() if path else ()
+            return Destination(path, policy, asked, policy.sync or any(each.get("sync") for each in below))
+
+        return await self._names.look(read)
+
+    async def new_bytes(self, path: str, size_bytes: int) -> int:
+        """Return the least that a write of this size adds at a path: what is there may be sent again unchanged."""
+
+        def read(names: ReadTransaction) -> int:
+            row = names.table.shown_at(path)
+            if row is not None and row.content.kind is Kind.FILE:
+                return 0 if row.content.size_bytes == size_bytes else size_bytes
+            return max(0, size_bytes - sum(row.content.size_bytes for _, row in names.below(path)))
+
+        return await self._names.look(read)
+
+    async def wanted_copies(self, path: str) -> dict[Root, int]:
+        """Return the contents at and below a path, with the most copies that one of their files there inherits."""
+
+        def read(names: ReadTransaction) -> dict[Root, int]:
+            policies, found = Policies(names.table), dict[Root, int]()
+            inherited = policies.for_write(path, self.default_copies).copies
+            for _, row in names.below(path):
+                if root := row.content.root:
+                    found[root] = max(policies.at(row.path, inherited).copies, found.get(root, 0))
+            return found
+
+        return await self._names.look(read)
+
+    async def under_sync(self, destination: Destination, files: Iterable[tuple[str, Content]]) -> dict[Content, int]:
+        """Return the contents of those files whose paths have `sync`, with the copies that each needs."""
+
+        def read(names: ReadTransaction) -> dict[Content, int]:
+            policies, found = Policies(names.table), dict[Content, int]()
+            for path, content in files:
+                policy = policies.at(path, destination.policy.copies)
+                if policy.sync and content.root:
+                    is_own = len(policy.set_at.get("copies", "")) > len(destination.path)
+                    copies = policy.copies if is_own else destination.policy.copies
+                    found[content] = max(copies, destination.asked.get("copies") or 0, found.get(content, 0))
+            return found
+
+        return await self._names.look(read)

@@ -1,0 +1,386 @@
+"""`WriteTransaction`: the way of all content into the pool. `WritePath` holds what the transactions of a node share.
+
+    async with await writes.begin(place, size) as transaction:  # policy and admission; an exception aborts
+        await transaction.put(blocks)                           # room: here, on peers, in old trash
+    await transaction.commit(dags, files, change)               # GC guard, quotas, sync
+
+Nobody sees anything before the commit, which may come with a later request.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from array import array
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, TypeVar
+
+import numpy as np
+
+from ralnode.api import Block, BlockKey, Keys, RalnodeError, Reservation, Root, Storage, StorageFullError
+from ralnode.api.limits import MIB
+from ralnode.core.blocktable import ABSENT, NO_KEYS
+from ralnode.core.engine import Engine
+from ralnode.core.keysets import Flags
+from ralnode.dag import cid as cids
+from ralnode.dag.drive import drive
+from ralnode.dag.walk import Bounds, Dag, enumerate_dag
+from ralnode.names.adding import Place
+from ralnode.names.rows import Content, Kind
+from ralnode.names.writing import WriteBatch
+from ralnode.node.blocks.copies import Copies
+from ralnode.node.blocks.finder import BlockFinder, Wanted
+from ralnode.node.blocks.gc_guard import GcGuard
+from ralnode.node.blocks.index import DagIndex, untrusted_bounds
+from ralnode.node.blocks.listing import aside, count_of, states_of
+from ralnode.node.blocks.writer import Budget, GroupWriter, Notes
+from ralnode.node.limits import GROUPS_UNDER_WAY_MAX
+from ralnode.node.namespace.db import NamespaceDb
+from ralnode.node.write.admission import Admission, Claim, Trash
+from ralnode.node.write.commit import Committer, Dags
+from ralnode.node.write.copy_check import CopyCheck
+from ralnode.node.write.destination import Destination, Destinations
+from ralnode.node.write.group_commit import GroupCommit, NeedsTransactionError
+from ralnode.node.write.spill import Spiller, leaves_among
+from ralnode.node.write.sync import SyncCommitter
+
+T = TypeVar("T")
+UNCOMMITTED_SECONDS: Final = 86_400.0
+"""So long stored content waits for its commit."""
+_TEND_SECONDS: Final = 10.0
+_RESERVED_GROUP_BYTES: Final = 8 * MIB
+"""Stored at a time into room that is reserved. Half as much took a tenth longer."""
+_GROUP_BYTES: Final = 2 * MIB
+"""Stored at a time otherwise: no more than what a full machine keeps free for exchanges."""
+_BUFFER_BYTES: Final = 32 * MIB
+
+
+@dataclass(frozen=True, slots=True)
+class WriteSize:
+    """What a producer expects to write."""
+
+    content_bytes: int
+    stored_bytes: int
+    """What it will take in this machine's store."""
+    present_bytes: Callable[[], Awaitable[int]] | None = None
+    """Counts how much of that is here already. Called only when room is short."""
+
+
+@dataclass(frozen=True, slots=True)
+class WriteOptions:
+    """How a producer's blocks are stored. See `GroupWriter` for the last four."""
+
+    reserves: bool = False
+    """Reserve the whole size at once. Not for sizes that a remote program announces and may never send."""
+    is_resumable: bool = False
+    """After an interruption, keep the blocks for another attempt until their room is needed."""
+    notes: Notes | None = None
+    beside: Callable[[], Awaitable[None]] | None = None
+    budget: Budget | None = None
+    under_way_max: int = GROUPS_UNDER_WAY_MAX
+
+
+_PLAIN: Final = WriteOptions()
+
+
+class WriteTransaction:
+    """One write to one destination. Made by `WritePath.begin`; ends with `commit`, `abort` or `close`."""
+
+    def __init__(self, writes: WritePath, destination: Destination, options: WriteOptions) -> None:
+        self.destination = destination
+        self.expires_at = float("inf")
+        self._writes = writes
+        self._options = options
+        self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority)
+        self._claim = Claim(destination, self._spill)
+        self._reservation: Reservation | None = None
+        self._writer: GroupWriter | None = None
+        self._keys = array("Q")
+        self._put_bytes = 0
+        if options.is_resumable:
+            self._track(writes.admission.interrupted.pop(destination.path, (0, NO_KEYS))[1])
+
+    @property
+    def id(self) -> str:
+        return self._spill.name
+
+    @property
+    def is_spilling(self) -> bool:
+        """Tell whether blocks that were put may have left this machine."""
+        return self._spill.is_active or self._spill.part_count > 0
+
+    # --- blocks -----------------------------------------------------------------------------------------------------
+
+    async def __aenter__(self) -> WriteTransaction:
+        return self
+
+    async def __aexit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        """Make all blocks durable and leave the transaction open for its commit; after an exception, abort it."""
+        try:
+            if error is None:
+                await self.flush()
+        except BaseException as failure:
+            error = failure
+            raise
+        finally:
+            await asyncio.shield(self._end_storing(error))
+
+    async def admit(self, size: WriteSize) -> None:
+        """Check that a write of this size can be committed. Raises StorageFullError or QuotaError, nothing changed."""
+        admission, destination, needed_bytes = self._writes.admission, self.destination, size.stored_bytes
+        self._claim.content_bytes = size.content_bytes
+        if destination.policy.quota_bytes or destination.needs_all_copies:
+            new_bytes = await self._writes.destinations.new_bytes(destination.path, size.content_bytes)
+            self._claim.content_bytes = new_bytes
+            await admission.check_quotas(destination, new_bytes)
+            await admission.check_copies(destination, new_bytes)
+        reservation = await admission.try_reserve(needed_bytes)
+        if reservation is None and size.present_bytes is not None:
+            needed_bytes = max(0, needed_bytes - await size.present_bytes())
+            reservation = await admission.try_reserve(needed_bytes)
+        self._spill.left_bytes = needed_bytes
+        if reservation is None:
+            await admission.admit_oversize(self._claim, needed_bytes)
+        elif self._options.reserves:
+            self._reservation = reservation
+        else:
+            await reservation.release()
+
+    async def put(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
+        """Store verified blocks, one call at a time. `then` is called once they and all before them are durable."""
+        self._track(cids.short_keys([block.key for block in blocks]))
+        leaves = leaves_among(blocks) if self._reservation is None else []
+        self._put_bytes += sum(leaf.stored_bytes for leaf in leaves)
+        self._claim.content_bytes = max(self._claim.content_bytes, self._put_bytes)
+
+        def stored() -> None:
+            self._spill.add(leaves)
+            if then is not None:
+                then()
+
+        self._writer = self._writer or self._open_writer()
+        await self._writer.add(blocks, stored)
+
+    async def flush(self, *, waits: bool = True) -> None:
+        """Hand all blocks that were put to the store and, if it `waits`, return once they are durable."""
+        if self._writer is not None:
+            await (self._writer.finish() if waits else self._writer.begin())
+
+    async def has(self, keys: Sequence[BlockKey]) -> Flags:
+        """Tell for each block whether it is in the store, or was put here and has spilled to peers."""
+        found: Flags = await states_of(self._writes.storage, keys) != ABSENT
+        if self.is_spilling and not found.all():
+            own = np.array(self._keys, np.uint64)
+            found |= await asyncio.to_thread(lambda: np.isin(cids.short_keys(keys), own))
+        return found
+
+    async def get_many(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
+        """Read blocks from the store, or from the peers that they have spilled to."""
+        found = await self._writes.storage.get_many(keys)
+        if self.is_spilling and None in found:
+            _, are_pooled = self._writes.engine.table.rows(cids.short_keys(keys))
+            away = [at for at, data in enumerate(found) if data is None and are_pooled[at]]
+            fetched = await self._writes.finder.get(Wanted(None, [keys[at] for at in away])) if away else []
+            for at, data in zip(away, fetched, strict=True):
+                found[at] = data
+        return found
+
+    async def walk_untrusted(self, root: Root) -> Dag:
+        """Check and list a DAG that a stranger has made. Raises DagError."""
+        return await drive(enumerate_dag(root, self._writes.untrusted_bounds(), strict=True), self.get_many)
+
+    def _track(self, keys: Keys) -> None:
+        self._writes.committer.uncommitted.add(keys)
+        self._keys.extend(keys.tolist())
+
+    def _open_writer(self) -> GroupWriter:
+        options, is_reserved = self._options, self._reservation is not None
+        return GroupWriter(
+            self._writes.storage,
+            self._reservation,
+            notes=options.notes,
+            beside=options.beside,
+            group_bytes=_RESERVED_GROUP_BYTES if is_reserved else _GROUP_BYTES,
+            budget=options.budget or Budget(_BUFFER_BYTES),
+            staged=True,
+            reserve=None if is_reserved else partial(self._writes.admission.reserve, self._claim),
+            under_way_max=options.under_way_max,
+        )
+
+    async def _end_storing(self, error: BaseException | None) -> None:
+        self._claim.is_withdrawn = error is not None
+        self.expires_at = time.monotonic() + UNCOMMITTED_SECONDS
+        may_resume = self._options.is_resumable and not self.is_spilling and not isinstance(error, StorageFullError)
+        writer, self._writer = self._writer, None
+        if writer is not None:
+            await writer.__aexit__()
+        if self._reservation is not None:
+            await self._reservation.release()
+        await self._writes.spiller.deactivate(self._spill)
+        if error is not None and may_resume:
+            self._writes.admission.interrupted[self.destination.path] = time.monotonic(), self.close()
+        elif error is not None:
+            await self.abort()
+
+    # --- the end ----------------------------------------------------------------------------------------------------
+
+    async def commit(self, dags: Dags, files: Iterable[tuple[str, Content]], change: Callable[[WriteBatch], T]) -> T:
+        """Keep the blocks of `dags` and apply `change`, which gives `files` their paths. Durable on return.
+
+        Raises what `change` raises, StorageFullError and UnavailableError; then the transaction is aborted.
+        """
+        writes, destination = self._writes, self.destination
+        try:
+            if destination.needs_all_copies:
+                await writes.admission.check_copies(destination, await self._unpooled_bytes(dags))
+            if destination.has_sync:
+                wanted = await writes.destinations.under_sync(destination, files)
+                result = await writes.sync.commit(destination, dags, wanted, change)
+            else:
+                result = await writes.committer.commit(destination.path, dags, change)
+        except Exception:  # not when cancelled: then the change may still be applied
+            await self.abort()
+            raise
+        finally:
+            self.close()
+        with suppress(RalnodeError):  # the write is done, and repair will ask for the room again
+            await writes.admission.make_room_for_copies(destination.path)
+        return result
+
+    async def abort(self) -> None:
+        """End the transaction, and free at once the blocks that nothing else needs. Idempotent."""
+        with suppress(RalnodeError):  # staged blocks go by themselves after a day
+            await self._writes.committer.discard(self.close())
+
+    def close(self) -> Keys:
+        """End the transaction and leave its blocks as they are, since a file has them. Return them. Idempotent."""
+        keys, self._keys = np.array(self._keys, np.uint64), array("Q")
+        self._writes.committer.uncommitted.remove(keys)
+        self._writes.spiller.close(self._spill)
+        self._writes.open.pop(self.id, None)
+        return keys
+
+    async def _unpooled_bytes(self, dags: Dags) -> int:
+        """Return the size of the leaves that no file of the pool has yet."""
+        if not dags:
+            return 0
+
+        def distinct_leaves() -> tuple[Keys, np.ndarray[tuple[int, ...], np.dtype[np.uint32]]]:
+            keys, first = np.unique(
+                np.concatenate([dag.leaves.keys.short_keys() for _, dag in dags]), return_index=True
+            )
+            return keys, np.concatenate([dag.leaves.sizes() for _, dag in dags])[first]
+
+        keys, sizes = await aside(count_of([dag for _, dag in dags]), distinct_leaves)
+        return int(sizes[~self._writes.engine.table.rows(keys)[1]].sum())
+
+
+class WritePath:
+    """One per node. `run`, `spiller.run` and `group_commit.run` are essential services."""
+
+    def __init__(
+        self,
+        *,
+        storage: Storage,
+        index: DagIndex,
+        engine: Engine,
+        names: NamespaceDb,
+        finder: BlockFinder,
+        guard: GcGuard,
+        trash: Trash,
+        destinations: Destinations,
+    ) -> None:
+        self.storage = storage
+        self._names = names
+        self.index = index
+        self.engine = engine
+        self.finder = finder
+        self.destinations = destinations
+        self.copies = CopyCheck(engine, finder, index)
+        self.committer = Committer(storage, guard, names, engine, Copies(engine, finder))
+        self.spiller = Spiller(storage, index, engine, names, self.committer)
+        self.admission = Admission(storage, engine, self.spiller, trash, self.committer.discard)
+        self.sync = SyncCommitter(engine, names, self.copies, self.committer, self.spiller, self.admission)
+        self.group_commit = GroupCommit(storage, guard, names)
+        self.open: dict[str, WriteTransaction] = {}
+        """By id."""
+
+    async def begin(
+        self, place: Place, size: WriteSize | None = None, options: WriteOptions = _PLAIN
+    ) -> WriteTransaction:
+        """Open a transaction. A size that is known only later goes to its `admit`.
+
+        Raises RefusedError for settings that the pool cannot honour, UnavailableError under `sync` with too few
+        machines, and what `admit` raises.
+        """
+        destination = await self.destinations.resolve(place)
+        if destination.policy.sync:
+            self.sync.check_machines(place.path, destination.policy.copies)
+        transaction = WriteTransaction(self, destination, options)
+        self.open[transaction.id] = transaction
+        try:
+            if size is not None:
+                await transaction.admit(size)
+        except BaseException as error:
+            await transaction.__aexit__(None, error, None)
+            raise
+        return transaction
+
+    async def write_block(self, path: str, block: Block, name: Callable[[Content, WriteBatch], T]) -> T:
+        """Write a file of one raw block. `name` must raise its refusals before it changes anything.
+
+        It is committed in a group with others, unless room must be made for it or its path has `sync`.
+        """
+        size_bytes, is_overcommitted = len(block.data), self.admission.is_overcommitted()
+        content = Content(Kind.FILE, block.key, size_bytes, size_bytes, 1, size_bytes)
+
+        def change(batch: WriteBatch) -> T:
+            if batch.policies.along(path):
+                policy = batch.policies.at(path)
+                if policy.sync or (is_overcommitted and Destination(path, policy).needs_all_copies):
+                    raise NeedsTransactionError
+            return name(content, batch)
+
+        try:
+            return await self.group_commit.put(block, change)
+        except RalnodeError as error:
+            with suppress(RalnodeError):
+                await self.committer.discard(cids.short_keys([block.key]))
+            if not isinstance(error, NeedsTransactionError | StorageFullError):
+                raise
+        async with await self.begin(Place(path), WriteSize(size_bytes, size_bytes)) as transaction:
+            await transaction.put([block])
+        dag = Dag(content_bytes=size_bytes)
+        dag.leaves.append(block.key, size_bytes)
+        return await transaction.commit([(block.key, dag)], [(path, content)], partial(name, content))
+
+    @asynccontextmanager
+    async def syncing(self, path: str) -> AsyncIterator[None]:
+        """Apply `sync` around a change that puts content which the pool already has at a path."""
+        destination = await self.destinations.resolve(Place(path))
+        if destination.policy.sync:
+            self.sync.check_machines(path, destination.policy.copies)
+        yield
+        if destination.has_sync:
+            files = await self._names.look(lambda names: [(row.path, row.content) for _, row in names.below(path)])
+            destination = await self.destinations.resolve(Place(path))  # a move brings settings along
+            await self.sync.confirm(path, await self.destinations.under_sync(destination, files))
+
+    def untrusted_bounds(self) -> Bounds:
+        """Return the limits for a stranger's DAG, which may be as large as the pool."""
+        rooms = [node.room_bytes for node in self.engine.made.view.nodes] if self.engine.made else []
+        return untrusted_bounds(max(self.storage.usage().capacity_bytes, sum(rooms)))
+
+    async def run(self) -> None:
+        """Clean up after abandoned writes until cancelled. Interrupted ones yield to the copies planned here."""
+        while True:
+            await asyncio.sleep(_TEND_SECONDS)
+            for transaction in [each for each in self.open.values() if each.expires_at < time.monotonic()]:
+                await transaction.abort()
+            if self.admission.interrupted:
+                with suppress(RalnodeError):  # the disk: it is tried again
+                    has_room = await self.admission.fits_here(self.engine.table.figures().missing_bytes + _GROUP_BYTES)
+                    await self.admission.drop_interrupted(UNCOMMITTED_SECONDS if has_room else 0)

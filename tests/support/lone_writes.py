@@ -1,0 +1,33 @@
+"""The write path of a machine without peers, trash or settings, over any store: for tests of the block producers."""
+
+from types import SimpleNamespace
+
+from ralnode.core.blocktable import BlockTable
+from ralnode.core.files import Files
+from ralnode.node.blocks.gc_guard import GcGuard
+from ralnode.node.write.destination import Destination
+from ralnode.node.write.transaction import WritePath
+
+
+class NoTrash:
+    async def reclaimable_bytes(self, _path=""):
+        return 0
+
+    def advice(self):
+        return ""
+
+
+class NoSettings:
+    async def resolve(self, place):
+        return Destination(place.path)
+
+
+def lone_writes(storage, index, names=None):
+    """Return a write path. Without `names` it cannot commit."""
+    engine = SimpleNamespace(
+        made=None, table=BlockTable(), files=Files(), is_listed=lambda: False, left_out=lambda _now: []
+    )
+    return WritePath(
+        storage=storage, index=index, engine=engine, names=names, finder=None, guard=GcGuard(), trash=NoTrash(),
+        destinations=NoSettings(),
+    )  # fmt: skip
