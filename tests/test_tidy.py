@@ -131,3 +131,12 @@ def test_every_folder_of_code_is_a_package() -> None:
 def test_every_helper_for_commands_is_documented(path: Path) -> None:
     guide = (ROOT / "plugins" / "README.md").read_text()
     assert [name for name in importlib.import_module(_module(path)).__all__ if f"`{name}`" not in guide] == []
+
+
+@pytest.mark.parametrize(
+    ("package", "above"), [("blocks", ("write", "add", "tree")), ("write", ("add", "tree")), ("add", ("tree",))]
+)
+def test_the_write_path_imports_nothing_above_it(package: str, above: tuple[str, ...]) -> None:
+    for path in (ROOT / "ralnode/node" / package).rglob("*.py"):
+        found = [name for name in _imports(path) if name.startswith("ralnode.node.") and name.split(".")[2] in above]
+        assert not found, f"{_module(path)} imports {found}: the direction is tree -> add -> write -> blocks"

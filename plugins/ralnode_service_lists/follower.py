@@ -183,10 +183,10 @@ class Follower:
                     return
             except UnavailableError:
                 pass  # its machine is off; others may have it
-        capacity_bytes = node.nodes()[0].capacity_bytes
+        capacity_bytes = sum(each.capacity_bytes for each in node.nodes())
         if listed.size_bytes > capacity_bytes:
             raise StorageFullError(
-                f"it has {format_size(listed.size_bytes)}, and this machine shares {format_size(capacity_bytes)}"
+                f"it has {format_size(listed.size_bytes)}, and the pool shares {format_size(capacity_bytes)}"
             )
         places, troubles = [ANYONE, *([self.followed.gateway] if self.followed.gateway else [])], []
         for place in reversed(places) if self._lost_count >= LOST_MAX else places:

@@ -22,7 +22,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from lone_writes import lone_writes
 from pairs import Figure, report, seconds
 
 from ralnode.api import Context, Settings
@@ -38,6 +37,7 @@ from ralnode_storage_sqlite.store import SqliteStorage
 
 sys.path.append(str(Path(__file__).parents[1] / "support"))
 from described import describe, root_of
+from lone_writes import lone_writes
 
 MIB = 1 << 20
 

@@ -81,7 +81,8 @@ async def keep_all(storage: Storage, keys: Sequence[BlockKey]) -> Keys:
     """Make copies of the blocks that are cached or staged. Return the short keys of those absent or only linked."""
     others = [NO_KEYS]
     for start in range(0, len(keys), _PORTION):
-        others.append(short_keys(await storage.keep(await aside(len(keys), partial(_slice, keys, start)))))
+        portion = await aside(len(keys), partial(_slice, keys, start))
+        others.append(short_keys(await storage.keep(portion)))
     return np.concatenate(others)
 
 

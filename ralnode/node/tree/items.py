@@ -235,7 +235,8 @@ class Items:
             is_there = writing.table.shown_at(source.path) == row
             return require_item(writing, new), b"" if is_there else row.content.root
 
-        item, old = await self._tree.change(work)
+        async with self._contents.syncing(new):
+            item, old = await self._tree.change(work)
         if old:
             await self._tree.copies.confirm([old])
         return item
@@ -249,7 +250,8 @@ class Items:
             writing.move(old, new)
             return require_item(writing, new)
 
-        return await self._tree.change(work)
+        async with self._contents.syncing(new):
+            return await self._tree.change(work)
 
     async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:
         if not old:
@@ -266,7 +268,8 @@ class Items:
             writing.move(old, new)
             return MovedAnswer(old, new, _fewer_copies(new, before, _copies_below(writing, new)))
 
-        return await self._tree.change(work)
+        async with self._contents.syncing(new):
+            return await self._tree.change(work)
 
 
 # --- within a transaction ---------------------------------------------------------------------------------------------

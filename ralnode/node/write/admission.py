@@ -17,8 +17,8 @@ from typing import Final, Protocol
 
 from ralnode.api import Block, Blocks, Held, Keys, Reservation, Storage, StorageFullError
 from ralnode.api.limits import MIB
-from ralnode.api.quantities import format_size
 from ralnode.api.measures import wanted_bytes
+from ralnode.api.quantities import format_size
 from ralnode.core.engine import Engine
 from ralnode.core.room import lacking_bytes, storable_bytes
 from ralnode.node.clock import clock
@@ -140,10 +140,14 @@ class Admission:
 
     async def check_copies(self, destination: Destination, new_bytes: int) -> None:
         """Raise StorageFullError if the destination needs all its copies, and old trash cannot make them fit."""
-        if destination.needs_all_copies:
+        began = time.monotonic()
+        while destination.needs_all_copies:
             unplaced, to_free = self._shortfall([(new_bytes, destination.policy.copies)])
-            if unplaced and unplaced > self.unplaced_bytes() and not await self._can_free(to_free, destination.path):
+            if not unplaced or unplaced <= self.unplaced_bytes() or await self._can_free(to_free, destination.path):
+                return
+            if time.monotonic() - began > _SETTLED_SECONDS or not self._may_grow():
                 raise self.refusal(destination, to_free)
+            await asyncio.sleep(ROOM_SECONDS)
 
     async def try_reserve(self, size_bytes: int) -> Reservation | None:
         """Reserve room on this machine, if it has that much."""

@@ -22,6 +22,7 @@ import numpy as np
 
 from ralnode.api import Block, BlockKey, Keys, RalnodeError, Reservation, Root, Storage, StorageFullError
 from ralnode.api.limits import MIB
+from ralnode.api.policy import QuotaError
 from ralnode.core.blocktable import ABSENT, NO_KEYS
 from ralnode.core.engine import Engine
 from ralnode.core.keysets import Flags
@@ -135,7 +136,10 @@ class WriteTransaction:
         if destination.policy.quota_bytes or destination.needs_all_copies:
             new_bytes = await self._writes.destinations.new_bytes(destination.path, size.content_bytes)
             self._claim.content_bytes = new_bytes
-            await admission.check_quotas(destination, new_bytes)
+            try:
+                await admission.check_quotas(destination, size.content_bytes)
+            except QuotaError:  # some of it may be there already; the commit knows exactly
+                await admission.check_quotas(destination, new_bytes)
             await admission.check_copies(destination, new_bytes)
         reservation = await admission.try_reserve(needed_bytes)
         if reservation is None and size.present_bytes is not None:

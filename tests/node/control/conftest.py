@@ -73,6 +73,7 @@ from ralnode.node.settings.plugin_find import Refused
 from ralnode.node.settings.plugins import PluginSet
 from ralnode.node.settings.roles import ROLES
 from ralnode.node.tree.browser import Browser
+from ralnode.node.tree.contents import ContentWriter
 from ralnode.node.tree.items import Items
 from ralnode.node.tree.keys import ProgramKeys
 from ralnode.node.tree.policies import PathPolicies
@@ -348,12 +349,19 @@ class ControlNode:
         self.tree = Tree(self.keeper, self.engine, self.finder, lambda: self.now, self.check_clock)
         self.policies = PathPolicies(self.tree, self.engine, lambda: self.now, 2, AsyncMock())
         browser = Browser(self.tree, self.policies, self.engine, self.finder, self.status)
-        self.items = Items(self.tree, None, browser, self.policies, self.engine, lambda: self.now)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.tree)
         self.writes = WritePath(
             storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
             guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.keeper, 2, self._check_write),
         )  # fmt: skip
+        self.items = Items(
+            self.tree,
+            ContentWriter(self.tree, None, self.writes, NoTrash(), self.engine, lambda: self.now),
+            browser,
+            self.policies,
+            self.engine,
+            lambda: self.now,
+        )
         self.ingest = Ingest(self.writes)
         self.config = Config(NodeOptions(name=name, group="lab", copies=2), UseOptions())
         self.data = SimpleNamespace(path=Path("/nowhere"))

@@ -185,7 +185,7 @@ async def test_what_is_wrong_is_told_file_by_file_and_the_rest_comes(world: Worl
     assert "should have 7" in told["small"]
     assert "did not come from this list" in told["taken"]
     assert "nobody who can be reached has it" in told["lost"]
-    assert "this machine shares" in told["huge"]
+    assert "the pool shares" in told["huge"]
     assert "only files and folders" in told["document"]
     assert "5 of the files" in node.status().nodes[0].warning
     world.serve(made(4))

@@ -1,0 +1,87 @@
+"""Room and trash in the cases that do not depend on the entrance."""
+
+import os
+
+import pytest
+from home_nodes import Home, know_each_other, until, whole
+
+from ralnode.api import Content, RefusedError, StorageFullError, UnavailableError
+
+pytestmark = pytest.mark.slow
+MB = 1_000_000
+
+
+@pytest.fixture(autouse=True)
+def trash_is_old(monkeypatch):
+    monkeypatch.setattr("ralnode.core.engine._SETTLING_SECONDS", 0.5)
+    monkeypatch.setattr("ralnode.names.retention.STALE_MS", 0)
+
+
+async def noise(megabytes, *, breaks=False):
+    for _ in range(megabytes):
+        yield os.urandom(MB)
+    if breaks:
+        raise ConnectionResetError
+
+
+async def put(node, path, megabytes, **options):
+    await node.items.put(path, [await node.items.stage(noise(megabytes), **options)])
+
+
+async def test_a_lone_node_evicts_trash_only_for_content_that_has_come_and_will_fit(tmp_path):
+    async with Home(tmp_path).node("solo", "30 MB") as node:
+        for name in "ab":
+            await put(node, name, 10)
+            await node.items.delete(name)
+        assert (await node.items.room()).free_bytes > 20 * MB
+        with pytest.raises(StorageFullError, match="trash holds 20"):
+            await node.items.stage(noise(0, breaks=True), path="new", size_bytes=31 * MB)
+        with pytest.raises(ConnectionResetError):
+            await node.items.stage(noise(2, breaks=True), path="new", size_bytes=22 * MB)
+        assert node.engine.files.trash_bytes == 20 * MB
+        await put(node, "sized", 12, path="sized", size_bytes=12 * MB)
+        assert node.engine.files.trash_bytes == 10 * MB
+        await put(node, "unsized", 10)
+        assert node.engine.files.trash_bytes == 0
+
+
+async def test_an_interrupted_add_yields_its_room(tmp_path):
+    async with Home(tmp_path).node("solo", "45 MB") as node:
+        with pytest.raises(ConnectionResetError):
+            await node.api.add(Content("film", 36 * MB), noise(35, breaks=True))
+        assert not await node.writes.admission.fits_here(35 * MB)
+        await put(node, "other", 35)
+
+
+async def test_copies_that_the_pool_cannot_honour_are_refused_before_a_byte_is_read(tmp_path, monkeypatch):
+    home = Home(tmp_path)
+    async with home.node("large", "60 MB") as large, home.node("small", "20 MB") as small:
+        await until(lambda: know_each_other(large, small) and len(large.engine.made.holders) == 2)
+        with monkeypatch.context() as patch, pytest.raises(RefusedError, match="newer ralnode on small"):
+            patch.setattr(large.engine, "lacking_feature", lambda _feature: ["small"])
+            await large.api.add(Content("a", MB, copies=1, folder="films"), noise(0, breaks=True))
+        with pytest.raises(StorageFullError, match="for 2 copies"):
+            await large.api.add(Content("a", 22 * MB, copies=2), noise(0, breaks=True))
+        await large.api.add(Content("a", 22 * MB), noise(22))  # by default, room for a first copy is enough
+        assert large.writes.admission.unplaced_bytes()
+
+
+async def test_sync_publishes_nothing_that_was_not_copied_and_covers_copies_and_moves(tmp_path, monkeypatch):
+    home = Home(tmp_path)
+    async with home.node("ann") as ann, home.node("bob") as bob:
+        await until(lambda: know_each_other(ann, bob))
+        await ann.policies.set("db", {"sync": 1}, makes_folder=True)
+        await put(ann, "draft", 2)
+        item = await ann.items.move("draft", "db/a")
+        assert (await bob.items.stat("db/a")).cid == item.cid
+        await ann.items.copy(item, "db/b")
+        old = await whole(bob, "db/b")
+
+        async def refuse(*_args, **_options):
+            raise StorageFullError("the disk is full")
+
+        monkeypatch.setattr(bob.store, "put", refuse)
+        monkeypatch.setattr("ralnode.node.write.sync._TIMEOUT_SECONDS", 0)
+        with pytest.raises(UnavailableError, match="Nothing was changed"):
+            await put(ann, "db/b", 1)
+        assert await whole(ann, "db/b") == old and not ann.engine.files.parts()
