@@ -62,6 +62,7 @@ from ralnode.core.features import PATH_POLICY
 from ralnode.core.fields import INT_MAX
 from ralnode.dag.cid import short_keys
 from ralnode.names.adding import Outcome
+from ralnode.names.policy import Policies
 from ralnode.names.store import Names, move_aside
 from ralnode.names.table import DamagedError
 from ralnode.names.writing import WriteRules
@@ -324,6 +325,8 @@ class Node:
         everything = await asyncio.to_thread(names.everything)
         self.effects.carry_out(self.engine.start(saved, everything, self.storage.usage(), clock()))
         self.core_loop.turn([NodeChanged(least_copies=self.data.least_copies())])
+        if PATH_POLICY not in self.engine.active_features and Policies(names.table).within(""):
+            self.core_loop.turn([FeatureActivated(PATH_POLICY)])  # the record that said so was lost with the index
         self.is_open = True
         if everything.is_lost:
             self.say(

@@ -120,3 +120,28 @@ def test_an_unchanged_cidv0_folder_of_format_1_is_not_doubled_when_added_again(p
     attic.stop()
     attic.start().run("add", "in/photos", "--profile", "unixfs-v0-2015")
     compare([attic], {"photos": {"2025/a.jpg": b"a"}})
+
+
+def test_a_setting_waits_for_the_last_upgrade_and_then_turns_an_old_release_away(pool):
+    old = release(FORMAT_2)
+    attic, cellar = pool.machine("attic").start(), pool.machine("cellar").start(old)
+    attic.add("docs", {"tax/2026.pdf": noise(1)}, "--copies", "2")
+    pool.settle(1)
+    assert "upgrade it" in attic.status()["nodes"][1]["warning"]
+    for arguments in (("set", "docs", "--keep", "90d"), ("add", "ralnode.toml", "--to", "docs", "--copies", "1")):
+        refused = attic.attempt(*arguments)
+        assert (refused.returncode, b"needs a newer ralnode on cellar" in refused.stderr) == (77, True)
+    cellar.kill()
+    wait_for(lambda: attic.status()["nodes"][1]["liveness"] == "dead")
+    attic.run("forget", "cellar", "--yes")
+    attic.run("set", "docs", "--keep", "90d")
+
+    cellar.start(old).add("meanwhile", noise(2))
+    wait_for(lambda: "Upgrade ralnode on this machine" in cellar.log(), explain=cellar.log)
+    wait_for(lambda: "Upgrade ralnode on cellar" in attic.status()["sentence"])
+    assert attic.status()["health"] != "healthy"
+    assert attic.names() == ["docs"]
+    cellar.stop()
+    cellar.start()
+    pool.settle(2)
+    compare([attic, cellar], {"docs": {"tax/2026.pdf": noise(1)}, "meanwhile": noise(2)})
