@@ -96,11 +96,11 @@ class Exchange:
             if movable.size:
                 yield onward, int(movable[self._weights[movable].argmin()])
 
-    def _crowds(self, node: int, onward: int) -> npt.NDArray[np.bool_] | bool:
+    def _crowds(self, node: int, onward: int) -> npt.NDArray[np.bool_] | np.bool_:
         """Blocks that would be in fewer zones if they went from `node` to `onward`."""
         left, entered = self._zones[node], self._zones[onward]
         if left == entered or not len(self._in_zone):
-            return False
+            return np.False_
         crowds: npt.NDArray[np.bool_] = (self._in_zone[entered] > 0) & (self._in_zone[left] == 1)
         return crowds
 
