@@ -117,6 +117,7 @@ def test_what_the_first_run_prints_is_enough_to_sign_in_and_to_join_a_second_mac
     assert one.process.returncode == 0
 
 
+@pytest.mark.slow
 def test_the_watched_folder_is_remembered_until_it_is_to_be_forgotten(cli: Cli, machines: list[Path]) -> None:
     photos = machines[1] / "photos"
     photos.mkdir()
@@ -129,6 +130,7 @@ def test_the_watched_folder_is_remembered_until_it_is_to_be_forgotten(cli: Cli, 
             one.close()
 
 
+@pytest.mark.slow
 def test_nothing_secret_is_printed_where_no_terminal_is(cli: Cli, machines: list[Path]) -> None:
     log = machines[0] / "log"
     environment = {**cli.environment(), "HOME": str(machines[0]), "RALNODE_CONFIG": str(machines[0] / "ralnode.toml")}
@@ -168,6 +170,7 @@ def _until_two_nodes(socket: Path) -> None:
         time.sleep(0.1)
 
 
+@pytest.mark.slow
 def test_a_join_code_is_given_once(new_node: Any) -> None:
     one = new_node("--name", "one", "--capacity", "100MB")
     two = new_node("--name", "two", "--capacity", "100MB", "--join", one.cli.ok("invite").out.strip())

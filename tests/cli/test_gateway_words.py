@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import pytest
 from rich.console import Console
 
 from ralnode.api import ClusterStatus, GatewayStatus, Health
@@ -43,6 +44,7 @@ def test_the_status_shows_where_a_gateway_listens() -> None:
     assert "gateway" not in shown(GatewayStatus("127.0.0.1"))
 
 
+@pytest.mark.slow
 def test_a_gateway_whose_port_is_taken_says_so_and_opens_when_it_is_free(
     new_node: Callable[..., Any], tmp_path: Path
 ) -> None:

@@ -23,6 +23,7 @@ def page(node) -> str:
         return answer.read().decode()
 
 
+@pytest.mark.slow
 def test_every_documented_metric_is_told_by_a_node_with_its_kind_labels_and_help(page: str, node, tmp_path) -> None:
     (tmp_path / "file").write_bytes(bytes(300_000))
     node.cli.ok("add", tmp_path / "file")

@@ -55,6 +55,7 @@ def test_the_version_is_told(cli: Cli) -> None:
     assert all(versions[each] and versions[each] in second for each in ("python", "sqlite", "glibc"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "says"),
     [
@@ -81,6 +82,7 @@ def test_a_wrong_line_is_answered_with_one_line_and_64(cli: Cli, line: list[str]
     assert says in result.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("word", ["status", "ls", "nodes", "plan", "capacity", "stop", "invite", "verify"])
 def test_without_a_node_every_command_says_how_to_start_one(cli: Cli, word: str) -> None:
     result = cli(word)
@@ -105,6 +107,7 @@ def test_a_socket_path_that_is_too_long_is_named(cli: Cli) -> None:
     assert "too long" in result.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("content", "options", "expected"),
     [
@@ -293,6 +296,7 @@ def test_run_refuses_a_wrong_option_before_anything_is_made(cli: Cli) -> None:
     assert not (cli.home / "d").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_completion_is_offered(cli: Cli, shell: str) -> None:
     cli.env["_RALNODE_COMPLETE"] = f"complete_{shell}"

@@ -39,6 +39,8 @@ NASTY: Final = (
     "nas..lan", "\x1b[2J\n", b"", bytes(32), b"\xff" * 40, b"\x01", b"\x81" * 50, [], [[]], [0] * 3000, {}, {"a": 1},
 )  # fmt: skip
 
+pytestmark = pytest.mark.slow
+
 
 class Overheard(Safety):
     """Keeps what one node was sent."""

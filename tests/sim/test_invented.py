@@ -12,6 +12,8 @@ from ralnode.testing.world import Parts
 
 INVENTED = [NodeSpec(10**9 * MIB, name=f"invented{number}") for number in range(20)]
 
+pytestmark = pytest.mark.slow
+
 
 class WantsNothing:
     name, version = "nothing", 1

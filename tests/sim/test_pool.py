@@ -17,6 +17,8 @@ from ralnode.testing.simulated_node import SimulatedNode
 from ralnode.testing.simulation import Cluster, NodeSpec, cluster
 from ralnode.testing.world import Parts
 
+pytestmark = pytest.mark.slow
+
 
 def pool(parts: Parts, *capacities_mib: int, seed: int = 1) -> Cluster:
     """Nodes that have met."""

@@ -16,6 +16,8 @@ SEEDS = [1, 2, 3]
 HOUR_MS = 3_600_000
 EQUAL = [NodeSpec(512 * MIB)] * 6
 
+pytestmark = pytest.mark.slow
+
 
 def names(node_cluster: Cluster, node: str) -> list[str]:
     """Of files and folders, as people see them there."""

@@ -1,5 +1,6 @@
 """Hypothesis drives the simulator: it looks for acts that break a rule, and shrinks them to the fewest."""
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -15,6 +16,8 @@ from ralnode_planner_rendezvous import provide_planner
 NODES = 4
 DOWN_MAX = 2
 names = st.sampled_from([f"n{number}" for number in range(NODES)])
+
+pytestmark = pytest.mark.slow
 
 
 def _gossip(context: Context) -> Swim:

@@ -32,6 +32,7 @@ def without_times(found: dict[str, Any]) -> list[dict[str, Any]]:
     return [{k: v for k, v in each.items() if not k.startswith("cpu")} for each in found["figures"]]
 
 
+@pytest.mark.slow
 def test_planners_are_compared_on_a_described_cluster(cli: Cli) -> None:
     line = ["plan", "simulate", *LAB, "--lose", "1", "--grow", "1", "--json"]
     found = cli.ok(*line).json
@@ -59,6 +60,7 @@ def test_people_read_a_table_with_every_node(alone: None, capsys: pytest.Capture
     assert re.search(r"rendezvous +0 +0 +1,\d{3} +0 +0 +0 ", out)
 
 
+@pytest.mark.slow
 def test_a_planner_of_ones_own_is_compared(cli: Cli, tmp_path: Path) -> None:
     """The one of the guide for plugins."""
     (tmp_path / "plugins").mkdir(mode=0o755)
@@ -90,6 +92,7 @@ def provide_planner():
 """
 
 
+@pytest.mark.slow
 def test_a_planner_that_fails_is_left_out_by_name(cli: Cli, tmp_path: Path) -> None:
     (tmp_path / "p").mkdir(mode=0o755)
     (tmp_path / "p" / "ralnode_broken.py").write_text(BROKEN)
@@ -135,6 +138,7 @@ def planned_sources(node: NodeProcess) -> set[str]:
         return set()
 
 
+@pytest.mark.slow
 def test_the_present_cluster_is_what_the_running_node_plans_for(node: NodeProcess) -> None:
     (node.folder / "film").write_bytes(bytes(range(256)) * 20_000)
     node.cli.ok("add", "film")

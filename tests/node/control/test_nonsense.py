@@ -40,6 +40,8 @@ NAMES = (
     "here_bytes", "entry_count", "hidden", "path", "places", "cid", "insecure",
 )  # fmt: skip
 
+pytestmark = pytest.mark.slow
+
 
 def ask(client: NodeClient, method: str, target: str, body: bytes) -> tuple[int, str]:
     connection = UnixConnection(client._sockets[0], 30)
