@@ -11,6 +11,7 @@ from typing import Final
 
 from ralnode.api import Address, LocalError
 from ralnode.api.buckets import Buckets
+from ralnode.api.sockets import accept
 from ralnode_transport_http import bounds
 from ralnode_transport_http.admission import Gate
 from ralnode_transport_http.connection import Connection, ServerState
@@ -52,7 +53,7 @@ class Listener:
         loop = asyncio.get_running_loop()
         while True:
             try:
-                accepted, where = await loop.sock_accept(self._socket)
+                accepted, where = await accept(self._socket)
             except OSError as error:
                 if error.errno not in _OUT_OF_FILES:
                     raise LocalError(f"cannot listen for peers any longer: {error.strerror}") from error
@@ -93,6 +94,7 @@ class Listener:
         self._house.is_closing = True
         if self._socket is not None:
             self._socket.close()
+        await asyncio.sleep(0)  # a handshake that is cancelled before it begins would not close its socket
         for task in self._tasks:
             task.cancel()
         connections = list(self._house.connections)

@@ -16,6 +16,7 @@ from typing import Final, Protocol
 from ralnode.api.errors import ConfigError, LocalError
 from ralnode.api.lan import ANY, is_lan
 from ralnode.api.serve import BACKLOG, CONNECTIONS_PER_CLIENT_MAX, AsgiServer, bind_port, client_of, load_tls
+from ralnode.api.sockets import accept
 from ralnode.api.status import GatewayStatus
 
 HANDSHAKE_SECONDS: Final = 10.0
@@ -173,6 +174,8 @@ class _Listener:
         self._accepting = asyncio.create_task(self._accept(), name=f"accept at port {self.port}")
 
     async def close(self) -> None:
+        self._accepting.cancel()
+        await asyncio.sleep(0)  # a greeting that is cancelled before it begins would not close its socket
         tasks = [self._accepting, *self._greeting]
         for task in tasks:
             task.cancel()
@@ -183,7 +186,7 @@ class _Listener:
         loop = asyncio.get_running_loop()
         while True:
             try:
-                client, address = await loop.sock_accept(self._listener)
+                client, address = await accept(self._listener)
             except OSError as error:
                 self._log.debug("no connection could be accepted at port %d: %s", self.port, error)
                 await asyncio.sleep(_AGAIN_SECONDS)
