@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
 from functools import partial
 
 import pytest
@@ -18,8 +20,10 @@ NOW = 1_760_000_000_000
 RESTIC = GivenKey("write", "backups", "salt")
 
 
-def node(letter: str) -> Names:
-    return Names(MEMORY, letter.encode() * 32, letter, b"\0" * 4)
+@pytest.fixture
+def node() -> Iterator[Callable[[str], Names]]:
+    with ExitStack() as stack:
+        yield lambda letter: stack.enter_context(closing(Names(MEMORY, letter.encode() * 32, letter, bytes(4))))
 
 
 def meet(one: Names, other: Names) -> None:
@@ -27,7 +31,7 @@ def meet(one: Names, other: Names) -> None:
         here.merge(there.news_for(here.seen()), NOW)
 
 
-def test_a_key_is_known_everywhere_until_somebody_removes_it() -> None:
+def test_a_key_is_known_everywhere_until_somebody_removes_it(node: Callable[[str], Names]) -> None:
     attic, garage = node("a"), node("g")
     _, changed = attic.change(lambda writing: add_key(writing, "restic", RESTIC), NOW)
     assert changed.keys == {"restic": RESTIC}
@@ -40,7 +44,7 @@ def test_a_key_is_known_everywhere_until_somebody_removes_it() -> None:
     assert keys_in(attic.table) == {}
 
 
-def test_keys_are_bounded_and_have_names_of_their_own() -> None:
+def test_keys_are_bounded_and_have_names_of_their_own(node: Callable[[str], Names]) -> None:
     attic = node("a")
 
     def many(writing: Writing) -> None:

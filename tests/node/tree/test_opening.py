@@ -1,5 +1,6 @@
 """A folder that came by its CID and has become rows: its versions, and what deleting for good means then."""
 
+from collections.abc import Iterator
 from functools import partial
 
 import pytest
@@ -19,10 +20,11 @@ FILES = [NewFile(name, Content(Kind.FILE, cids.make(cids.RAW, name.encode()), 1,
 
 
 @pytest.fixture
-def names() -> Names:
+def names() -> Iterator[Names]:
     names = Names(MEMORY, bytes(32), "attic", b"1234")
     names.change(lambda writing: writing.put("came", Content(Kind.DAG, ROOT, 2, 2, 2, 2, 1, 90)), NOW_MS)
-    return names
+    yield names
+    names.close()
 
 
 def open_it(names: Names, root: bytes = ROOT) -> NamesChanged:
