@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 else:
     Cli = NodeProcess = Result = Path = Any
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def here(node: NodeProcess, tmp_path: Path) -> Cli:

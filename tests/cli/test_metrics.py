@@ -14,6 +14,8 @@ from ralnode.node.metrics.table import SPECS
 HIDDEN = {"ralnode_service_up", "ralnode_service_restarts_total"}
 """Only there when an optional service runs, which a frozen executable may not have."""
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def page(node) -> str:
@@ -23,7 +25,6 @@ def page(node) -> str:
         return answer.read().decode()
 
 
-@pytest.mark.slow
 def test_every_documented_metric_is_told_by_a_node_with_its_kind_labels_and_help(page: str, node, tmp_path) -> None:
     (tmp_path / "file").write_bytes(bytes(300_000))
     node.cli.ok("add", tmp_path / "file")

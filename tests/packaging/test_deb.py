@@ -89,6 +89,7 @@ def members() -> dict[str, tuple[str, str]]:
     return {row[5].split(" -> ")[0].removeprefix("."): (row[0], row[1]) for row in rows}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "path",
     [
@@ -103,6 +104,7 @@ def test_the_package_has(path: str, members: dict[str, tuple[str, str]]) -> None
     assert path in members
 
 
+@pytest.mark.slow
 def test_everything_in_the_package_belongs_to_root_and_nobody_else_may_write_it(
     members: dict[str, tuple[str, str]],
 ) -> None:
@@ -112,6 +114,7 @@ def test_everything_in_the_package_belongs_to_root_and_nobody_else_may_write_it(
         assert "s" not in mode[1:], (path, mode)
 
 
+@pytest.mark.slow
 def test_the_configuration_is_not_overwritten_by_an_upgrade(members: dict[str, tuple[str, str]]) -> None:
     done = subprocess.run(["dpkg-deb", "--info", BUILT[-1], "conffiles"], capture_output=True, text=True, check=True)
     assert done.stdout.split() == ["/etc/ralnode/ralnode.toml"]

@@ -17,6 +17,8 @@ from ralnode.node.node import Node
 
 FILM_BYTES = 70_000_000
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def settled_soon(monkeypatch: pytest.MonkeyPatch) -> None:

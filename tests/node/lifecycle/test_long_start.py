@@ -27,6 +27,8 @@ START_SECONDS = 1.0
 """TimeoutStartSec=, scaled down."""
 UPGRADE_SECONDS = 2.2
 
+pytestmark = pytest.mark.slow
+
 
 class Manager:
     """Keeps systemd's clock of a start: when it would have killed the node."""

@@ -44,6 +44,8 @@ gateway = {gateway}
 port = {port}
 """
 
+pytestmark = pytest.mark.slow
+
 
 def free_port() -> int:
     with socket.socket() as probe:

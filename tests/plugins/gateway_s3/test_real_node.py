@@ -13,6 +13,8 @@ from home_nodes import Home
 
 MIB = 1 << 20
 
+pytestmark = pytest.mark.slow
+
 
 async def test_files_come_back_and_a_full_pool_loses_none(connect, node, tmp_path) -> None:
     async with Home(tmp_path / "home").node("attic", "60 MB") as attic:

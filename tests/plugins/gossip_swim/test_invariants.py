@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -17,6 +18,8 @@ from ralnode_gossip_swim import AesGcm, Swim, SwimOptions
 
 COUNT = 5
 numbers = st.integers(0, COUNT - 1)
+
+pytestmark = pytest.mark.slow
 
 
 class ClusterMachine(RuleBasedStateMachine):

@@ -187,6 +187,7 @@ async def check_life_goes_on(store: SqliteStorage, history: History) -> None:
         assert await store.get(block.key) == block.data, "what was stored after the recovery is lost"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", FILES)
 async def test_every_whole_block_is_there_after_any_two_files_were_damaged(
     history: History, scratch: Path, first: str

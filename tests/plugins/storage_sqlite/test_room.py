@@ -215,6 +215,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "-l", folder], check=True)
 
 
+@pytest.mark.slow
 async def test_a_really_full_disk_is_a_state_and_not_a_crash(open_store: Open, small_disk: Path) -> None:
     store = await open_store(small_disk / "store", capacity_bytes=1 << 30)
     taken = await fill(store, lambda seed: 100_000, 5)
@@ -244,6 +245,7 @@ class Optimist(Disk):
         return 1 << 40, 1 << 40
 
 
+@pytest.mark.slow
 async def test_a_disk_filled_behind_our_back_stores_all_or_nothing(open_store: Open, small_disk: Path) -> None:
     """The check before the write is passed with room that somebody else then takes."""
 
@@ -258,6 +260,7 @@ async def test_a_disk_filled_behind_our_back_stores_all_or_nothing(open_store: O
     assert await again.get_many(keys_of(taken[40:])) == [block.data for block in taken[40:]]
 
 
+@pytest.mark.slow
 async def test_what_others_free_on_the_disk_is_seen_without_a_write(open_store: Open, small_disk: Path) -> None:
     hog = small_disk / "hog"
     hog.write_bytes(bytes(8 << 20))
