@@ -10,6 +10,8 @@ SEEDS = [1, 2, 3]
 HOUR_MS = 3_600_000
 EQUAL = [NodeSpec(512 * MIB)] * 4
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(params=SEEDS)
 def four(request: pytest.FixtureRequest, parts: Parts) -> Cluster:

@@ -6,6 +6,8 @@ import sys
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from ralnode.testing.chaos_schedule import ChaosSchedule
 from ralnode.testing.simulation import cluster
 from ralnode.testing.world import Parts
@@ -22,6 +24,8 @@ c = cluster(11, 4, conftest.default_parts())
 ChaosSchedule(c, random.Random(11)).play(12)
 print(c.trace)
 """
+
+pytestmark = pytest.mark.slow
 
 
 def played(seed: int, parts: Parts) -> tuple[int, int, int]:
