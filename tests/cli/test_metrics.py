@@ -14,6 +14,8 @@ from ralnode.node.metrics.table import SPECS
 HIDDEN = {"ralnode_service_up", "ralnode_service_restarts_total"}
 """Only there when an optional service runs, which a frozen executable may not have."""
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def page(node) -> str:

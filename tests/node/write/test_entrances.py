@@ -35,7 +35,10 @@ class SharedPool:
     async def serve(self, folder, ready):
         self.folder, self.loop, self.stop = folder, asyncio.get_running_loop(), asyncio.Event()
         (folder / "watched").mkdir()
-        home, ports = Home(folder, config=folder / "ralnode.toml"), {door: free_port() for door in ("page", "s3", "webdav")}
+        home, ports = (
+            Home(folder, config=folder / "ralnode.toml"),
+            {door: free_port() for door in ("page", "s3", "webdav")},
+        )
         flags = {"node.copies": "3", "use.gateway": "s3,webdav", "node.page_port": str(ports["page"])}
         (folder / "ralnode.toml").write_text(GATEWAY_PORTS.format(**ports))
         async with AsyncExitStack() as stack:
