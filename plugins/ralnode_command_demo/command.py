@@ -11,13 +11,12 @@ from types import FrameType
 from typing import Annotated, Final
 
 import typer
-from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.api.quantities import format_size, parse_size
-from ralnode.cliapi.terminal import count, global_options, show_json
+from ralnode.cliapi.terminal import TextConsole, count, global_options, show_json
 from ralnode_command_demo.processes import DemoCluster
 from ralnode_command_demo.story import Outcome, Story
 
@@ -54,7 +53,7 @@ def command(
     for each in _ENDING:
         signal.signal(each, _interrupt)
     with DemoCluster(folder) as cluster:
-        console = Console(highlight=False, stderr=global_options(ctx).json, soft_wrap=not sys.stdout.isatty())
+        console = TextConsole(highlight=False, stderr=global_options(ctx).json, soft_wrap=not sys.stdout.isatty())
         with Live(console=console, auto_refresh=False, transient=not console.is_terminal) as live:
             try:
                 outcome = Story(cluster, live).tell(nodes, size_bytes)

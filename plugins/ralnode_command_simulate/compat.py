@@ -9,13 +9,13 @@ from html import escape
 from pathlib import Path
 from typing import Any, Final
 
-from rich.console import Console, RenderableType
+from rich.console import RenderableType
 
 from ralnode.api import Planner, UsageError
 from ralnode.api.files import atomic_write
 from ralnode.api.measures import wanted_bytes
 from ralnode.cliapi.planners import planning_rounds
-from ralnode.cliapi.terminal import to_jsonable
+from ralnode.cliapi.terminal import TextConsole, to_jsonable
 from ralnode_command_simulate.comparing import Comparison
 from ralnode_command_simulate.scene import File, Scene
 
@@ -36,7 +36,7 @@ def check_options(planners: Mapping[str, Planner], rounds: int | None, out: Path
 def write_report(out: Path, report: RenderableType) -> None:
     """Write the tables as an SVG picture, or as a page that holds it. Raises OSError."""
     text = io.StringIO()
-    Console(file=text, width=_COLUMNS, color_system=None).print(report)
+    TextConsole(file=text, width=_COLUMNS, color_system=None).print(report)
     lines = text.getvalue().splitlines()
     rows = (f'<text x="10" y="{at * _LINE_PIXELS}">{escape(line)}</text>\n' for at, line in enumerate(lines, 1))
     picture = (

@@ -27,7 +27,7 @@ def report(error: Exception, line: Line) -> int:
     if "--json" in line.options:
         text = json.dumps({"error": message, "exit_code": code, "class": kind}, ensure_ascii=False)
     else:
-        text = f"ralnode: {clean(' '.join(message.split()))}"
+        text = f"ralnode: {clean(' '.join(filter(None, map(str.strip, message.splitlines()))))}"
     sys.stdout.flush()
     typer.echo(text, err=True)
     return code

@@ -22,6 +22,14 @@ UNWATCHED_COLUMNS: Final = 2000
 """Wider than any line, so that nothing is folded where no terminal is."""
 
 
+class TextConsole(Console):
+    """The console of all commands. It prints a string as it is: no markup, emoji codes or control characters."""
+
+    def render_str(self, text: str, **options: Any) -> Text:
+        literal = {**options, "markup": False, "emoji": False, "highlight": False}
+        return super().render_str("\n".join(map(clean, text.split("\n"))), **literal)
+
+
 def show(ctx: typer.Context, answer: T, human: Callable[[T], RenderableType]) -> None:
     """Prints `answer`: as JSON with --json, else what `human` makes of it."""
     if global_options(ctx).json:
@@ -38,7 +46,7 @@ def show_json(answer: Any) -> None:
 def console() -> Console:
     """Standard output. Where it is no terminal, lines are as long as they need to be: programs and files wrap nothing."""
     is_watched = sys.stdout.isatty()
-    return Console(highlight=False, soft_wrap=not is_watched, width=None if is_watched else UNWATCHED_COLUMNS)
+    return TextConsole(soft_wrap=not is_watched, width=None if is_watched else UNWATCHED_COLUMNS)
 
 
 def grid(*columns: str, right: Collection[str] = ()) -> Table:

@@ -7,8 +7,6 @@ from types import TracebackType
 from typing import Any
 
 import typer
-from rich.console import Console
-from rich.markup import escape
 from rich.progress import (
     BarColumn,
     DownloadColumn,
@@ -21,7 +19,7 @@ from rich.progress import (
 
 from ralnode.api import UnavailableError
 from ralnode.cli.context import global_options
-from ralnode.cli.output import is_watched
+from ralnode.cli.output import TextConsole, is_watched
 from ralnode.cli.text import clean
 from ralnode.node.commands.answers import AddedAnswer, AddProgress
 from ralnode.node.commands.jsonable import from_jsonable
@@ -48,10 +46,10 @@ class Meter:
         self._task = TaskID(0)
         if is_watched() and not global_options(ctx).json:
             self._progress = Progress(
-                TextColumn("{task.description}"), BarColumn(), DownloadColumn(), TransferSpeedColumn(),
-                TimeRemainingColumn(), console=Console(stderr=True), transient=True,
+                TextColumn("{task.description}", markup=False), BarColumn(), DownloadColumn(), TransferSpeedColumn(),
+                TimeRemainingColumn(), console=TextConsole(stderr=True), transient=True,
             )  # fmt: skip
-            self._task = self._progress.add_task(escape(clean(what)), total=total_bytes)
+            self._task = self._progress.add_task(clean(what), total=total_bytes)
             self._progress.advance(self._task, 0)  # or the first speed is that of two reports within a millisecond
 
     def __enter__(self) -> Meter:
@@ -69,7 +67,7 @@ class Meter:
         """So much is done, of so much (None: as before)."""
         if self._progress:
             self._progress.update(
-                self._task, completed=done_bytes, total=total_bytes, description=escape(clean(what)) if what else None
+                self._task, completed=done_bytes, total=total_bytes, description=clean(what) if what else None
             )
 
     def advance(self, more_bytes: int) -> None:
@@ -79,4 +77,4 @@ class Meter:
     def say(self, text: str) -> None:
         """A line above the bar, only for those who watch."""
         if self._progress:
-            self._progress.console.print(escape(clean(text)))
+            self._progress.console.print(clean(text))

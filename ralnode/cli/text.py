@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import shlex
 
+from ralnode.api.limits import FORBIDDEN_IN_NAMES
+
 
 def clean(text: str) -> str:
     """Control characters shown as \\x1b and the like: a file's name from a peer must not steer the terminal."""
-    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode("ascii") for c in text)
+    return FORBIDDEN_IN_NAMES.sub(lambda found: found[0].encode("unicode_escape").decode("ascii"), text)
 
 
 def quoted(text: str) -> str:

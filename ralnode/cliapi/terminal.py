@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ralnode.cli.context import global_options
-from ralnode.cli.output import grid, plain, show, show_json
+from ralnode.cli.output import TextConsole, grid, plain, show, show_json
 from ralnode.cli.progress import Meter
 from ralnode.cli.render.nodes import bar
 from ralnode.cli.text import clean, count, quoted
@@ -11,6 +11,7 @@ from ralnode.node.commands.jsonable import to_jsonable
 
 __all__ = [
     "Meter",
+    "TextConsole",
     "bar",
     "clean",
     "count",

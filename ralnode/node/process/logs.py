@@ -10,6 +10,8 @@ import sys
 from collections.abc import Mapping
 from typing import Final, TextIO
 
+from ralnode.api.limits import FORBIDDEN_IN_NAMES
+
 ROOT: Final = "ralnode"
 _NODE: Final = f"{ROOT}.node"
 _PRIORITIES: Final = ((logging.CRITICAL, 2), (logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6), (0, 7))
@@ -20,7 +22,7 @@ class JournalFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         priority = next(number for level, number in _PRIORITIES if record.levelno >= level)
-        text = _speaker(record) + super().format(record)
+        text = _speaker(record) + _printable(super().format(record))
         return "\n".join(f"<{priority}>{line}" for line in text.splitlines() or [""])
 
 
@@ -29,7 +31,12 @@ class PlainFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         level = "" if record.levelno == logging.INFO else f"{record.levelname.lower()}: "
-        return f"{self.formatTime(record, '%H:%M:%S')} {level}{_speaker(record)}{super().format(record)}"
+        return f"{self.formatTime(record, '%H:%M:%S')} {level}{_speaker(record)}{_printable(super().format(record))}"
+
+
+def _printable(text: str) -> str:
+    """Spell out the control characters that a name may bring into the log. Line feeds stay, for tracebacks."""
+    return FORBIDDEN_IN_NAMES.sub(lambda found: "\n" if found[0] == "\n" else ascii(found[0])[1:-1], text)
 
 
 def _speaker(record: logging.LogRecord) -> str:
