@@ -57,6 +57,9 @@ async def test_the_script_of_the_page_reads_a_pulled_disk(tmp_path: Path) -> Non
     (photos / "empty").touch()
     (photos / "2026 été" / "a & b.txt").write_text("hello")
     (photos / "newest").symlink_to("film.mp4")
+    for name in ("K\udcf6ln.jpg", "Icon\r", "50%25~00000000.txt"):
+        (photos / name).write_text("odd")
+    (photos / "to\tit").symlink_to("./K\udcf6ln.jpg")
     (photos / "nothing yet").mkdir()
     os.utime(photos / "film.mp4", (1_500_000_000, 1_500_000_000))
     (tmp_path / "unfinished").write_bytes(content("unfinished", 1_500_000))

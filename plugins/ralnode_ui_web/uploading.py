@@ -23,6 +23,7 @@ from ralnode.api import (
     UsageError,
     numbered_paths,
 )
+from ralnode.api.filenames import escape_typed
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_STALL_SECONDS, UPLOADS_MAX
@@ -219,5 +220,5 @@ def _number(query: Mapping[str, str], name: str, default: int | None) -> int:
 
 
 def _base_name(name: str) -> str:
-    """Browsers may send a path; what no name may have is replaced."""
-    return FORBIDDEN_IN_NAMES.sub("_", name.rpartition("/")[2])[:255] or "upload"
+    """Return the name in the pool for what a browser sends, which may be a path."""
+    return FORBIDDEN_IN_NAMES.sub("_", escape_typed(name.rpartition("/")[2]))[:255] or "upload"

@@ -19,6 +19,7 @@ from typing import Any, Final, TypeVar
 from urllib.parse import quote, urlencode
 
 from ralnode.api.errors import PeerError, RalnodeError, RefusedError, UnavailableError
+from ralnode.api.filenames import escape_typed
 from ralnode.cli.lending import FdSender
 from ralnode.node.commands.jsonable import from_jsonable
 from ralnode.node.commands.wire import error_of, is_error
@@ -142,6 +143,7 @@ class NodeClient:
 
 def _target(path: str, params: Mapping[str, Any] | None) -> str:
     given = {key: value for key, value in (params or {}).items() if value is not None}
+    given |= {key: escape_typed(given[key]) for key in given.keys() & {"ref", "path", "to"}}
     return f"{path}?{urlencode({k: json.dumps(v) if isinstance(v, bool) else v for k, v in given.items()})}"
 
 

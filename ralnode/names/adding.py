@@ -10,8 +10,9 @@ from typing import Final
 from ralnode.api import NodeInfo, OccupiedError, RefusedError, numbered_paths
 from ralnode.api.policy import PolicyChange
 from ralnode.core.files import HIDDEN
+from ralnode.names import folders, spelling
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.rows import Content, Kind, entry_of, joined
+from ralnode.names.rows import Content, Kind, entry_of, folders_above, joined
 from ralnode.names.writing import WriteBatch
 
 MARK_END: Final = " "
@@ -76,7 +77,7 @@ class Outcome:
 
 def add(writing: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
     """Raises RefusedError when something else is there, UsageError for names that cannot be."""
-    table, path = writing.table, place.path
+    table, path = writing.table, spelling.resolve_folder(writing.table, place.path)
     writing.check_name(path)
     if place.keeps_both:
         path = next(each for each in numbered_paths(path) if _is_free_for(writing, each, files[0]))
@@ -86,7 +87,12 @@ def add(writing: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
     top = table.shown_at(path)
     if top is not None:
         before[path] = top
-    replaced = 0
+    old_folders = (
+        {folder for name in before for folder in folders_above(name)} if place.mirrors or place.replaces else set()
+    )
+    old_folders |= {name for name, row in before.items() if row.content.kind is Kind.FOLDER}
+    before = {name: row for name, row in before.items() if not folders.is_implied(row)}
+    was_vacant, replaced = not before, 0
     is_single = len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
     named = [(joined(path, file.path) if file.path else path, file) for file in files]
     _check_known(writing, named)
@@ -103,7 +109,7 @@ def add(writing: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
         replaced = sum(row.content.kind is not Kind.FOLDER for row in before.values())
         before.clear()
     new = changed = same = 0
-    if not before and named:
+    if named and not table.exists(path):
         writing.check_free(path, files[0].content.kind if is_single else Kind.FOLDER, None)
         for name, file in named:
             writing.check_name(name)
@@ -131,11 +137,12 @@ def add(writing: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
         and ReadTransaction(writing.table).origin(path) != place.origin
     )
     origin = place.origin
-    if (named or left) and not place.replaces:  # the same from elsewhere
+    if (named or left) and not (place.replaces or was_vacant):  # the same from elsewhere
         origin = ReadTransaction(writing.table).origin(path) or origin
     if place.mirrors or is_other:
         for name in left:
             writing.delete(name)
+        _delete_other_folders(writing, path, old_folders, files)
     if "/" not in path:
         writing.set_origin(path, origin)
     if copies := place.asked.get("copies"):  # for every file of this write, whatever its folders had
@@ -144,6 +151,14 @@ def add(writing: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
                 writing.set_policy(below, {"copies": None})
     writing.set_policy(path, place.asked)
     return Outcome(path, new, changed, same, len(left), replaced + (len(left) if place.mirrors or is_other else 0))
+
+
+def _delete_other_folders(writing: WriteBatch, top: str, old_folders: set[str], files: Sequence[NewFile]) -> None:
+    """Delete the folders below `top` that the new files do not have."""
+    wanted = {joined(top, each) for file in files for each in (*folders_above(file.path), file.path)}
+    for folder in sorted(old_folders - wanted):
+        if folder.startswith(f"{top}/") and writing.table.exists(folder):
+            writing.delete(folder)
 
 
 def _is_free_for(writing: WriteBatch, path: str, file: NewFile) -> bool:

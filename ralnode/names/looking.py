@@ -10,6 +10,7 @@ from itertools import islice
 from typing import Final
 
 from ralnode.core.files import HIDDEN
+from ralnode.names.folders import is_implied, is_vacant
 from ralnode.names.rows import NEVER, Kind, Row, entry_of, folders_above, joined, split
 from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table
 
@@ -171,7 +172,8 @@ class ReadTransaction:
         for row in self.table.rows(f"{where} ORDER BY r.born", time=time_ms, parent=parent, name=name, path=path):
             if row.content.root or row.content.kind is not Kind.FILE:
                 found[row.path] = row
-        return [found[each] for each in sorted(found)]
+        filled = {split(each)[0] for each in found}
+        return [row for each, row in sorted(found.items()) if not (each in filled and is_implied(row))]
 
     def deleted_last(self, path: str) -> list[Row]:
         """What was deleted last at and below a path, and is not there now. File managers delete a folder file by file: whatever went within a
@@ -251,7 +253,7 @@ class ReadTransaction:
                 continue
             for path in (*folders_above(row.path), row.path):
                 if len(path) > len(folder) and path not in is_there:
-                    is_there[path] = self.stat(path) is not None
+                    is_there[path] = not is_vacant(self.table, path, self.table.shown_at(path))
                 if not is_there.get(path, True):
                     found.setdefault(path, []).append(row)
                     break

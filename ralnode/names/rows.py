@@ -46,7 +46,7 @@ class Kind(IntEnum):
     FILE = 1
     LINK = 2
     FOLDER = 3
-    """That somebody made; others are there as long as something is in them."""
+    """A folder that may be empty; see folders.py."""
     DAG = 4
     """A folder that came by its CID."""
 

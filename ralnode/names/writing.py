@@ -11,7 +11,7 @@ from ralnode.api import BadNameError, NotFoundError, OccupiedError, RefusedError
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
 from ralnode.core.files import HIDDEN
-from ralnode.names import policy, retention
+from ralnode.names import folders, policy, retention, spelling
 from ralnode.names.clashing import resolve_one
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.policy import Policies
@@ -121,10 +121,13 @@ class WriteBatch:
         and OccupiedError: a folder is there, or a file where a folder is needed."""
         self.check_name(path)
         before, count = self.table.shown_at(path), self.table.live_count(path)
-        self.check_free(path, content.kind, before)
+        takes_vacant = self.check_free(path, content.kind, before)
         if before is not None and (before.content, before.facts) == (content, facts):
             return before.id
         self._admit(path, content)
+        if takes_vacant:
+            self._remove(path)
+            before, count = None, self.table.live_count(path)
         replaces_new = before is not None and before.content.root in self.touched.roots
         if is_separate and (replaces_new or content.root in self._ended_roots):
             # Content that ends under one name and begins under another at the same time counts as moved.
@@ -144,6 +147,7 @@ class WriteBatch:
 
     def _admit(self, path: str, content: Content) -> None:
         """Apply the policy of a path to a file that is about to be written there. Raises QuotaError."""
+        self._check_spelling(path)
         along = {} if self._is_restoring else self.policies.along(path)
         if along:
             self.evict(retention.room_in_quotas(self.table, self.policies, path, content, self.clock), room_for=path)
@@ -154,6 +158,15 @@ class WriteBatch:
                 inherited = self.policies.for_write(split(where)[0], self._rules.default_copies)
                 if settings["copies"] < inherited.copies:
                     self._write_settings(where, {"copies": None})
+
+    def _check_spelling(self, path: str) -> None:
+        """Raise OccupiedError for a new spelling of a path with settings, unless that path is being renamed."""
+        for where in () if self._is_restoring else spelling.settings_evaded(self.table, self.policies, path):
+            if where not in self._emptied or self.table.exists(where):
+                raise OccupiedError(
+                    f"{where} has settings, and is spelled {where!a}; {path!a} would not be under them. "
+                    "Nothing was changed. Use the first spelling"
+                )
 
     @contextmanager
     def restoring(self) -> Iterator[None]:
@@ -168,10 +181,11 @@ class WriteBatch:
         self._number += 1
         self.insert((self._me, self._number), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
 
-    def check_free(self, path: str, kind: Kind, before: Row | None) -> None:
-        """See `put`."""
+    def check_free(self, path: str, kind: Kind, before: Row | None) -> bool:
+        """Raise OccupiedError as `put` does. Returns whether a vacant folder has to give way."""
         is_folder = before.content.kind is Kind.FOLDER if before is not None else self.table.has_below(path)
-        if kind is not Kind.FOLDER and is_folder:
+        is_in_the_way = kind is not Kind.FOLDER and is_folder
+        if is_in_the_way and not folders.is_vacant(self.table, path, before):
             raise OccupiedError(
                 f"{path} is a folder. Nothing was changed. Choose another name, or remove the folder first"
             )
@@ -182,6 +196,7 @@ class WriteBatch:
                         f"{folder} is no folder that files can be put into. Nothing was changed. Choose another name"
                     )
                 self._folders.add(folder)
+        return is_in_the_way
 
     def check_name(self, path: str) -> None:
         """Raises BadNameError."""
@@ -205,6 +220,12 @@ class WriteBatch:
         self._emptied.update((path, *folders_above(path), *self.policies.within(path)))
         self._leave_beside([path, *folders_above(path)])
         self._folders.clear()
+        self._keep_folder(split(path)[0])
+
+    def _keep_folder(self, path: str) -> None:
+        """Give a row to a folder that something has left. Even if it is not empty: another node may be removing the rest."""
+        if path and not path.startswith(HIDDEN) and self.table.kind_at(path) is None:
+            self._insert_live(path, Content(Kind.FOLDER), folders.IMPLIED)
 
     def _leave_beside(self, paths: Iterable[str]) -> None:
         """What stood beside one of these must not take the name that is free now."""
@@ -258,6 +279,8 @@ class WriteBatch:
         self._end([row for row in rows if row.ended == NEVER])
         self._blank(rows)
         self._leave_beside([path, *folders_above(path)])
+        if any(row.ended == NEVER for row in rows):
+            self._keep_folder(parent)
         return [row.content.root for row in rows if row.content.root]
 
     def empty_trash(self, folder: str = "") -> int:

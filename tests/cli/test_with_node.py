@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from ralnode.api import ClusterStatus
+from ralnode.api.filenames import escape_name
 from ralnode.node.commands.answers import CapacityAnswer, PlanAnswer
 from ralnode.node.commands.jsonable import from_jsonable
 
@@ -148,7 +149,36 @@ def test_hidden_files_are_added_only_on_request(here: Cli) -> None:
 def test_a_file_whose_name_is_no_text_is_added_under_one_that_is(here: Cli, link: list[str]) -> None:
     name = os.fsdecode(b"bad\xff\xfe" + str(len(link)).encode())
     (here.home / name).write_text(f"content {link}")
-    assert here.ok("add", name, *link, "--json").json["path"] == f"bad\ufffd\ufffd{len(link)}"
+    assert here.ok("add", name, *link, "--json").json["path"] == escape_name(os.fsencode(name))
+    (here.home / "back").mkdir()
+    here.ok("get", name, "-o", "back")
+    assert (here.home / "back" / name).read_text() == f"content {link}"
+
+
+def test_get_restores_names_and_link_targets_of_any_bytes(here: Cli) -> None:
+    odd = ["K\udcf6ln.jpg", escape_name(b"K\xf6ln.jpg"), "Icon\r", "K%F6ln.jpg", "a\\xf6", "\xf6", "o\u0308"]
+    folder = here.home / "odd/a\nb"
+    folder.mkdir(parents=True)
+    for name in odd:
+        (folder / name).write_text(ascii(name))
+    (folder / "link").symlink_to(f"./{odd[0]}")
+    here.ok("add", "odd")
+    here.ok("get", "odd", "-o", "back")
+    found = {path.name: path.read_text() for path in (here.home / "back/a\nb").iterdir()}
+    assert found == {name: ascii(name) for name in odd} | {"link": ascii(odd[0])}
+
+
+def test_names_are_printed_as_they_are(here: Cli) -> None:
+    odd = ["Film [german].mkv", "a:smile:b", "9.41\u202fAM", "x["]
+    (here.home / "marked/x[").mkdir(parents=True)
+    for name in (*odd[:3], "x[/b]", "x[/c"):
+        (here.home / "marked" / name).write_text(name)
+    here.ok("add", "marked")
+    listed = here.ok("ls", "marked").out
+    assert all(name in listed for name in odd)
+    here.ok("rm", "marked/x[/b]")
+    assert "marked/x[/b]" in here.ok("ls", "--deleted").out
+    assert "[/b]  :smile:" in here("cat", "[/b]  :smile:").err
 
 
 def names(cli: Cli) -> list[str]:

@@ -24,7 +24,7 @@ from ralnode.cli.text import clean, count, quoted
 from ralnode.compat.cli.output import show_added
 from ralnode.dag.profile import V1_2025
 from ralnode.node.add.model import Item
-from ralnode.node.add.tree import resolve, text_of
+from ralnode.node.add.tree import pool_name, resolve, text_of
 from ralnode.node.commands.answers import AddedAnswer, CopiesAnswer
 
 _LOOK_SECONDS: Final = 0.5
@@ -139,10 +139,11 @@ def add_linked(
     found = survey(top, _nothing_is_there, hidden=hidden, leave_out=left_out.append)
     _tell_left_out(left_out[since:])
     params = {**params, "origin": _origin(top)}
-    with client.lender() as lender, Meter(ctx, text_of(top.name), found.content_bytes) as meter:
+    with client.lender() as lender, Meter(ctx, pool_name(top.name), found.content_bytes) as meter:
         body = pack(top, _nothing_is_there, lender.prove, hidden=hidden, lent_bytes_min=0)
         return _follow(
-            client.upload("/v1/add", {"name": text_of(top.name), "link": True, **asdict(found), **params}, body), meter
+            client.upload("/v1/add", {"name": pool_name(top.name), "link": True, **asdict(found), **params}, body),
+            meter,
         )
 
 
@@ -150,7 +151,7 @@ def add_streamed(
     ctx: typer.Context, client: NodeClient, path: Path, params: dict[str, Any], left_out: list[str], *, hidden: bool
 ) -> AddedAnswer:
     top, since = resolve(path), len(left_out)
-    params = {"name": text_of(top.name), **params, "origin": _origin(top)}
+    params = {"name": pool_name(top.name), **params, "origin": _origin(top)}
 
     def offsets_of(items: Sequence[Item]) -> Sequence[int]:
         files = [[item.origin, item.stamp.size_bytes, item.stamp.mtime_ns] for item in items]
@@ -158,7 +159,7 @@ def add_streamed(
 
     found = survey(top, offsets_of, hidden=hidden, leave_out=left_out.append)
     _tell_left_out(left_out[since:])
-    with client.lender() as lender, Meter(ctx, text_of(top.name), found.content_bytes) as meter:
+    with client.lender() as lender, Meter(ctx, pool_name(top.name), found.content_bytes) as meter:
         body = pack(top, offsets_of if found.here_bytes else _nothing_is_there, lender.lend, hidden=hidden)
         return _follow(client.upload("/v1/add", {**asdict(found), **params}, body), meter)
 
@@ -173,7 +174,7 @@ def _tell_left_out(names: Sequence[str]) -> None:
     hidden = list(filter(_is_hidden, names))
     for those, why in (
         (hidden, "hidden; --hidden adds them too"),
-        ([n for n in names if n not in hidden], "no valid names"),
+        ([n for n in names if n not in hidden], "names too long"),
     ):
         if those:
             more = f" and {len(those) - 5:,} more" if len(those) > 5 else ""

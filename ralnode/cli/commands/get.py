@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
@@ -10,6 +11,7 @@ import typer
 from rich.text import Text
 
 from ralnode.api import UsageError
+from ralnode.api.filenames import unescape_name
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.context import node_client
@@ -72,7 +74,7 @@ def _target(reference: str, top: ListingLine, output: Path | None) -> Path:
     if output is None or output.is_dir():
         if name in ("", ".", ".."):
             raise UsageError(f"{reference!r} has no file name; choose one with -o PATH")
-        return (output or Path()) / name
+        return (output or Path()) / os.fsdecode(unescape_name(name))
     return output
 
 

@@ -30,7 +30,7 @@ from ralnode.node.add.model import FILE, Added, AddOptions, Item, Made, Progress
 from ralnode.node.add.pipeline import in_order
 from ralnode.node.add.resume import Checkpoints
 from ralnode.node.add.sources import Hash, Jobs, item_of, local_jobs, proven_jobs, uploaded_jobs
-from ralnode.node.add.tree import ENTRY_BYTES, LEAF_BYTES, Totals, measure, resolve, scan, text_of
+from ralnode.node.add.tree import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan
 from ralnode.node.add.unchanged import UnchangedFiles
 from ralnode.node.blocks.listing import all_held, all_keys
 from ralnode.node.write.transaction import WriteOptions, WritePath, WriteSize, WriteTransaction
@@ -271,6 +271,6 @@ def _check(options: AddOptions) -> None:
 
 
 def _name_of(path: Path, top: Path) -> str:
-    """The last part of what the user wrote; bytes that are no UTF-8 are replaced, since a record holds text."""
+    """Return the name in the pool for the last part of what the user wrote."""
     name = path.name if path.name not in ("", "..") else top.name
-    return text_of(name) or "root"
+    return pool_name(name) or "root"

@@ -9,6 +9,7 @@ from threading import Lock
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from ralnode.api import Facts
+from ralnode.api.filenames import escape_name, escape_target
 from ralnode.api.policy import PolicyChange
 from ralnode.dag.build import Built
 from ralnode.dag.profile import V1_2025, Profile
@@ -79,11 +80,16 @@ class Item:
 
     @property
     def facts(self) -> Facts:
-        return Facts(self.stamp.mtime_ns // 1_000_000, self.is_executable, self.target.decode("utf-8", "replace"))
+        return Facts(self.stamp.mtime_ns // 1_000_000, self.is_executable, escape_target(self.target))
+
+    @property
+    def pool_path(self) -> str:
+        """Return `path` as the pool spells it."""
+        return "/".join(map(escape_name, self.path))
 
     @property
     def display_name(self) -> str:
-        return self.origin or b"/".join(self.path).decode("utf-8", "replace") or "the file"
+        return self.origin or self.pool_path or "the file"
 
 
 class PassedFile:

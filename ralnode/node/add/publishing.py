@@ -38,7 +38,7 @@ def new_files(files: Sequence[Made]) -> list[NewFile]:
 
 
 def _new_file(made: Made) -> NewFile:
-    path, facts = b"/".join(made.item.path).decode(), encode_facts(made.item.facts)
+    path, facts = made.item.pool_path, encode_facts(made.item.facts)
     if made.same is not None:
         return NewFile(path, made.same, facts, is_known=True)
     if made.built is None or made.dag is None:

@@ -11,6 +11,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from ralnode.api import LocalError, UsageError
+from ralnode.api.filenames import escape_path
 from ralnode.dag.build import Leaf
 from ralnode.dag.errors import PathError
 from ralnode.dag.path import encode_name
@@ -136,7 +137,7 @@ async def uploaded_jobs(
 def item_of(entry: UploadEntry) -> Item:
     """Raises UsageError for a name, kind or size that cannot be."""
     try:
-        check_path(entry.path or "x")
+        check_path(escape_path(encode_name(entry.path)) or "x")
         path = tuple(encode_name(part) for part in entry.path.split("/")) if entry.path else ()
         target, _ = encode_name(entry.target), encode_name(entry.origin)
     except (PathError, ValueError) as error:

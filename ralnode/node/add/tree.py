@@ -11,9 +11,10 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, NotFoundError, UsageError
+from ralnode.api.filenames import escape_name, escape_path
+from ralnode.api.limits import FILE_NAME_BYTES_MAX
 from ralnode.dag.profile import Profile
 from ralnode.dag.tree import DEPTH_MAX
-from ralnode.names.rows import check_path
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 
 
@@ -42,8 +43,13 @@ def resolve(path: Path) -> Path:
         raise NotFoundError(f"cannot read {path}: {_reason(error)}. Nothing was changed.") from error
 
 
+def pool_name(name: str) -> str:
+    """Return the name in the pool for a name on this machine's disk."""
+    return escape_name(os.fsencode(name))
+
+
 def text_of(name: str) -> str:
-    """A file's name as a source may be called: bytes that are no UTF-8 become replacement signs."""
+    """Replace the bytes of a local path that are not UTF-8, as stored origins have it."""
     return os.fsencode(name).decode("utf-8", "replace")
 
 
@@ -60,7 +66,7 @@ def measure(top: Path, profile: Profile, *, hidden: bool) -> Totals:
 
 def scan(top: Path, *, hidden: bool, leave_out: Callable[[str], None] = lambda _path: None) -> Iterator[Item]:
     """Every entry, directories before what is in them. `leave_out` is told of what is not taken in: hidden entries, and names that are
-    no text, since programs and other machines could not say them. Raises LocalError for what cannot be read, UsageError for what is
+    too long once they are escaped. Raises LocalError for what cannot be read, UsageError for what is
     neither file, directory nor symlink."""
     name = os.fsencode(top)
     try:
@@ -87,8 +93,8 @@ def _entries(folder: bytes, path: tuple[bytes, ...], hidden: bool, leave_out: Ca
         with os.scandir(folder) as found:
             names = sorted(entry.name for entry in found)
         for name in names:
-            if (name.startswith(b".") and not hidden) or not _is_text(name):
-                leave_out(b"/".join((*path, name)).decode("utf-8", "replace"))
+            if (name.startswith(b".") and not hidden) or len(escape_name(name).encode()) > FILE_NAME_BYTES_MAX:
+                leave_out(escape_path(b"/".join((*path, name))))
                 continue
             place = folder + b"/" + name
             yield _item(place, (*path, name), os.lstat(place))
@@ -105,14 +111,6 @@ def _item(place: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:
     if stat.S_ISLNK(found.st_mode):
         return Item(path, SYMLINK, Stamp(0, found.st_mtime_ns, found.st_ino), origin, place, os.readlink(place))  # noqa: PTH115 - bytes
     raise UsageError(f"cannot add {origin}: it is neither a file, a folder nor a symbolic link. Nothing was added.")
-
-
-def _is_text(name: bytes) -> bool:
-    try:
-        check_path(name.decode())
-    except ValueError:
-        return False
-    return True
 
 
 def stamp_of(found: os.stat_result) -> Stamp:

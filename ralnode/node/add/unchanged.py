@@ -41,7 +41,7 @@ class UnchangedFiles:
             self._is_known = origin == self._place.origin
         if not self._is_known:
             return None
-        inner = b"/".join(item.path).decode("utf-8", "replace")
+        inner = item.pool_path
         folder, name = split(joined(self._place.path, inner) if inner else self._place.path)
         if folder != self._folder:
             files = await self._keeper.look(partial(ReadTransaction.files_in, folder=folder))

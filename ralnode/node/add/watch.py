@@ -27,7 +27,7 @@ from ralnode.node.add import Added, AddOptions
 from ralnode.node.add.ingest import Ingest
 from ralnode.node.add.model import Made
 from ralnode.node.add.seed_index import Look, Seeded, SeedIndex, list_entries, look_at, origin_of
-from ralnode.node.add.tree import text_of
+from ralnode.node.add.tree import pool_name
 from ralnode.node.blocks.index import DagIndex
 from ralnode.node.limits import DELETE_BLOCKS_MAX
 from ralnode.node.namespace.db import NamespaceDb
@@ -104,7 +104,7 @@ class Seeder:
             return self._unreadable
         name, reason = next(iter(self._told.items()))
         others = f" and {len(self._told) - 1:,} more" if len(self._told) > 1 else ""
-        return f"{text_of(name)}{others} in {self.folder} could not be added: {reason}"
+        return f"{pool_name(name)}{others} in {self.folder} could not be added: {reason}"
 
     async def _seed(self) -> None:
         """Nothing that a folder can hold ends the node."""
@@ -199,12 +199,14 @@ class Seeder:
         try:
             await self._publish(name, added)
         except OccupiedError:  # nobody is there to be asked, and neither of the two may be lost
-            path = with_remark(text_of(name), f"from {self._node.engine.me.name}")
+            path = with_remark(pool_name(name), f"from {self._node.engine.me.name}")
             await self._publish(name, replace(added, place=replace(added.place, path=path), transaction=None))
-            self._node.say("info", f"the pool has another {text_of(name)}; the one from {self.folder} is called {path}")
+            self._node.say(
+                "info", f"the pool has another {pool_name(name)}; the one from {self.folder} is called {path}"
+            )
         if look.left_out:
             some = ", ".join(look.left_out[:_NAMED_MAX])
-            self._node.say("warning", f"left out of {text_of(name)}, since their names are not valid: {some}")
+            self._node.say("warning", f"left out of {pool_name(name)}, since their names are too long: {some}")
         await self._book.note(name, Seeded(look.signature, path))
         for notes in (self._failed, self._seen, self._told):
             notes.pop(name, None)
@@ -225,7 +227,7 @@ class Seeder:
 
     def _path_of(self, name: str) -> str:
         seeded = self._book.entries.get(name)
-        return seeded.path if seeded is not None else text_of(name)
+        return seeded.path if seeded is not None else pool_name(name)
 
     async def _without_removed(self, added: Added) -> Sequence[Made]:
         """Less what the user has removed or moved away in the pool, and which has not changed since."""
@@ -239,7 +241,7 @@ class Seeder:
             made
             for made in added.files
             if (
-                made.built.cid != roots.get(b"/".join([path.encode(), *made.item.path]).decode())
+                made.built.cid != roots.get(f"{path}/{made.item.pool_path}".rstrip("/"))
                 if made.built
                 else made.item.path not in filled
             )
@@ -257,7 +259,7 @@ class Seeder:
             if sources:
                 self._node.say(
                     "warning",
-                    f"{text_of(name)} is gone from the sources folder and is no longer offered from here. It stays in the "
+                    f"{pool_name(name)} is gone from the sources folder and is no longer offered from here. It stays in the "
                     f"pool; to remove it: ralnode rm {shlex.quote(self._path_of(name))}",
                 )
             await self._book.note(name, None)
@@ -281,7 +283,7 @@ class Seeder:
         """Once, until the reason is another one."""
         if self._told.get(name) != reason:
             self._told[name] = reason
-            self._node.say("warning", f"cannot add {text_of(name)}: {reason}")
+            self._node.say("warning", f"cannot add {pool_name(name)}: {reason}")
 
     def _tell(self, trouble: str) -> None:
         if trouble != self._trouble:

@@ -8,13 +8,14 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import Facts, Instant, Listed, NotFoundError, Reading, Root, Source, UnavailableError, UsageError
+from ralnode.api.filenames import unescape_name
 from ralnode.api.limits import MIB
 from ralnode.core.engine import Engine
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import Get, drive, read_file, stream
 from ralnode.dag.errors import DagError, MissingBlockError, PathError
 from ralnode.dag.listing import list_directory
-from ralnode.dag.path import Resolved, resolve, split_path
+from ralnode.dag.path import Resolved, resolve
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.names.looking import DirEntry, ReadTransaction
 from ralnode.names.rows import Kind, Row, decode_facts, folders_above, split
@@ -23,6 +24,7 @@ from ralnode.node.blocks.fallbacks import Fallbacks
 from ralnode.node.blocks.finder import BlockFinder, Wanted
 from ralnode.node.blocks.recent import RecentFiles
 from ralnode.node.namespace.db import NamespaceDb
+from ralnode.node.namespace.resolver import dag_path, resolve_in_dag, resolve_path
 from ralnode.node.namespace.times import parse_time
 from ralnode.node.settings.options import suggest
 
@@ -65,10 +67,16 @@ class Reader:
         """`NAME`, `NAME/path`, `NAME@TIME`, `CID`, `CID/path`; what exists as it is written goes first. Raises NotFoundError, UsageError,
         UnavailableError when a block on the way is out of reach."""
         path = reference.strip("/") if reference != "/" else ""
-        found = await self._named(path)
+        found = await self._named(await self.resolve(path))
         if found is None and "@" in path:
             found = await self._past(path)
         return found or await self._by_cid(reference)
+
+    async def resolve(self, path: str, *, with_trash: bool = False) -> str:
+        """Return the stored spelling of a path that somebody typed."""
+        return await resolve_path(
+            self._keeper, lambda keys: self._finder.get(Wanted(None, keys)), path, with_trash=with_trash
+        )
 
     async def _named(self, path: str) -> Reading | None:
         """What the table has under this name, or what is in a folder that came by its CID."""
@@ -86,6 +94,7 @@ class Reader:
     async def _past(self, reference: str) -> Reading | None:
         """`photos@yesterday`, `photos/a.jpg@2026-12-01`."""
         path, _, when = reference.rpartition("@")
+        path = await self.resolve(path, with_trash=True)
         time_ms = parse_time(when, self._clock().unix_ms)
         rows = await self._keeper.look(lambda looking: looking.at(path, time_ms))
         if not rows:
@@ -154,7 +163,7 @@ class Reader:
         """Open the path `rest` in a DAG. `file` is the path of the file that has this root, if any."""
         get = partial(self._get, file, root, self._source_of(root))
         try:
-            path = split_path(rest)
+            path = dag_path(await resolve_in_dag(root, rest, get))
             found = await drive(resolve(root, path), get)
         except MissingBlockError as error:
             raise UnavailableError(f"{reference!r} cannot be opened now: {error}") from error
@@ -248,7 +257,7 @@ class LinkReading:
 
     def __init__(self, seen: DirEntry, facts: Facts) -> None:
         self.name = seen.name
-        self.target = facts.target
+        self.target = unescape_name(facts.target).decode("utf-8", "surrogateescape")
         self.mtime_ms = facts.mtime_ms
 
     def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from ralnode.api import Listed, RalnodeError, Reading, RefusedError, UsageError
+from ralnode.api.filenames import unescape_name
 from ralnode.api.limits import DAG_DEPTH_MAX
 from ralnode.dag import cid
 from ralnode.node.control.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, check_path, encode, failure, head
@@ -105,14 +106,19 @@ async def _children(folder: Reading) -> AsyncIterator[tuple[str, Reading]]:
         if is_single:
             batch.append(listed)
         else:
-            yield listed.name, await folder.child(listed)
+            yield _disk_name(listed), await folder.child(listed)
     async for found in _opened(folder, batch):
         yield found
 
 
 async def _opened(folder: Reading, batch: list[Listed]) -> AsyncIterator[tuple[str, Reading]]:
     for listed, child in zip(batch, await asyncio.gather(*(folder.child(each) for each in batch)), strict=True):
-        yield listed.name, child
+        yield _disk_name(listed), child
+
+
+def _disk_name(listed: Listed) -> str:
+    """Return the name that an entry had on its disk. Only rows are escaped: a DAG holds the bytes themselves."""
+    return listed.name if listed.found is None else unescape_name(listed.name).decode("utf-8", "surrogateescape")
 
 
 def _check_name(name: str, path: str) -> None:

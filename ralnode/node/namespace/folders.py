@@ -17,6 +17,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Block, Keys, Root, Storage
+from ralnode.api.filenames import unescape_name, unescape_path
 from ralnode.core.files import HIDDEN
 from ralnode.core.keysets import distinct, union, within
 from ralnode.core.questions import decode_answer, decode_question, encode_answer
@@ -166,12 +167,12 @@ def root_of(files: Sequence[NewFile], profile: Profile) -> Root:
 def _build(path: str, entries: Sequence[_Entry], profile: Profile = V1_2025) -> tuple[Root, list[Block]]:
     start, blocks = len(path) + 1 if path else 0, list[Block]()
     builder = TreeBuilder(profile)
-    parted = [(tuple(joined(entry.parent, entry.name)[start:].encode().split(b"/")), entry) for entry in entries]
+    parted = [(tuple(unescape_path(joined(entry.parent, entry.name)[start:]).split(b"/")), entry) for entry in entries]
     for parts, entry in sorted(parted, key=itemgetter(0)):
         if entry.kind == Kind.FOLDER:
             blocks += builder.add_directory(parts)
         elif entry.kind == Kind.LINK:
-            built, block = make_symlink(profile, decode_facts(entry.facts).target.encode())
+            built, block = make_symlink(profile, unescape_name(decode_facts(entry.facts).target))
             blocks += [block, *builder.add(parts, built)]
         elif entry.root:  # else it was deleted for good
             blocks += builder.add(parts, Built(entry.root, entry.dag_bytes, entry.size_bytes))

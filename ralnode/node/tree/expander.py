@@ -14,7 +14,7 @@ from ralnode.dag.build import Built
 from ralnode.dag.drive import Get, drive, stream
 from ralnode.dag.errors import DagError
 from ralnode.dag.listing import list_directory
-from ralnode.dag.path import read_node, resolve, split_path
+from ralnode.dag.path import read_node, resolve
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.names.adding import NewFile
@@ -25,6 +25,7 @@ from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item, Made, Stamp
 from ralnode.node.add.publishing import new_files
 from ralnode.node.blocks.finder import BlockFinder, Wanted
 from ralnode.node.namespace.db import NamespaceDb
+from ralnode.node.namespace.resolver import dag_path
 
 ENTRIES_MAX: Final = 1_000_000
 """A few blocks that link to each other again and again could lead to more files than there are atoms."""
@@ -57,7 +58,7 @@ class DagExpander:
             return False
         folder, root = found
         try:
-            await drive(resolve(root, split_path(path[len(folder) + 1 :])), self._get)
+            await drive(resolve(root, dag_path(path[len(folder) + 1 :])), self._get)
         except DagError:
             return False
         return True
@@ -97,7 +98,7 @@ async def _entries(root: Root, get: Get) -> AsyncIterator[Made]:
             if count > ENTRIES_MAX:
                 raise DagError(f"it has more than {ENTRIES_MAX:,} files")
             for entry in batch.entries:
-                made = await _entry((*path, _text(entry.name)), entry.cid, entry.tsize, get)
+                made = await _entry((*path, entry.name), entry.cid, entry.tsize, get)
                 if made.item.kind == DIRECTORY:
                     waiting.append((made.item.path, entry.cid))
                 yield made
@@ -119,11 +120,3 @@ async def _entry(path: tuple[bytes, ...], root: Root, tsize: int, get: Get) -> M
 
 def _file(path: tuple[bytes, ...], built: Built, dag: Dag) -> Made:
     return Made(Item(path, FILE, Stamp(built.content_bytes, 0)), built, dag)
-
-
-def _text(name: bytes) -> bytes:
-    try:
-        name.decode()
-    except UnicodeDecodeError:
-        raise DagError(f"the name {name!r} in it is not valid UTF-8") from None
-    return name

@@ -13,6 +13,7 @@ from lone_writes import lone_writes
 from named_files import Machine, MakeMachine
 
 from ralnode.api import Block, BlockKey, Held, NodeInfo, RefusedError, Source
+from ralnode.api.filenames import escape_name
 from ralnode.api.limits import GIB
 from ralnode.core.blocktable import ABSENT, BlockTable
 from ralnode.dag import cid
@@ -322,13 +323,12 @@ async def test_lost_references_are_made_again_at_a_full_look(pool: Pool, storage
 async def test_names_of_any_bytes_become_names_that_can_be_told(pool: Pool, folder: Path) -> None:
     Path(os.fsdecode(os.fsencode(folder) + b"/caf\xe9")).write_bytes(b"x")
     (folder / "日本").write_bytes(b"y")
-    Path(os.fsdecode(os.fsencode(folder) + b"/album/\xe9t\xe9")).write_bytes(b"z")
+    Path(os.fsdecode(os.fsencode(folder) + b"/album/" + 100 * b"\xe9")).write_bytes(b"z")
     await (await pool.started()).look(full=True)
     assert {"film", "album", "日本"} <= set(pool.names())
-    # Either it is offered, or the owner is told: what ingest makes of such a name is its own business.
-    assert "caf\ufffd" in pool.names() or any("cannot add caf\ufffd: " in line for line in pool.log)
+    assert escape_name(b"caf\xe9") in pool.names()
     assert all(line.isprintable() for line in pool.log)
-    assert any("left out of album, since their names are not valid: \ufffdt\ufffd" in line for line in pool.log)
+    assert any("left out of album, since their names are too long: %E9%E9" in line for line in pool.log)
 
 
 async def test_one_odd_entry_does_not_keep_the_others_from_being_seeded(
