@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from functools import cached_property
 from typing import TypeAlias
 
@@ -86,6 +87,8 @@ class App:
         program, body = self._sign_in(signed, sent)
         operation = self._operation(asked)
         try:
+            if not (asked.bucket.isascii() or program.folder):
+                asked = replace(asked, bucket=await self._node.tree.resolve(asked.bucket))
             return await operation(Call(asked, program, body, self._node.program_keys))
         except RalnodeError as error:
             raise translated(error) from error

@@ -9,7 +9,7 @@ from starlette.responses import Response
 from ralnode.api import NotEmptyError, NotFoundError, Tree
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
-from ralnode_gateway_s3.listing import KEYS_MAX, next_name
+from ralnode_gateway_s3.listing import KEYS_MAX, keys, next_name
 from ralnode_gateway_s3.xml import Node, iso_date
 
 
@@ -49,10 +49,20 @@ class Buckets:
     async def delete(self, call: Call) -> Response:
         await self.check(call)
         try:
-            await self._tree.delete(call.path(writes=True), with_content=False)
+            await self._delete_plain_folders(call.path(writes=True))
+            await self._tree.delete(call.asked.bucket, with_content=False)
         except NotEmptyError as error:
             raise S3Error("BucketNotEmpty", str(error)) from None
         return Response(status_code=204)
+
+    async def _delete_plain_folders(self, bucket: str) -> None:
+        """Delete empty folders without a mark, if no other key is in sight: they were not listed while they held files."""
+        while True:
+            page = await keys(self._tree, bucket, "", "", KEYS_MAX, is_flat=False)
+            if not page.items or any(item.is_marked or not item.is_folder for item in page.items):
+                return
+            for item in page.items:
+                await self._tree.delete(item.path, with_content=False)
 
     async def location(self, call: Call) -> Response:
         """Signatures for any region are taken. Nothing means `us-east-1`, which all programs know."""

@@ -16,7 +16,7 @@ _AFTER_SLASH: Final = "0"
 
 class Page(NamedTuple):
     items: Sequence[Item]
-    """Files and empty folders; if it is flat, all folders."""
+    """Files, marked folders and empty ones that somebody made; if it is flat, all folders that are not vacant."""
     is_truncated: bool
 
 
@@ -30,7 +30,7 @@ async def keys(tree: Tree, bucket: str, prefix: str, after: str, limit: int, *, 
     delimiter `/`."""
     base, slash, begins = prefix.rpartition("/")
     start = after + _AFTER if after else ""
-    if is_flat and after.endswith("/"):
+    if is_flat and after.endswith("/") and after != prefix:
         start = after.removesuffix("/") + _AFTER_SLASH
     if start > prefix and not start.startswith(base + slash):
         return Page((), False)
@@ -38,8 +38,10 @@ async def keys(tree: Tree, bucket: str, prefix: str, after: str, limit: int, *, 
     walk = _Walk(tree, begins, limit + 1, is_flat)
     try:
         await walk.run(f"{bucket}/{base}" if base else bucket, start)
-        if not walk.found and slash and not start:
-            walk.found.append(await tree.stat(f"{bucket}/{base}"))
+        if base and not start:
+            top = await tree.stat(f"{bucket}/{base}")
+            if top.is_marked or not (walk.found or top.is_vacant):
+                walk.found.insert(0, top)
     except (NotFoundError, OccupiedError):
         pass  # no key begins like this
     return Page(walk.found[:limit], len(walk.found) > limit)
@@ -57,6 +59,7 @@ class _Level:
         self.count = count
         """Found before."""
         self.page: deque[Item] = deque()
+        self.read_count = 0
         self.is_last = False
 
 
@@ -78,10 +81,12 @@ class _Walk:
                 item = level.page.popleft()
                 if len(levels) == 1 and not item.name.startswith(self._begins):
                     return
-                if item.is_folder and not self._is_flat:
+                if item.is_folder and not (self._is_flat or item.is_vacant):
                     name, _, rest = level.start.partition("/")
                     levels.append(_Level(item.path, rest if item.name == name else "", item, len(self.found)))
-                else:
+                    if item.is_marked and not levels[-1].start:
+                        self.found.append(item)
+                elif not item.is_vacant:
                     self.found.append(item)
                 if not level.page:
                     level.start = next_name(item)
@@ -94,6 +99,7 @@ class _Walk:
 
     async def _read(self, level: _Level) -> None:
         name, slash, _ = level.start.partition("/")
-        wanted = self._limit - len(self.found)
+        wanted = max(self._limit - len(self.found), level.read_count)  # growing, to get past many vacant folders
+        level.read_count = min(level.read_count + wanted, KEYS_MAX)
         level.page.extend(await self._tree.list(level.path, name + slash, wanted))
         level.is_last = len(level.page) < wanted

@@ -12,6 +12,7 @@ from urllib.parse import unquote
 from starlette.responses import Response
 
 from ralnode.api import ANY, Condition, Facts, Item, NotEmptyError, NotFoundError, RalnodeError, Staged, Tree
+from ralnode.api.filenames import wants_exact_names
 from ralnode.api.httpconditions import condition_of, status_of
 from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
 from ralnode_gateway_s3 import xml
@@ -40,7 +41,9 @@ class Objects:
     async def get(self, call: Call) -> Response:
         """Also HEAD."""
         headers, query = call.asked.headers, call.asked.query
-        item = await self.find(call.path(), call.asked.key.endswith("/"), query.get("versionId", ""))
+        item = await self.find(
+            await self._to_read(call, call.path()), call.asked.key.endswith("/"), query.get("versionId", "")
+        )
         if item.is_folder:
             facts = Facts(item.facts.mtime_ms, content_type="application/x-directory", etag=_NOTHING)
             item = replace(item, facts=facts)
@@ -62,11 +65,18 @@ class Objects:
             return Response(first, status, about)
         return Streamed(status, about, first, pieces)
 
+    async def _to_read(self, call: Call, path: str) -> str:
+        """Return the stored spelling of a key. Only for reads: a sync writes one spelling and then deletes the other."""
+        if wants_exact_names(call.asked.headers.get("user-agent", "")):
+            return path
+        found = await self._tree.resolve(path)
+        return found if call.program.allows(found) else path
+
     async def find(self, path: str, is_folder: bool = False, version: str = "") -> Item:
         """Raises S3Error, also where a file is a folder or the reverse: these are two names in S3."""
         try:
             item = await self._tree.stat(path, version)
-            if item.is_folder == is_folder:
+            if item.is_folder == is_folder and not item.is_vacant:
                 return item
         except NotFoundError:
             pass
@@ -82,7 +92,7 @@ class Objects:
         if call.asked.key.endswith("/"):
             async for _ in call.body.pieces():
                 raise S3Error("InvalidObjectName", "A name that ends with / is a folder; it has no content of its own")
-            await self._tree.make_folder(path)
+            await self._tree.mark_folder(path)
             return Response(headers={"etag": f'"{_NOTHING}"'})
         staged = await self.stage(call)
         try:
@@ -118,7 +128,7 @@ class Objects:
                 there = await self._tree.stat(call.asked.path)
             except NotFoundError:
                 there = None
-            _check_condition(headers, there, is_read=False)
+            _check_condition(headers, None if there and there.is_vacant else there, is_read=False)
 
     async def copy(self, call: Call) -> Response:
         path = call.path(writes=True)
@@ -130,7 +140,8 @@ class Objects:
             )
         facts = facts_of(headers, {}) if headers.get("x-amz-metadata-directive") == "REPLACE" else None
         if source.is_folder:  # in S3 that is an empty file
-            item = await self._tree.make_folder(path)
+            await self._tree.mark_folder(path)
+            item = await self._tree.stat(path)
         else:
             item = await self._tree.copy(source, path, facts, condition_of(headers))
         about = [("LastModified", xml.iso_date(item.facts.mtime_ms)), ("ETag", f'"{item.facts.etag}"')]
@@ -143,7 +154,9 @@ class Objects:
         headers = call.asked.headers
         path, _, version = headers[_COPY_SOURCE].partition("?versionId=")
         path = unquote(path).removeprefix("/")
-        item = await self.find(call.allowed(path.removesuffix("/")), path.endswith("/"), version)
+        item = await self.find(
+            await self._to_read(call, call.allowed(path.removesuffix("/"))), path.endswith("/"), version
+        )
         named = f"{_COPY_SOURCE}-if-"
         conditions = {"if-" + name.removeprefix(named): headers[name] for name in headers if name.startswith(named)}
         _check_condition(conditions, item, is_read=False)
@@ -192,7 +205,9 @@ class Objects:
                     "Old versions cannot be deleted; they go by themselves after the folder's keep time. Nothing was changed",
                 )
             await self._tree.delete(path, only_if, with_content=False)
-        except (NotFoundError, NotEmptyError):
+        except NotEmptyError:
+            await self._tree.mark_folder(path, is_marked=False)
+        except NotFoundError:
             pass
 
 

@@ -7,8 +7,8 @@ import binascii
 import hmac
 import logging
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Final
-from unicodedata import normalize
 from urllib.parse import quote
 
 from starlette.datastructures import Headers
@@ -34,6 +34,7 @@ from ralnode_gateway_webdav.call import Call, path_in, path_of
 from ralnode_gateway_webdav.documents import DavError, error
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.reading import XML, Reading
+from ralnode_gateway_webdav.spelling import path_to_find, path_to_write
 from ralnode_gateway_webdav.writing import Writing
 
 READS: Final = ("GET", "HEAD", "PROPFIND")
@@ -55,7 +56,7 @@ class WebdavApp:
     def __init__(self, node: NodeApi, log: logging.Logger, clock: Callable[[], float]) -> None:
         self._node = node
         self._log = log
-        locks = Locks(clock)
+        locks = self._locks = Locks(clock)
         reading, self._writing = Reading(node, locks), Writing(node, locks)
         writing = self._writing
         self._methods: Final[dict[str, _Method]] = {
@@ -93,14 +94,15 @@ class WebdavApp:
                 return PlainTextResponse("The password is missing or wrong.\n", 401, challenge)
             if method not in self._methods:
                 return PlainTextResponse("There is no such method.\n", 405, {"allow": self._allow})
-            path = await self._spelled(path_of(scope["raw_path"].decode("latin-1")))
+            call = Call(method, path_of(scope["raw_path"].decode("latin-1")), headers, body, key)
+            path = await self._stored_path(call)
             if scope["query_string"] and method not in READS:
                 raise DavError(400, "a name with ? must be encoded. Nothing was changed")
             if not key.sees(path):
                 raise DavError(404, "there is no such file or folder")
             if method not in (*READS, "COPY", "MOVE") and not key.allows(path, writes=True):
                 raise DavError(403, f"{key.name} may not change that")
-            return await self._methods[method](Call(method, path, headers, body, key))
+            return await self._methods[method](replace(call, path=path))
         except DavError as refused:
             if refused.condition:
                 return Response(error(refused.condition), refused.status, media_type=XML)
@@ -133,22 +135,13 @@ class WebdavApp:
         if "destination" not in call.headers:
             raise DavError(400, "the header Destination is missing")
         await self._writing.check_source(call)
-        return await self._writing.copy_or_move(call, await self._spelled(path_in(call.headers["destination"])))
+        new = await path_to_write(self._node.tree, self._locks, call, path_in(call.headers["destination"]))
+        return await self._writing.copy_or_move(call, new)
 
-    async def _spelled(self, path: str) -> str:
-        """macOS takes letters and their accents apart: as sent if that exists, else as everybody else writes it."""
-        composed = normalize("NFC", path)
-        if composed == path or await self._exists(path):
-            return path
-        folder, _, name = path.rpartition("/")
-        return f"{folder}/{normalize('NFC', name)}" if folder and await self._exists(folder) else composed
-
-    async def _exists(self, path: str) -> bool:
-        try:
-            await self._node.tree.stat(path)
-        except (NotFoundError, BadNameError):
-            return False
-        return True
+    async def _stored_path(self, call: Call) -> str:
+        if call.method in ("PUT", "MKCOL"):
+            return await path_to_write(self._node.tree, self._locks, call, call.path)
+        return await path_to_find(self._node.tree, call, call.path)
 
 
 def _told(status: int, reason: str) -> Response:

@@ -8,6 +8,7 @@ from urllib.parse import quote, unquote_to_bytes
 from starlette.datastructures import Headers
 
 from ralnode.api import ProgramKey
+from ralnode.api.filenames import escape_path, unescape_path
 from ralnode.api.httpbody import Body
 from ralnode_gateway_webdav.conditions import StateList, read_if
 from ralnode_gateway_webdav.documents import BODY_BYTES_MAX, DavError
@@ -65,12 +66,12 @@ def path_in(url: str) -> str:
 
 
 def path_of(encoded: str) -> str:
-    """Raises DavError."""
-    try:
-        return unquote_to_bytes(encoded).decode().strip("/")
-    except ValueError:
-        raise DavError(400, "names must be valid UTF-8") from None
+    """Return the path in the pool for the path of a URL. URLs carry any bytes, so clients never see escaped names."""
+    raw = unquote_to_bytes(encoded)
+    if b"\0" in raw:
+        raise DavError(400, "a name cannot have a zero byte")
+    return escape_path(raw.strip(b"/"))
 
 
 def href_of(path: str, *, is_folder: bool) -> str:
-    return quote(f"/{path}{'/' if is_folder and path else ''}")
+    return f"/{quote(unescape_path(path))}{'/' if is_folder and path else ''}"

@@ -26,6 +26,7 @@ from ralnode_gateway_webdav.documents import (
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.properties import OTHERS, read_time, updated
 from ralnode_gateway_webdav.reading import XML
+from ralnode_gateway_webdav.spelling import path_to_find
 
 _CONDITIONS: Final = ("if", "if-match", "if-none-match", "if-unmodified-since")
 _LENGTH: Final = re.compile(r"[0-9]{1,19}")
@@ -197,7 +198,7 @@ class Writing:
             raise DavError(412, "the If header does not hold: a lock has ended, or the file has changed")
 
     async def _holds(self, call: Call, conditions: StateList) -> bool:
-        path = path_in(conditions.url) if conditions.url else call.path
+        path = await path_to_find(self._node.tree, call, path_in(conditions.url)) if conditions.url else call.path
         item = await self._find(path)
         tokens = {lock.token for lock in self._locks.covering(path)}
         etag = item.facts.etag if item else ""

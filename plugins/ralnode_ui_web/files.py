@@ -48,7 +48,7 @@ class Files:
 
     async def show(self, request: Request) -> Response:
         """A folder, or what in it and below has the words that were searched for; or a file."""
-        path = request.path_params.get("path", "").strip("/")
+        path = await self._node.tree.resolve(request.path_params.get("path", "").strip("/"))
         query = Query.of(path, request.query_params)
         if query.text:
             found = await self._node.tree.search(path, query.text, FOUND_MAX)
@@ -71,7 +71,7 @@ class Files:
         name, picked, tree = form.text("name").strip().strip("/"), form.texts("item"), self._node.tree
         match form.text("do"):
             case "folder" if name:
-                await tree.make_folder(joined(path, name))
+                await tree.make_folder(await tree.resolve(joined(path, name)))
                 text = f"made the folder {name}"
             case "delete" if picked:
                 for each in picked:

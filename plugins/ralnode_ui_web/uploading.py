@@ -123,7 +123,7 @@ class Uploading:
 
     async def _is_there(self, content: Content) -> bool:
         """By size and date; also under the number that an earlier upload gave it."""
-        paths = numbered_paths(_path(content))
+        paths = numbered_paths(_path(content._replace(folder=await self._node.tree.resolve(content.folder))))
         while there := await self._there(next(paths)):
             is_same = (there.size_bytes, there.facts.mtime_ms * 1_000_000) == (content.size_bytes, content.mtime_ns)
             if is_same or there.is_folder or not content.keeps_both:
@@ -196,7 +196,7 @@ async def _drain(pieces: AsyncIterator[bytes]) -> None:
 
 def _content(query: Mapping[str, str]) -> Content:
     """Raises UsageError."""
-    name, folder = _base_name(query.get("name", "")), query.get("folder", "").strip("/")
+    name, folder = _base_name(query.get("name", "")), escape_typed(query.get("folder", "").strip("/"))
     size_bytes, mtime_ms = _number(query, "size", None), _number(query, "mtime_ms", 0)
     origin = f"upload of {folder}/{name} ({size_bytes} bytes, dated {mtime_ms}) to the page" if mtime_ms else ""
     copies = _number(query, "copies", 0)

@@ -64,6 +64,13 @@ def is_equivalent(one: str, other: str) -> bool:
     return unicodedata.normalize("NFC", one) == unicodedata.normalize("NFC", other)
 
 
+def wants_exact_names(user_agent: str) -> bool:
+    """Tell whether an HTTP client must not be given another spelling of a name.
+
+    rclone matches spellings itself, and before a move it deletes whatever a lookup of the new name finds."""
+    return user_agent.startswith("rclone/")
+
+
 def _encode(raw: bytes) -> str:
     text = raw.decode("utf-8", "surrogateescape")
     if "\0" in text:  # no disk could take it back, so it stays for the check of names to refuse

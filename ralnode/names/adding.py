@@ -10,7 +10,7 @@ from typing import Final
 from ralnode.api import NodeInfo, OccupiedError, RefusedError, numbered_paths
 from ralnode.api.policy import PolicyChange
 from ralnode.core.files import HIDDEN
-from ralnode.names import folders, spelling
+from ralnode.names import folders
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Content, Kind, entry_of, folders_above, joined
 from ralnode.names.writing import WriteBatch
@@ -77,7 +77,7 @@ class Outcome:
 
 def add(writing: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
     """Raises RefusedError when something else is there, UsageError for names that cannot be."""
-    table, path = writing.table, spelling.resolve_folder(writing.table, place.path)
+    table, path = writing.table, place.path
     writing.check_name(path)
     if place.keeps_both:
         path = next(each for each in numbered_paths(path) if _is_free_for(writing, each, files[0]))

@@ -14,7 +14,7 @@ from unicodedata import combining, normalize
 from ralnode.api.filenames import escape_typed, is_equivalent
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.names.policy import POLICIES, Policies
-from ralnode.names.rows import PATH_BYTES_MAX, entry_of, folders_above, joined, split
+from ralnode.names.rows import PATH_BYTES_MAX, entry_of, folders_above, joined
 from ralnode.names.table import Table, within
 
 _REORDERED_MARKS_MAX: Final = 3
@@ -51,12 +51,6 @@ def resolve(table: Table, path: str, *, with_trash: bool = False) -> str:
                 break
             names[depth] = found[0]
     return "/".join(names)
-
-
-def resolve_folder(table: Table, path: str) -> str:
-    """Resolve the folder of a path that is to be written. Its own name stays, so that it replaces no other spelling."""
-    folder, name = split(path)
-    return joined(resolve(table, folder), name) if folder else path
 
 
 def settings_evaded(table: Table, policies: Policies, path: str) -> Iterator[str]:

@@ -140,6 +140,20 @@ class WriteBatch:
             self.touched.roots |= resolve_one(self.table, path)
         return Id(self._writer, self._number)
 
+    def mark_folder(self, path: str, *, is_marked: bool) -> None:
+        """Set or clear the mark of a folder; see folders.py. Raises BadNameError, and OccupiedError for a file."""
+        self.check_name(path)
+        row = self.table.shown_at(path)
+        if folders.is_marked(row) == is_marked:
+            return
+        if row is not None and row.content.kind is not Kind.FOLDER:
+            raise OccupiedError(f"{path} is a file. Nothing was changed")
+        self.put(
+            path,
+            Content(Kind.FOLDER),
+            folders.folder_facts(self.clock, is_marked=True) if is_marked else folders.IMPLIED,
+        )
+
     def put_new(self, path: str, content: Content, facts: bytes = b"") -> None:
         """Where nothing is, and no folder above is a file: the caller knows that. Raises QuotaError."""
         self._admit(path, content)

@@ -175,7 +175,7 @@ class Api:
         return await self._node.finder.stored(keys)
 
     async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
-        node, options = self._node, self._options(content)
+        node, options = self._node, await self._options(content)
         node.check_clock()
         there = await node.tree.look(partial(ReadTransaction.stat, path=options.place.path))
         if there is not None and there.is_folder:
@@ -197,7 +197,7 @@ class Api:
         if not content.origin:
             return 0
         file = UploadFile(content.origin, content.size_bytes, content.mtime_ns)
-        (offset,) = await self._node.ingest.resume_offsets([file], self._options(content))
+        (offset,) = await self._node.ingest.resume_offsets([file], await self._options(content))
         return offset
 
     async def name(self, root: Root, path: str, *, replace: bool = False) -> bool:
@@ -245,7 +245,7 @@ class Api:
             "leaf_count": added.leaf_count,
         }
 
-    def _options(self, content: Content) -> AddOptions:
+    async def _options(self, content: Content) -> AddOptions:
         copies = content.copies
         if copies is not None and not 1 <= copies <= COPIES_MAX:
             raise UsageError(f"copies = {copies}: from 1 to {COPIES_MAX} copies can be kept. Nothing was stored")
@@ -253,7 +253,8 @@ class Api:
             raise UsageError(f"{content.name[:80]!r} cannot be the name of a file or folder. Nothing was stored")
         if content.size_bytes < 0 or not 0 <= content.offset <= content.size_bytes:
             raise UsageError("the sizes of this upload make no sense. Nothing was stored")
-        return AddOptions(content.name, to=content.folder, replaces=True, asked={"copies": copies} if copies else {})
+        options = AddOptions(content.name, to=content.folder, replaces=True, asked={"copies": copies} if copies else {})
+        return options.at(await self._node.tree.reader.resolve_new(options.place.path, replaces=False))
 
     # --- commands ---------------------------------------------------------------------------------------------------
 

@@ -27,9 +27,10 @@ from ralnode.api import (
     UsageError,
     joined_etag,
 )
+from ralnode.api.filenames import is_equivalent
 from ralnode.api.limits import MIB
 from ralnode.dag import cid
-from ralnode.names.rows import check_path, decode_facts, encode_facts, folders_above, joined
+from ralnode.names.rows import check_path, decode_facts, encode_facts, folders_above, is_within, joined
 
 
 class MemoryTree:
@@ -40,6 +41,8 @@ class MemoryTree:
         self._clock = clock
         self._there: dict[str, Item] = {}
         """Files, and folders that somebody made."""
+        self._implied: set[str] = set()
+        """Folders that something has left."""
         self._versions: dict[str, list[Item]] = {}
         """Of files, the newest first."""
         self._contents: dict[bytes, bytes] = {}
@@ -59,7 +62,26 @@ class MemoryTree:
     def _look(self, path: str) -> Item | None:
         if path in self._there:
             return self._there[path]
-        return Item(path, is_folder=True) if not path or next(self._below(path), None) else None
+        if not path or next(self._below(path), None):
+            return Item(path, is_folder=True)
+        is_kept = any(is_within(each, path) for each in self._implied)
+        return Item(path, is_folder=True, is_vacant=True) if is_kept else None
+
+    async def resolve(self, path: str) -> str:
+        names = path.split("/")
+        for depth, name in enumerate(() if path.isascii() else names):
+            found = [each for each in self._names_in("/".join(names[:depth])) if is_equivalent(each, name)]
+            names[depth] = found[0] if len(found) == 1 else name
+        return "/".join(names)
+
+    def _names_in(self, folder: str) -> set[str]:
+        start = joined(folder, "")
+        return {
+            path[len(start) :].partition("/")[0] for path in (*self._there, *self._implied) if path.startswith(start)
+        }
+
+    def _forget_implied(self, path: str) -> None:
+        self._implied = {each for each in self._implied if not is_within(each, path)}
 
     def _below(self, folder: str) -> Iterator[Item]:
         return (item for path, item in self._there.items() if not folder or path.startswith(folder + "/"))
@@ -73,9 +95,7 @@ class MemoryTree:
     async def list(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         if not (await self.stat(folder)).is_folder:
             raise OccupiedError(f"{folder} is a file, no folder")
-        cut = len(folder) + 1 if folder else 0
-        names = {item.path[cut:].partition("/")[0] for item in self._below(folder)}
-        items = [item for name in names if (item := self._look(joined(folder, name)))]
+        items = [item for name in self._names_in(folder) if (item := self._look(joined(folder, name)))]
         keys = {(item.name + "/" * item.is_folder).encode(): item for item in items}
         return [keys[key] for key in islice((key for key in sorted(keys) if key >= start.encode()), limit)]
 
@@ -124,7 +144,7 @@ class MemoryTree:
             raise OccupiedError(f"a file is where a folder above {path} would be. Nothing was changed")
         if not only_if.allows(there):
             raise ChangedError(f"something else is at {path} than expected. Nothing was changed")
-        if there is not None and there.is_folder != is_folder:
+        if there is not None and there.is_folder != is_folder and not there.is_vacant:
             raise OccupiedError(f"{path} is a {'folder' if there.is_folder else 'file'}. Nothing was changed")
 
     def _name(self, path: str, facts: Facts, content: bytes, size_bytes: int) -> Item:
@@ -135,19 +155,29 @@ class MemoryTree:
             raise UsageError(f"{error}. Nothing was changed") from None
         item = Item(path, False, size_bytes, facts, content, str(next(self._numbers)))
         self._there[path] = item
+        self._forget_implied(path)
         self._versions.setdefault(path, []).insert(0, item)
         return item
 
     async def set_facts(self, path: str, facts: Facts) -> Item:
         item = await self.stat(path)
         if item.is_folder:
-            self._there[path] = Item(path, is_folder=True, facts=decode_facts(encode_facts(Facts(facts.mtime_ms))))
+            self._there[path] = Item(
+                path, is_folder=True, facts=decode_facts(encode_facts(Facts(facts.mtime_ms))), is_marked=item.is_marked
+            )
             return self._there[path]
         return self._name(path, replace(facts, etag=facts.etag or item.facts.etag), item.cid, item.size_bytes)
 
     async def make_folder(self, path: str) -> Item:
         self._check(path, ANY, is_folder=True)
         return self._there.setdefault(path, Item(path, is_folder=True, facts=Facts(int(self._clock() * 1000))))
+
+    async def mark_folder(self, path: str, *, is_marked: bool = True) -> None:
+        if is_marked:
+            self._there[path] = replace(await self.make_folder(path), is_marked=True)
+        elif path in self._there and self._there[path].is_marked:
+            del self._there[path]
+            self._implied.add(path)
 
     async def delete(self, path: str, only_if: Condition = ANY, *, with_content: bool = True) -> None:
         item = await self.stat(path)
@@ -158,6 +188,8 @@ class MemoryTree:
             raise NotEmptyError(f"{path} is not empty. Nothing was changed")
         for each in (path, *below):
             self._there.pop(each, None)
+        self._forget_implied(path)
+        self._implied.update(folders_above(path))
 
     async def copy(
         self,
@@ -171,12 +203,12 @@ class MemoryTree:
     ) -> Item:
         there = self._look(new)
         if replaces and there is not None and (there.is_folder or source.is_folder) and new != source.path:
-            before = dict(self._there)
+            before = dict(self._there), set(self._implied)
             try:
                 await self.delete(new, only_if)
                 return await self.copy(source, new, facts, is_deep=is_deep)
             except Exception:
-                self._there = before
+                self._there, self._implied = before
                 raise
         if not source.is_folder:
             self._check(new, only_if, is_folder=False)
@@ -185,12 +217,15 @@ class MemoryTree:
         if new == source.path or new.startswith(source.path + "/"):
             raise RefusedError(f"{source.path} cannot be copied into itself. Nothing was changed")
         self._check(new, only_if, is_folder=True)
-        if self._look(new) is not None:
+        if there is not None and not there.is_vacant:
             raise OccupiedError(f"{new} is there already. Nothing was changed")
         below = list(self._below(source.path)) if is_deep else []
         for item in below:
             self._check(new + item.path[len(source.path) :], ANY, is_folder=item.is_folder)
-        self._there[new] = replace(source, path=new)
+        self._there[new] = replace(source, path=new, is_vacant=False)
+        self._implied |= {
+            new + each[len(source.path) :] for each in self._implied if is_deep and is_within(each, source.path)
+        }
         for item in below:
             path = new + item.path[len(source.path) :]
             if item.is_folder:

@@ -37,6 +37,7 @@ from ralnode.core.engine_options import EngineOptions
 from ralnode.core.events import Effect, Event
 from ralnode.dag import cid
 from ralnode.names.adding import NewFile, Place, add
+from ralnode.names.folders import is_implied
 from ralnode.names.rows import Content as Version
 from ralnode.names.rows import Kind
 from ralnode.names.writing import WriteBatch
@@ -406,7 +407,7 @@ class SimulatedNode:
 
     def tree(self) -> dict[str, Root]:
         """What people see, by path."""
-        return {path: row.content.root for path, row in self.names.names.looking.everything()}
+        return {path: row.content.root for path, row in self.names.names.looking.everything() if not is_implied(row)}
 
     def forget(self, node: SimulatedNode) -> None:
         self.tell(ev.NodeForgotten(node.id))

@@ -80,7 +80,7 @@ class TreeContract:
         await tree.make_folder("empty")
         paths = ["", "empty", "home", "home/notes", "home/notes/a", "home/other", "file", "other"]
         assert [path for path in paths if await tree.is_folder(path)] == paths[:4]
-        await tree.delete("home/notes/a")
+        await tree.delete("home")
         assert [path for path in paths if await tree.is_folder(path)] == paths[:2]
 
     async def test_a_file_without_a_date_has_that_of_its_writing(self, tree: Tree) -> None:
@@ -151,15 +151,31 @@ class TreeContract:
         with pytest.raises(OccupiedError):
             await tree.list("home/c")
 
-    async def test_folders_that_somebody_made_stay_and_others_vanish_with_their_last_file(self, tree: Tree) -> None:
+    async def test_folders_stay_without_their_last_file(self, tree: Tree) -> None:
         await tree.make_folder("home/made")
         await write(tree, "home/made/a", b"")
         await write(tree, "home/other/a", b"")
         assert (await tree.make_folder("home/made")).is_folder
         await tree.delete("home/made/a")
         await tree.delete("home/other/a")
-        assert await names(tree, "home") == ["made/"]
+        assert await names(tree, "home") == ["made/", "other/"]
+        assert [item.is_vacant for item in await tree.list("home")] == [False, True]
         assert await names(tree, "home/made") == []
+
+    async def test_a_folder_keeps_its_mark_until_that_is_removed(self, tree: Tree) -> None:
+        await tree.mark_folder("home/d")
+        assert (await tree.set_facts("home/d", Facts(1000))).is_marked
+        await tree.mark_folder("home/d", is_marked=False)
+        assert (await tree.stat("home/d")).is_vacant
+        await write(tree, "home/d", b"")
+        assert await names(tree, "home") == ["d"]
+
+    async def test_names_stay_as_written_and_other_spellings_resolve_to_them(self, tree: Tree) -> None:
+        await write(tree, "o\u0308/\xe9", b"1")
+        assert await tree.resolve("\xf6/e\u0301") == "o\u0308/\xe9"
+        await write(tree, "o\u0308/e\u0301", b"2")
+        assert await names(tree, "o\u0308") == ["e\u0301", "\xe9"]
+        assert await tree.resolve("\xf6/e\u0301") == "o\u0308/e\u0301"
 
     async def test_a_folder_with_content_goes_only_when_that_is_meant(self, tree: Tree) -> None:
         await write(tree, "home/a/b/c", b"")
@@ -234,7 +250,7 @@ class TreeContract:
         await write(tree, "home/a/b", b"hello", facts=Facts(1000))
         await tree.make_folder("home/a/empty")
         await tree.move("home/a", "other")
-        assert await names(tree, "") == ["other/"]
+        assert await names(tree, "") == ["home/", "other/"]
         assert await names(tree, "other") == ["b", "empty/"]
         moved = await tree.move("other/b", "other/c")
         assert moved.facts.mtime_ms == 1000

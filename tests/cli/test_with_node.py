@@ -168,6 +168,29 @@ def test_get_restores_names_and_link_targets_of_any_bytes(here: Cli) -> None:
     assert found == {name: ascii(name) for name in odd} | {"link": ascii(odd[0])}
 
 
+def test_commands_find_a_name_by_its_other_spelling(here: Cli) -> None:
+    stored, typed = "Ko\u0308ln", "K\xf6ln"
+    (here.home / stored).mkdir()
+    (here.home / stored / stored).write_text("dom")
+    (here.home / stored / "K\udcf6ln").write_text("latin")
+    (here.home / "note").write_text("note")
+    here.ok("add", stored)
+    file = f"{typed}/{typed}"
+    for words in (["show", file], ["rm", file], ["log", file], ["undelete", file], ["set", typed, "--keep", "40d"]):
+        here.ok(*words)
+    here.ok("export", typed, "-o", "koeln.car")
+    here.ok("import", "koeln.car", "--name", "by-cid")
+    assert here.ok("cat", file).out == here.ok("cat", f"by-cid/{typed}").out == "dom"
+    assert here.ok("cat", "by-cid/K\udcf6ln").out == "latin"
+    here.ok("rm", f"by-cid/{typed}")
+    here.ok("get", "by-cid")
+    assert [path.name for path in (here.home / "by-cid").iterdir()] == ["K\udcf6ln"]
+    assert here.ok("add", "note", "--to", typed, "--json").json["path"] == f"{stored}/note"
+    assert "is there already" in here("mv", f"{typed}/note", file).err
+    here.ok("mv", stored, typed)
+    assert {stored, typed} & set(names(here)) == {typed}
+
+
 def test_names_are_printed_as_they_are(here: Cli) -> None:
     odd = ["Film [german].mkv", "a:smile:b", "9.41\u202fAM", "x["]
     (here.home / "marked/x[").mkdir(parents=True)

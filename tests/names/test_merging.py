@@ -15,7 +15,18 @@ from hypothesis import strategies as st
 
 from ralnode.api import RalnodeError
 from ralnode.names import merging
-from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, HOUR_MS, KEEP_MS, NEVER, STALE_MS, Content, Kind, Row
+from ralnode.names.rows import (
+    AHEAD_MS_MAX,
+    DAY_MS,
+    HOUR_MS,
+    KEEP_MS,
+    NEVER,
+    STALE_MS,
+    Content,
+    Kind,
+    Row,
+    folders_above,
+)
 from ralnode.names.store import Names
 
 PATHS: Final = ("a", "a/b", "a/b/c", "plan.odt", "d/e.txt", ".rc")
@@ -240,6 +251,7 @@ def check_meeting(world: World) -> None:
         if not world.is_gone(made, wholly=False):
             assert (made.path, made.content) in live, f"{made} is lost"
     standing = {(made.path, made.content) for made in world.made if not world.is_gone(made, wholly=True)}
+    standing |= {(folder, b"") for made in world.made for folder in folders_above(made.path)}  # emptied ones stay
     assert live <= standing, f"{live - standing} came back"
 
 

@@ -14,6 +14,7 @@ from ralnode.api import Facts, NotFoundError, PeerError, RefusedError, UsageErro
 from ralnode.core import dagcbor
 from ralnode.names import retention, store
 from ralnode.names.adding import NewFile, Outcome, Place, add
+from ralnode.names.folders import is_implied
 from ralnode.names.merging import read_news
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, HOUR_MS, KEEP_MS, Content, Kind, decode_facts, encode_facts
 from ralnode.names.store import Names
@@ -58,7 +59,7 @@ class Machine:
         self.names.merge(other.names.news_for(self.names.seen()), self.now)
 
     def tree(self) -> dict[str, str]:
-        return {path: text_of(row.content.root) for path, row in self.names.looking.everything()}
+        return {path: text_of(row.content.root) for path, row in self.names.looking.everything() if not is_implied(row)}
 
     def kept(self, path: str) -> list[str]:
         """All versions, the newest first."""

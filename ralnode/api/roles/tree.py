@@ -47,6 +47,11 @@ class Item:
     """Of a file."""
     version: str = ""
     """Of a file: changes whenever the file does. Letters, digits, `-` and `_`."""
+    is_marked: bool = field(default=False, compare=False)
+    """Of a folder: see `Tree.mark_folder`."""
+    is_vacant: bool = field(default=False, compare=False)
+    """Of a folder: nobody made it or any folder in it, and its files have gone. Object stores do not show it, it counts
+    as empty, and `put` may give its name to a file."""
 
     @property
     def name(self) -> str:
@@ -78,7 +83,7 @@ class Condition:
 
     def allows(self, there: Item | None) -> bool:
         if self.is_absent:
-            return there is None
+            return there is None or there.is_vacant
         return not self.etags or (there is not None and ("*" in self.etags or there.facts.etag in self.etags))
 
 
@@ -127,6 +132,12 @@ class Tree(Protocol):
         """With a version, also one that was replaced or deleted and is still kept."""
         ...
 
+    async def resolve(self, path: str) -> str:
+        """Return a path as it is stored: a name without an exact match becomes its only equivalent spelling (NFC, NFD).
+
+        The other methods of this protocol compare bytes. Check a key's rights on the result."""
+        ...
+
     async def is_folder(self, path: str) -> bool:
         """False also where nothing is. Quicker than `stat` at the top of the pool."""
         ...
@@ -164,7 +175,11 @@ class Tree(Protocol):
         ...
 
     async def make_folder(self, path: str) -> Item:
-        """It stays when it is empty; other folders vanish with the last file in them. If there is one, it is kept as it is."""
+        """Make a folder, or keep the one that is there. Every folder stays until it is deleted."""
+        ...
+
+    async def mark_folder(self, path: str, *, is_marked: bool = True) -> None:
+        """Write or remove the key `folder/` of an object store. Writing makes the folder; removing leaves it there."""
         ...
 
     async def delete(self, path: str, only_if: Condition = ANY, *, with_content: bool = True) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from threading import Lock
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
@@ -15,7 +15,7 @@ from ralnode.dag.build import Built
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.walk import Dag
 from ralnode.names.adding import Place
-from ralnode.names.rows import Content
+from ralnode.names.rows import Content, split
 
 if TYPE_CHECKING:  # the command line imports this module, and must start quickly
     from ralnode.node.write.transaction import WriteTransaction
@@ -45,6 +45,11 @@ class AddOptions:
     mirrors: bool = False
     asked: PolicyChange = field(default_factory=dict)
     """Settings that the user has given with this write."""
+
+    def at(self, path: str) -> AddOptions:
+        """Return these options for another spelling of their path."""
+        to, name = split(path)
+        return self if path == self.place.path else replace(self, to=to, name=name)
 
     @property
     def place(self) -> Place:

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import Facts, Instant, Listed, NotFoundError, Reading, Root, Source, UnavailableError, UsageError
-from ralnode.api.filenames import unescape_name
+from ralnode.api.filenames import escape_typed, unescape_name
 from ralnode.api.limits import MIB
 from ralnode.core.engine import Engine
 from ralnode.dag import cid as cids
@@ -78,6 +78,11 @@ class Reader:
             self._keeper, lambda keys: self._finder.get(Wanted(None, keys)), path, with_trash=with_trash
         )
 
+    async def resolve_new(self, path: str, *, replaces: bool) -> str:
+        """Resolve a path that is to be written. Its last name stays as it is, unless the user has asked to replace."""
+        folder, slash, name = path.rpartition("/")
+        return await self.resolve(path) if replaces else await self.resolve(folder) + slash + escape_typed(name)
+
     async def _named(self, path: str) -> Reading | None:
         """What the table has under this name, or what is in a folder that came by its CID."""
         seen = await self._keeper.look(lambda looking: looking.stat(path))
@@ -115,7 +120,7 @@ class Reader:
 
     async def unknown(self, reference: str) -> NotFoundError:
         """Says what there is instead, as near as possible."""
-        path = reference.strip("/")
+        path = await self.resolve(reference.strip("/"))
         for missing in (*folders_above(path), path):
             if await self._keeper.look(partial(ReadTransaction.stat, path=missing)) is None:
                 break

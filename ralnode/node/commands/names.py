@@ -42,8 +42,9 @@ async def copies(node: Node, params: PathParams) -> answers.CopiesAnswer:
 
 async def cid_of(node: Node, params: PathParams) -> answers.CidAnswer:
     """Of a folder it is made now, the same that `ipfs add` gives."""
-    found = await node.tree.reader.open(params.path.strip("/"))
-    return answers.CidAnswer(params.path, cid.to_text(found.cid or await node.folders.cid_of(params.path.strip("/"))))
+    path = await node.tree.reader.resolve(params.path.strip("/"))
+    found = await node.tree.reader.open(path)
+    return answers.CidAnswer(params.path, cid.to_text(found.cid or await node.folders.cid_of(path)))
 
 
 async def list_folder(node: Node, params: ListParams) -> FolderAnswer:

@@ -36,6 +36,7 @@ async def preview(node: Node, params: PreviewParams) -> ChangePreview:
 
 
 async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
+    path = await node.tree.reader.resolve(path, with_trash=now)
     is_in_dag = await node.tree.opening.is_within(path)
     if is_in_dag and now:
         return ChangePreview(path, (f"Deletes {path} from all machines, at once.",), ("This cannot be undone.",))

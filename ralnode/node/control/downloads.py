@@ -101,7 +101,9 @@ class Downloads:
         """As `read` would a file: the bytes of a CARv1 with the root that the ENTRY names, or with that of everything."""
         asked = parse_query(ExportQuery, query, "export")
         found = await self._node.api.open(asked.ref)
-        roots = [found.cid or await self._node.folders.cid_of(asked.ref.strip("/"))]
+        roots = [
+            found.cid or await self._node.folders.cid_of(await self._node.tree.reader.resolve(asked.ref.strip("/")))
+        ]
         await answer.begin(MEDIA_TYPE)
         async with TreeWriter(answer) as writer:
             await writer.frame(Entry("", "file", cid=cid.to_text(roots[0]) if len(roots) == 1 else "").encode())

@@ -98,15 +98,16 @@ class Uploads:
         self._node = node
         self._take = take
 
-    def _options(self, asked: AddQuery) -> AddOptions:
-        return asked.options(machine_mark(self._node.engine.me))
+    async def _options(self, asked: AddQuery) -> AddOptions:
+        options = asked.options(machine_mark(self._node.engine.me))
+        return options.at(await self._node.tree.reader.resolve_new(options.place.path, replaces=asked.replace))
 
     async def add(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Frames in (see frames.py)."""
         asked = parse_query(AddQuery, query, "add")
-        options = self._options(asked)
+        options = await self._options(asked)
         announced = uploaded_totals(asked.content_bytes, asked.entry_count, options.profile, asked.here_bytes)
-        name, stream = asked.name or "upload", UploadStream(body, self._take)
+        name, stream = options.name or "upload", UploadStream(body, self._take)
 
         entries = self._not_ours(stream.entries()) if asked.link else stream.entries()
 
@@ -127,7 +128,7 @@ class Uploads:
     async def import_car(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """The bytes of a CARv1 or CARv2 in; `content_bytes` is the size of the file."""
         asked = parse_query(AddQuery, query, "import")
-        options = self._options(asked)
+        options = await self._options(asked)
 
         def work(report: Report) -> Awaitable[list[Added]]:
             return CarImport(self._node.writes, options, asked.content_bytes, report).run(body)
@@ -137,7 +138,7 @@ class Uploads:
     async def add_from(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """Pulls `cid` from `places`. What has come when it fails stays, and the same request goes on from there."""
         asked = parse_query(AddQuery, query, "add-from")
-        options = self._options(asked)
+        options = await self._options(asked)
         try:
             root = cid.parse(cid.from_address(asked.cid))
         except ValueError as error:
@@ -152,7 +153,7 @@ class Uploads:
         """`{"files": [[origin, size, mtime_ns], …]}` in, `{"offsets": […]}` out: what of each file is here already."""
         asked = parse_query(AddQuery, query, "add-offsets")
         files = _files(await _whole(body))
-        offsets = await self._node.ingest.resume_offsets(files, self._options(asked))
+        offsets = await self._node.ingest.resume_offsets(files, await self._options(asked))
         await answer.begin(JSON)
         await answer.end(json.dumps({"offsets": offsets}).encode())
 

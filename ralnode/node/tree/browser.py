@@ -45,6 +45,7 @@ class Browser:
         self._status = status
 
     async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
+        path = await self._tree.reader.resolve(path)
         seen = await self._tree.look(partial(ReadTransaction.stat, path=path))
         if seen is None or (seen.row is not None and seen.row.content.kind is Kind.DAG):
             return replace(await self._list_dag(path, start, limit), is_fixed=seen is None)
@@ -70,6 +71,7 @@ class Browser:
         return FolderAnswer(path, is_folder=True, entries=tuple(lines), next=following)
 
     async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
+        folder = await self._tree.reader.resolve(folder)
         found = await self._tree.look(partial(ReadTransaction.find, folder=folder, words=words, limit=limit))
         lines = (replace(_line(seen), path=seen.path[len(folder) :].lstrip("/")) for seen in found)
         return FolderAnswer(folder, is_folder=True, entries=tuple(lines))

@@ -32,6 +32,8 @@ class History:
         self._now = now
 
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
+        path = await self._tree.reader.resolve(path, with_trash=True)
+
         def read(looking: ReadTransaction) -> tuple[VersionLine, ...]:
             policies = Policies(looking.table)
             return tuple(_version(each, policies) for each in looking.history(path, limit))
@@ -41,6 +43,8 @@ class History:
         return LogAnswer(path, versions)
 
     async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
+        folder = await self._tree.reader.resolve(folder, with_trash=True)
+
         def read(looking: ReadTransaction) -> TrashAnswer:
             policies, lines, size_bytes = Policies(looking.table), [], looking.trash_bytes()
             for each in looking.deleted(folder, limit):
@@ -54,6 +58,7 @@ class History:
         return await self._tree.look(read)
 
     async def remove(self, path: str, *, for_good: bool = False) -> RemovedAnswer:
+        path = await self._tree.reader.resolve(path, with_trash=for_good)
         _check_given(path)
         if for_good:
             await self._tree.opening.above(path, must_exist=True)
@@ -67,10 +72,12 @@ class History:
         return RemovedAnswer(path, len(paths), sum(sizes.values()), for_good, kept)
 
     async def restore(self, path: str) -> BroughtBackAnswer:
+        path = await self._tree.reader.resolve(path, with_trash=True)
         _check_given(path)
         rows: Sequence[Row] = await self._tree.look(partial(ReadTransaction.deleted_last, path=path))
         if not rows and "@" in path and await self._tree.look(partial(ReadTransaction.stat, path=path)) is None:
             path, _, when = path.rpartition("@")
+            path = await self._tree.reader.resolve(path, with_trash=True)
             rows = await self._tree.look(
                 partial(ReadTransaction.at, path=path, time_ms=parse_time(when, self._now().unix_ms))
             )
@@ -88,6 +95,8 @@ class History:
         return BroughtBackAnswer(path, len(files), sum(row.content.size_bytes for row in files))
 
     async def empty_trash(self, path: str) -> RemovedAnswer:
+        path = await self._tree.reader.resolve(path, with_trash=True)
+
         def work(writing: WriteBatch) -> RemovedAnswer:
             looking = ReadTransaction(writing.table)
             before_bytes = looking.trash_bytes()

@@ -16,6 +16,7 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.core.files import HIDDEN
+from ralnode.names.folders import is_marked, is_vacant
 from ralnode.names.looking import DirEntry, ReadTransaction
 from ralnode.names.rows import Id, Kind, Row, clamp_time, decode_facts, encode_facts
 from ralnode.names.writing import WriteBatch
@@ -49,24 +50,26 @@ def check_condition(there: Item | None, path: str, only_if: Condition) -> None:
 
 def item_at(looking: ReadTransaction, path: str) -> Item | None:
     seen = None if path.startswith(HIDDEN) else looking.stat(path)
-    return _shown(seen) if seen is not None else None
+    return _shown(looking, seen) if seen is not None else None
 
 
 def list_items(looking: ReadTransaction, folder: str, start: str, limit: int) -> Sequence[Item]:
     found: list[Item] = []
     while len(found) < limit:
         page = looking.page(folder, start, limit)
-        found += [item for seen in page if (item := _shown(seen)) is not None]
+        found += [item for seen in page if (item := _shown(looking, seen)) is not None]
         if len(page) < limit:
             break
         start = page[-1].name + ("0" if page[-1].is_folder else "\x01")  # "0" comes after "/"
     return found[:limit]
 
 
-def _shown(seen: DirEntry) -> Item | None:
+def _shown(looking: ReadTransaction, seen: DirEntry) -> Item | None:
     """None: a link."""
     if seen.row is not None and seen.row.content.kind is Kind.LINK:
         return None
+    if is_vacant(looking.table, seen.path, seen.row):
+        return Item(seen.path, is_folder=True, is_vacant=True)
     return item_of(seen.path, seen.row)
 
 
@@ -75,7 +78,7 @@ def item_of(path: str, row: Row | None) -> Item:
         return Item(path, is_folder=True)
     facts = decode_facts(row.facts)
     if row.content.kind is not Kind.FILE:
-        return Item(path, is_folder=True, facts=Facts(facts.mtime_ms))
+        return Item(path, is_folder=True, facts=Facts(facts.mtime_ms), is_marked=is_marked(row))
     if not (facts.mtime_ms and facts.etag):
         facts = replace(
             facts, mtime_ms=facts.mtime_ms or row.born, etag=facts.etag or f"{row.content.root[-16:].hex()}-0"

@@ -32,6 +32,7 @@ from ralnode.api.tree_answers import (
 )
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
+from ralnode.names import folders
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Content, Kind, decode_facts, encode_facts, joined, split
 from ralnode.names.writing import WriteBatch
@@ -113,6 +114,10 @@ class Items:
             known[path] = found
         return found
 
+    async def resolve(self, path: str) -> str:
+        """Return the stored spelling of a path."""
+        return path if path.isascii() else await self._tree.reader.resolve(path)
+
     async def is_folder(self, path: str) -> bool:
         if (entry := self._engine.files.entries.get(path)) is not None:
             return entry.is_folder
@@ -166,7 +171,12 @@ class Items:
             if before.is_folder != item.is_folder:
                 raise ChangedError(f"{path} has been replaced meanwhile. Nothing was changed")
             etag = facts.etag or before.facts.etag
-            changed = data if item.is_folder else encode_facts(replace(decode_facts(data), etag=etag))
+            given = replace(decode_facts(data), etag=etag)
+            changed = (
+                folders.folder_facts(given.mtime_ms, is_marked=before.is_marked)
+                if item.is_folder
+                else encode_facts(given)
+            )
             writing.put(path, row.content if row is not None else _FOLDER, changed)
             return require_item(writing, path)
 
@@ -183,11 +193,16 @@ class Items:
                 writing.put(path, _FOLDER, data)
             elif not there.is_folder:
                 raise OccupiedError(f"{path} is a file. Nothing was changed")
-            elif writing.table.shown_at(path) is None:
+            elif folders.is_implied(writing.table.shown_at(path)):
                 writing.put(path, _FOLDER, data)
             return require_item(writing, path)
 
         return await self._tree.change(work)
+
+    async def mark_folder(self, path: str, *, is_marked: bool = True) -> None:
+        """Write or remove the key `folder/`."""
+        await self._tree.prepare(joined(path, "-"))
+        await self._tree.change(partial(WriteBatch.mark_folder, path=path, is_marked=is_marked))
 
     async def delete(self, path: str, only_if: Condition = ANY, *, with_content: bool = True) -> None:
         await self.stat(path)
@@ -196,7 +211,7 @@ class Items:
             check_condition(require_item(writing, path), path, only_if)
             row = writing.table.shown_at(path)
             if not with_content and (
-                writing.table.has_below(path) or (row is not None and row.content.kind is Kind.DAG)
+                folders.has_content(writing.table, path) or (row is not None and row.content.kind is Kind.DAG)
             ):
                 raise NotEmptyError(f"{path} is not empty. Nothing was changed")
             writing.delete(path)
@@ -254,11 +269,14 @@ class Items:
             return await self._tree.change(work)
 
     async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:
+        old = await self._tree.reader.resolve(old)
         if not old:
             raise UsageError("the pool itself cannot be moved; say which file or folder. Nothing was changed")
         await self._tree.opening.above(old, must_exist=True)
+        is_respelled = new != old and await self._tree.reader.resolve(new) == old
+        new = await self._tree.reader.resolve_new(new, replaces=not is_respelled)
         if into_folder and await self.is_folder(new):
-            new = joined(new, split(old)[1])
+            new = await self.resolve(joined(new, split(old)[1]))
         await self._tree.prepare(new)
 
         def work(writing: WriteBatch) -> MovedAnswer:
@@ -301,7 +319,7 @@ def _make_free(writing: WriteBatch, path: str, only_if: Condition, *, is_folder:
     there = item_at(ReadTransaction(writing.table), path)
     check_condition(there, path, only_if)
     if there is not None and (there.is_folder or is_folder):
-        if not replaces:
+        if not (replaces or there.is_vacant):
             raise OccupiedError(f"{path} is there already. Nothing was changed")
         writing.delete(path)
 

@@ -50,7 +50,7 @@ class ProgramKeys:
                 f"{name[:80]!r} cannot be the name of a token for programs: it needs 1 to 64 letters, digits, dots, hyphens or underscores, "
                 "a letter or digit first. Nothing was changed"
             )
-        folder = folder.strip("/")
+        folder = await self._tree.reader.resolve(folder.strip("/"))
         try:
             check_path(folder or name)
         except ValueError as error:

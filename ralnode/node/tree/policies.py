@@ -52,6 +52,8 @@ class PathPolicies:
         return await self._tree.look(lambda looking: Policies(looking.table).for_write(path, self._default_copies))
 
     async def describe(self, path: str) -> PolicyAnswer:
+        path = await self._tree.reader.resolve(path)
+
         def read(looking: ReadTransaction) -> PolicyAnswer:
             table, policies = looking.table, Policies(looking.table)
             own = _settings_path(looking, path)
@@ -84,6 +86,7 @@ class PathPolicies:
                 yield f"{use.folder} is over its quota. Its files stay, but new ones are refused until they fit. {advice}".strip()
 
     async def preview(self, path: str, change: PolicyChange) -> PolicyPreview:
+        path = await self._tree.reader.resolve(path)
         _check(path, change)
         if "keep_seconds" not in change:
             return PolicyPreview()
@@ -91,6 +94,7 @@ class PathPolicies:
         return await self._tree.look(partial(_expiring, path=path, keep_seconds=change["keep_seconds"], now_ms=now_ms))
 
     async def set(self, path: str, change: PolicyChange, *, makes_folder: bool = False) -> PolicyAnswer:
+        path = await self._tree.reader.resolve(path)
         _check(path, change)
         has_key = any(is_within(key.folder, path) for key in self._engine.files.keys.values())
         is_there = await self._tree.look(partial(ReadTransaction.stat, path=path))

@@ -54,7 +54,7 @@ class Tree:
 
     async def stat(self, path: str) -> DirEntry:
         """The error says what there is instead."""
-        seen = await self.look(partial(ReadTransaction.stat, path=path.strip("/")))
+        seen = await self.look(partial(ReadTransaction.stat, path=await self.reader.resolve(path.strip("/"))))
         if seen is None or not seen.path:
             raise await self.reader.unknown(path)
         return seen

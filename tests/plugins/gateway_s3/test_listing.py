@@ -29,17 +29,24 @@ def expected(paths: Sequence[str], prefix: str, *, is_flat: bool) -> list[str]:
 @settings(deadline=None)
 @given(
     paths=PATHS,
+    markers=PATHS,
+    deleted=PATHS,
     prefix=st.sampled_from(["", "a", "a/", "a/-", "0a/", "é"]),
     is_flat=st.booleans(),
     limit=st.integers(1, 4),
 )
 async def test_pages_together_are_the_list_by_its_definition(
-    paths: list[str], prefix: str, is_flat: bool, limit: int
+    paths: list[str], markers: list[str], deleted: list[str], prefix: str, is_flat: bool, limit: int
 ) -> None:
     """A file that would be a folder too is left out: there is no such thing here."""
-    files = [path for path in paths if not any(other.startswith(path + "/") for other in paths)]
+    markers = [f"{path}/" for path in markers]
+    files = [path for path in paths if not any(other.startswith(path + "/") for other in paths + markers)]
     tree = MemoryTree()
     await tree.make_folder("b")
+    for path in deleted:
+        await tree.delete((await tree.put(f"b/{path}/x", [await tree.stage(_nothing())])).path)
+    for path in markers:
+        await tree.mark_folder(f"b/{path[:-1]}")
     for path in files:
         await tree.put(f"b/{path}", [await tree.stage(_nothing())])
     found: list[str] = []
@@ -49,7 +56,7 @@ async def test_pages_together_are_the_list_by_its_definition(
         assert len(page.items) == limit or not page.is_truncated
         if not page.is_truncated:
             break
-    assert found == expected(files, prefix, is_flat=is_flat)
+    assert found == expected(files + markers, prefix, is_flat=is_flat)
 
 
 async def test_a_key_can_have_as_many_folders_as_a_path() -> None:

@@ -44,3 +44,25 @@ async def test_small_parts_wait_on_the_disk_and_not_in_memory(connect, node, tmp
         await s3.upload_part(**upload, PartNumber=1, Body=b"x")
         await s3.upload_part_copy(**upload, PartNumber=2, CopySource="b/old", CopySourceRange="bytes=0-1")
         assert attic.storage.usage().block_count == 3
+
+
+async def test_deleting_the_listed_keys_empties_a_bucket_whose_folders_stay(connect, node, tmp_path) -> None:
+    async with Home(tmp_path / "home").node("attic", "60 MB") as attic:
+        node.tree, s3 = attic.api.tree, connect()
+        await node.tree.make_folder("b/made/inner")
+        written = ["d/", "d/a", "made/inner/a", "o\u0308/a", "x/y/z", "\xf6/a"]
+        for key in written:
+            await s3.put_object(Bucket="b", Key=key)
+        assert [each["Key"] for each in (await s3.list_objects_v2(Bucket="b"))["Contents"]] == written
+        for key in written:
+            await s3.delete_object(Bucket="b", Key=key)
+        assert await node.tree.is_folder("b/x/y")
+        assert (await s3.list_objects_v2(Bucket="b", Delimiter="/"))["CommonPrefixes"] == [{"Prefix": "made/"}]
+        await s3.put_object(Bucket="b", Key="x", IfNoneMatch="*")
+        await s3.copy_object(Bucket="b", Key="d", CopySource="b/x")
+        await s3.put_object(Bucket="b", Key="e\u0301", Body=b"12")
+        await s3.delete_object(Bucket="b", Key="\xe9")
+        assert (await s3.head_object(Bucket="b", Key="\xe9"))["ContentLength"] == 2
+        await s3.delete_objects(Bucket="b", Delete={"Objects": [{"Key": key} for key in ("x", "d", "e\u0301")]})
+        await s3.delete_bucket(Bucket="b")
+        assert not await node.tree.list("")

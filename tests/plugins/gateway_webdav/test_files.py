@@ -177,7 +177,8 @@ async def test_the_next_request_is_understood_after_a_refusal(drive: Drive) -> N
 
 
 @pytest.mark.parametrize(
-    "path", ["/%00", "/a//b", "/a/../b", "/a/./b", f"/{'x' * 256}", "/%ff", "/a/" + "y" * 200 + "/" + "z" * 255 * 4]
+    "path",
+    ["/%00", "/a//b", "/a/../b", "/a/./b", f"/{'x' * 256}", "/" + "%ff" * 100, "/a/" + "y" * 200 + "/" + "z" * 255 * 4],
 )
 async def test_bad_names_are_refused(drive: Drive, path: str) -> None:
     await drive.ask("MKCOL", "/a")
@@ -191,7 +192,7 @@ async def test_bad_names_are_refused(drive: Drive, path: str) -> None:
 async def test_names_that_macos_has_taken_apart_are_found(drive: Drive) -> None:
     await drive.ask("MKCOL", "/caf%C3%A9")
     assert (await drive.ask("PUT", "/cafe%CC%81/e%CC%81.txt", b"x")).status == 201
-    assert (await drive.ask("PROPFIND", "/cafe%CC%81", depth="1")).hrefs == ["/caf%C3%A9/", "/caf%C3%A9/%C3%A9.txt"]
+    assert (await drive.ask("PROPFIND", "/cafe%CC%81", depth="1")).hrefs == ["/caf%C3%A9/", "/caf%C3%A9/e%CC%81.txt"]
     await drive.node.tree.make_folder("e\u0301")
     assert (await drive.ask("PROPFIND", "/e%CC%81", depth="0")).hrefs == ["/e%CC%81/"]
 
