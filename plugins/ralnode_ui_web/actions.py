@@ -16,12 +16,7 @@ from starlette.routing import Route
 
 from ralnode.api import READERS_SENTENCES, READERS_SHORT, NodeApi, NodeStatus, NotFoundError, PoolTree, UsageError
 from ralnode.api.policy import PolicyChange
-from ralnode.api.policy_text import (
-    SETTINGS,
-    format_change,
-    format_loss,
-    parse_setting,
-)
+from ralnode.api.policy_text import SETTINGS, format_change, format_loss, parse_setting
 from ralnode.api.quantities import format_size, parse_size
 from ralnode_ui_web import compat, hashing
 from ralnode_ui_web.guard import Form

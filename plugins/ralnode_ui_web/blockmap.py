@@ -6,9 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from ralnode.api.tree_answers import (
-    HolderLine,
-)
+from ralnode.api.tree_answers import HolderLine
 from ralnode_ui_web.words import percent
 
 _FULL: Final = 9

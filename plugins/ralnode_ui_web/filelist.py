@@ -8,10 +8,7 @@ from typing import Any, Final
 from urllib.parse import urlencode
 
 from ralnode.api import ClusterStatus, EntryStatus, Health
-from ralnode.api.tree_answers import (
-    DeletedLine,
-    ListingLine,
-)
+from ralnode.api.tree_answers import DeletedLine, ListingLine
 from ralnode_ui_web.bounds import QUERY_CHARS_MAX
 from ralnode_ui_web.media import type_of
 from ralnode_ui_web.words import address, counted, natural

@@ -11,10 +11,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from ralnode.api import NodeApi, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
-from ralnode.api.policy_text import (
-    setting_lines,
-    undo_sentence,
-)
+from ralnode.api.policy_text import setting_lines, undo_sentence
 from ralnode_ui_web import blockmap
 from ralnode_ui_web.bounds import FOLDER_SORTED_MAX, FOUND_MAX, INDEX_DIGITS_MAX, TEXT_BYTES_MAX
 from ralnode_ui_web.filelist import ORDER_NAMES, Query, is_listed, page_of, row_of, state

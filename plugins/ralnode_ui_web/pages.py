@@ -9,11 +9,7 @@ from typing import Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, Liveness, NodeStatus, PlanChange
-from ralnode.api.policy_text import (
-    format_change,
-    format_keep,
-    format_quota_use,
-)
+from ralnode.api.policy_text import format_change, format_keep, format_quota_use
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.copies import Copies, copies
 from ralnode_ui_web.filelist import State, short

@@ -84,7 +84,7 @@ class Api:
 
     @property
     def tree(self) -> PoolTree:
-        return self._node.items
+        return self._node.tree
 
     # --- what there is ----------------------------------------------------------------------------------------------
 
@@ -123,7 +123,7 @@ class Api:
         return [*files, *await self._node.folders.roots()]
 
     async def contents(self, folder: str) -> Mapping[str, Root]:
-        return {row.path: row.content.root for row in await self._node.tree.below(folder)}
+        return {row.path: row.content.root for row in await self._node.namespace.below(folder)}
 
     def nodes(self) -> Sequence[NodeInfo]:
         engine = self._node.engine
@@ -145,7 +145,7 @@ class Api:
     # --- content ----------------------------------------------------------------------------------------------------
 
     async def open(self, reference: str) -> Reading:
-        return await self._node.tree.reader.open(reference)
+        return await self._node.namespace.reader.open(reference)
 
     async def block(self, key: BlockKey, *, local_only: bool = False) -> bytes | None:
         """From the store, else from the live peers in turn: a block by itself does not tell its source."""
@@ -177,7 +177,7 @@ class Api:
     async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
         node, options = self._node, await self._options(content)
         node.check_clock()
-        there = await node.tree.look(partial(ReadTransaction.stat, path=options.place.path))
+        there = await node.namespace.look(partial(ReadTransaction.stat, path=options.place.path))
         if there is not None and there.is_folder:
             raise RefusedError(f"{options.place.path} is a folder here; choose another name. Nothing was stored")
         entry = UploadEntry(
@@ -212,9 +212,9 @@ class Api:
             return found.content.root
 
         async with self._node.writes.syncing(path):
-            found = await self._node.tree.change(work)
+            found = await self._node.namespace.change(work)
         if found is not None:
-            await self._node.tree.copies.confirm([found])
+            await self._node.namespace.copies.confirm([found])
         return found is not None
 
     async def pull(
@@ -254,7 +254,7 @@ class Api:
         if content.size_bytes < 0 or not 0 <= content.offset <= content.size_bytes:
             raise UsageError("the sizes of this upload make no sense. Nothing was stored")
         options = AddOptions(content.name, to=content.folder, replaces=True, asked={"copies": copies} if copies else {})
-        return options.at(await self._node.tree.reader.resolve_new(options.place.path, replaces=False))
+        return options.at(await self._node.namespace.reader.resolve_new(options.place.path, replaces=False))
 
     # --- commands ---------------------------------------------------------------------------------------------------
 

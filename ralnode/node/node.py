@@ -119,13 +119,13 @@ from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import Offer, PluginSet
 from ralnode.node.settings.roles import MISSING_ROLE_EFFECT
 from ralnode.node.settings.settings import engine_options, info_of, settings_of
+from ralnode.node.tree.access import NamespaceAccess
 from ralnode.node.tree.browser import Browser
 from ralnode.node.tree.contents import ContentWriter
-from ralnode.node.tree.items import Items
 from ralnode.node.tree.keys import ProgramKeys
+from ralnode.node.tree.node_tree import NodeTree
 from ralnode.node.tree.policies import PathPolicies
 from ralnode.node.tree.trash import Trash
-from ralnode.node.tree.tree import Tree
 from ralnode.node.upgrade.format1 import Format1Upgrade
 from ralnode.node.upgrade.readd import make_way
 from ralnode.node.write.destination import Destinations
@@ -173,9 +173,8 @@ class Node:
     trash: Trash
     policies: PathPolicies
     folders: Folders
-    tree: Tree
-    items: Items
-    """The tree as gateways for people's programs use it."""
+    namespace: NamespaceAccess
+    tree: NodeTree
     staging: Staging
     program_keys: ProgramKeys
     ingest: Ingest
@@ -478,22 +477,22 @@ class Node:
     def _make_jobs(self) -> None:
         self.folders = Folders(self.storage, self.keeper)
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
-        self.tree = Tree(self.keeper, self.engine, self.finder, clock, self.check_clock)
-        self.program_keys = ProgramKeys(self.identity, self.engine, self.tree)
-        self.trash = Trash(self.keeper, self.engine, clock, self.tree.copies.of)
-        self.policies = PathPolicies(self.tree, self.engine, clock, self.config.node.copies, self.require_feature)
+        self.namespace = NamespaceAccess(self.keeper, self.engine, self.finder, clock, self.check_clock)
+        self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
+        self.trash = Trash(self.keeper, self.engine, clock, self.namespace.copies.of)
+        self.policies = PathPolicies(self.namespace, self.engine, clock, self.config.node.copies, self.require_feature)
         self.writes = WritePath(
             storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
             guard=self.gc_guard, trash=self.trash,
             destinations=Destinations(self.keeper, self.config.node.copies, self._check_write),
         )  # fmt: skip
-        before = partial(UnchangedFiles, self.keeper, self.tree.copies.whole)
+        before = partial(UnchangedFiles, self.keeper, self.namespace.copies.whole)
         self.ingest = Ingest(self.writes, before)
         self.puller = Puller(self.writes, [each.service for each in self.gateways])
-        self.staging = Staging(self.writes, lambda root, size_bytes: self.tree.reader.content(root, 0, size_bytes))
-        contents = ContentWriter(self.tree, self.staging, self.writes, self.trash, self.engine, clock)
-        browser = Browser(self.tree, self.policies, self.engine, self.finder, self.status)
-        self.items = Items(self.tree, contents, browser, self.policies, self.engine, clock)
+        self.staging = Staging(self.writes, lambda root, size_bytes: self.namespace.reader.content(root, 0, size_bytes))
+        contents = ContentWriter(self.namespace, self.staging, self.writes, self.trash, self.engine, clock)
+        browser = Browser(self.namespace, self.policies, self.engine, self.finder, self.status)
+        self.tree = NodeTree(self.namespace, contents, browser, self.policies, self.engine, clock)
         self.verify_job = VerifyJob(lambda: self.storage)
         self.rotation = Rotation(self.identity, self.data, self.engine, self.request_reopening)
 
@@ -600,8 +599,8 @@ class Node:
 
         async def prepare(added: Added) -> None:
             self.check_clock()
-            await self.tree.prepare(added.place.path)
-            await make_way(self.tree, added, self.say)
+            await self.namespace.prepare(added.place.path)
+            await make_way(self.namespace, added, self.say)
 
         return await publish(self.writes, adds, prepare)
 

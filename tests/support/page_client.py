@@ -27,14 +27,7 @@ from ralnode.api import (
     StorageFullError,
 )
 from ralnode.api.policy import Policy
-from ralnode.api.tree_answers import (
-    BroughtBackAnswer,
-    LogAnswer,
-    MovedAnswer,
-    PolicyAnswer,
-    RemovedAnswer,
-    TrashAnswer,
-)
+from ralnode.api.tree_answers import BroughtBackAnswer, LogAnswer, MovedAnswer, PolicyAnswer, RemovedAnswer, TrashAnswer
 from ralnode.dag import cid
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode_ui_web.options import WebOptions

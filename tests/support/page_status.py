@@ -26,10 +26,7 @@ from ralnode.api import (
     Settings,
     UnavailableError,
 )
-from ralnode.api.tree_answers import (
-    FolderAnswer,
-    ListingLine,
-)
+from ralnode.api.tree_answers import FolderAnswer, ListingLine
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.memory_tree import MemoryTree
 from ralnode_ui_web.options import WebOptions

@@ -9,14 +9,9 @@ from rich.text import Text
 
 from ralnode.api import RefusedError, UsageError
 from ralnode.api.policy import KEEP_SECONDS
-from ralnode.api.policy_text import (
-    undo_sentence,
-)
+from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_size
-from ralnode.api.tree_answers import (
-    RemovedAnswer,
-    TrashAnswer,
-)
+from ralnode.api.tree_answers import RemovedAnswer, TrashAnswer
 from ralnode.cli.asking import confirm
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show

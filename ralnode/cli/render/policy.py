@@ -4,14 +4,8 @@ from __future__ import annotations
 
 from rich.console import Group, RenderableType
 
-from ralnode.api.policy_text import (
-    format_change,
-    format_quota_use,
-    setting_lines,
-)
-from ralnode.api.tree_answers import (
-    PolicyAnswer,
-)
+from ralnode.api.policy_text import format_change, format_quota_use, setting_lines
+from ralnode.api.tree_answers import PolicyAnswer
 from ralnode.cli.output import plain
 
 

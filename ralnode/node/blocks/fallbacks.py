@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from functools import partial
 
-from ralnode.api import Root
+from ralnode.api import Root, UnavailableError
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Row
 from ralnode.node.blocks.copies import Copies
@@ -19,6 +21,16 @@ class Fallbacks:
     def __init__(self, db: NamespaceDb, copies: Copies) -> None:
         self._db = db
         self._copies = copies
+
+    @asynccontextmanager
+    async def advising(self, path: str, root: Root) -> AsyncIterator[None]:
+        """Add the advice to an UnavailableError from reading this version."""
+        try:
+            yield
+        except UnavailableError as error:
+            if path and (advice := await self.advice(path, root)):
+                raise UnavailableError(f"{error}. {advice}") from error
+            raise
 
     async def advice(self, path: str, root: Root) -> str:
         """Name the latest earlier version that machines online have in full; empty if there is none."""

@@ -157,12 +157,8 @@ class Reader:
                 yield content
 
     async def _get(self, path: str, root: Root, source: Source | None, keys: Sequence[bytes]) -> list[bytes]:
-        try:
+        async with self.fallbacks.advising(path, root):
             return await self._finder.get(Wanted(source, keys))
-        except UnavailableError as error:
-            if path and (advice := await self.fallbacks.advice(path, root)):
-                raise UnavailableError(f"{error}. {advice}") from error
-            raise
 
     async def dag(self, root: Root, rest: str, reference: str, *, file: str = "") -> DagReading:
         """Open the path `rest` in a DAG. `file` is the path of the file that has this root, if any."""

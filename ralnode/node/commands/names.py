@@ -34,7 +34,7 @@ async def entries(node: Node, _params: Nothing) -> answers.EntriesAnswer:
 
 async def copies(node: Node, params: PathParams) -> answers.CopiesAnswer:
     """Ask all machines whether each file at a path has the copies that its own policy wants."""
-    path = (await node.tree.stat(params.path)).path
+    path = (await node.namespace.stat(params.path)).path
     wanted = await node.writes.destinations.wanted_copies(path)
     least, is_complete = await node.writes.copies.count(wanted, node.engine.seen())
     return answers.CopiesAnswer(path, least, max(wanted.values(), default=0), is_complete)
@@ -42,51 +42,51 @@ async def copies(node: Node, params: PathParams) -> answers.CopiesAnswer:
 
 async def cid_of(node: Node, params: PathParams) -> answers.CidAnswer:
     """Of a folder it is made now, the same that `ipfs add` gives."""
-    path = await node.tree.reader.resolve(params.path.strip("/"))
-    found = await node.tree.reader.open(path)
+    path = await node.namespace.reader.resolve(params.path.strip("/"))
+    found = await node.namespace.reader.open(path)
     return answers.CidAnswer(params.path, cid.to_text(found.cid or await node.folders.cid_of(path)))
 
 
 async def list_folder(node: Node, params: ListParams) -> FolderAnswer:
-    return await node.items.browse(params.path.strip("/"), params.start, params.limit)
+    return await node.tree.browse(params.path.strip("/"), params.start, params.limit)
 
 
 async def find(node: Node, params: FindParams) -> FolderAnswer:
-    return await node.items.search(params.path.strip("/"), params.words, params.limit)
+    return await node.tree.search(params.path.strip("/"), params.words, params.limit)
 
 
 async def show(node: Node, params: PathParams) -> FileAnswer:
-    return await node.items.describe(params.path.strip("/"))
+    return await node.tree.describe(params.path.strip("/"))
 
 
 async def remove(node: Node, params: RemoveParams) -> RemovedAnswer:
-    return await node.items.remove(params.path.strip("/"), for_good=params.now)
+    return await node.tree.remove(params.path.strip("/"), for_good=params.now)
 
 
 async def empty_trash(node: Node, params: EmptyTrashParams) -> RemovedAnswer:
-    return await node.items.empty_trash((params.path or "").strip("/"))
+    return await node.tree.empty_trash((params.path or "").strip("/"))
 
 
 async def undelete(node: Node, params: PathParams) -> BroughtBackAnswer:
-    return await node.items.restore(params.path.strip("/"))
+    return await node.tree.restore(params.path.strip("/"))
 
 
 async def move(node: Node, params: MoveParams) -> MovedAnswer:
     old, new = params.old.strip("/"), params.new.strip("/")
-    return await node.items.rename(old, new, replaces=params.replaces, into_folder=True)
+    return await node.tree.rename(old, new, replaces=params.replaces, into_folder=True)
 
 
 async def log(node: Node, params: PathParams) -> LogAnswer:
-    return await node.items.history(params.path.strip("/"))
+    return await node.tree.history(params.path.strip("/"))
 
 
 async def trash(node: Node, params: PathParams) -> TrashAnswer:
-    return await node.items.trash(params.path.strip("/"))
+    return await node.tree.trash(params.path.strip("/"))
 
 
 async def set_policy(node: Node, params: SetParams) -> PolicyAnswer:
-    return await node.items.set_policy(params.path.strip("/"), params.settings, makes_folder=params.create)
+    return await node.tree.set_policy(params.path.strip("/"), params.settings, makes_folder=params.create)
 
 
 async def preview_policy(node: Node, params: SetParams) -> PolicyPreview:
-    return await node.items.preview_policy(params.path.strip("/"), params.settings)
+    return await node.tree.preview_policy(params.path.strip("/"), params.settings)

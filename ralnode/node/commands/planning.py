@@ -33,7 +33,7 @@ async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:
 
 async def plan_why(node: Node, params: WhyParams) -> answers.WhyAnswer:
     engine, made = node.engine, _plan_in_force(node.engine)
-    seen = await node.tree.stat(params.path)
+    seen = await node.namespace.stat(params.path)
     source = engine.files.get(seen.row.content.root) if seen.row is not None else None
     if source is None:
         raise UsageError(f"{seen.path} is a folder; name one file in it")

@@ -36,20 +36,20 @@ async def preview(node: Node, params: PreviewParams) -> ChangePreview:
 
 
 async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
-    path = await node.tree.reader.resolve(path, with_trash=now)
-    is_in_dag = await node.tree.opening.is_within(path)
+    path = await node.namespace.reader.resolve(path, with_trash=now)
+    is_in_dag = await node.namespace.expander.is_within(path)
     if is_in_dag and now:
         return ChangePreview(path, (f"Deletes {path} from all machines, at once.",), ("This cannot be undone.",))
     if now:  # also what is in the trash already
-        rows = await node.tree.look(partial(ReadTransaction.versions_below, path=path))
+        rows = await node.namespace.look(partial(ReadTransaction.versions_below, path=path))
         if not rows:
-            raise await node.tree.reader.unknown(path)
+            raise await node.namespace.reader.unknown(path)
         size_bytes = sum({row.content.root: row.content.size_bytes for row in rows}.values())
         line = f"Deletes {path} with all its versions ({format_size(size_bytes)}) from all machines, at once."
         return ChangePreview(path, (line,), ("This cannot be undone.",))
-    rows = () if is_in_dag else await node.tree.below((await node.tree.stat(path)).path)
+    rows = () if is_in_dag else await node.namespace.below((await node.namespace.stat(path)).path)
     what = path if is_in_dag else f"{path} ({format_size(sum(row.content.size_bytes for row in rows))})"
-    kept = await node.tree.look(partial(keep_times, path=path, rows=rows))
+    kept = await node.namespace.look(partial(keep_times, path=path, rows=rows))
     if not min(kept):
         return ChangePreview(path, (f"Deletes {what}.",), (undo_sentence(kept),))
     return ChangePreview(path, (f"Moves {what} to the trash. {undo_sentence(kept)}",))

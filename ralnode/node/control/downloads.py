@@ -102,13 +102,15 @@ class Downloads:
         asked = parse_query(ExportQuery, query, "export")
         found = await self._node.api.open(asked.ref)
         roots = [
-            found.cid or await self._node.folders.cid_of(await self._node.tree.reader.resolve(asked.ref.strip("/")))
+            found.cid
+            or await self._node.folders.cid_of(await self._node.namespace.reader.resolve(asked.ref.strip("/")))
         ]
         await answer.begin(MEDIA_TYPE)
         async with TreeWriter(answer) as writer:
             await writer.frame(Entry("", "file", cid=cid.to_text(roots[0]) if len(roots) == 1 else "").encode())
-            async for piece in car_of(self._node.api, roots):
-                await writer.data(piece)
+            async with self._node.namespace.reader.fallbacks.advising(asked.ref.strip("/"), found.cid):
+                async for piece in car_of(self._node.api, roots):
+                    await writer.data(piece)
             await writer.frame(Frame(Tag.FILE_END))
 
     async def backup(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:

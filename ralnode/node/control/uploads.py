@@ -100,7 +100,7 @@ class Uploads:
 
     async def _options(self, asked: AddQuery) -> AddOptions:
         options = asked.options(machine_mark(self._node.engine.me))
-        return options.at(await self._node.tree.reader.resolve_new(options.place.path, replaces=asked.replace))
+        return options.at(await self._node.namespace.reader.resolve_new(options.place.path, replaces=asked.replace))
 
     async def add(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Frames in (see frames.py)."""

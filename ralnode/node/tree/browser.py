@@ -10,12 +10,7 @@ from functools import partial
 import numpy as np
 
 from ralnode.api import ClusterStatus, Keys, Listed
-from ralnode.api.tree_answers import (
-    FileAnswer,
-    FolderAnswer,
-    HolderLine,
-    ListingLine,
-)
+from ralnode.api.tree_answers import FileAnswer, FolderAnswer, HolderLine, ListingLine
 from ralnode.core.engine import Engine
 from ralnode.core.keysets import distinct
 from ralnode.dag import cid
@@ -23,8 +18,8 @@ from ralnode.names.looking import DirEntry, ReadTransaction
 from ralnode.names.rows import Kind, decode_facts
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.sample import sample_map
+from ralnode.node.tree.access import NamespaceAccess
 from ralnode.node.tree.policies import PathPolicies
-from ralnode.node.tree.tree import Tree
 
 
 class Browser:
@@ -32,33 +27,33 @@ class Browser:
 
     def __init__(
         self,
-        tree: Tree,
+        namespace: NamespaceAccess,
         policies: PathPolicies,
         engine: Engine,
         finder: BlockFinder,
         status: Callable[[], ClusterStatus],
     ) -> None:
-        self._tree = tree
+        self._namespace = namespace
         self._policies = policies
         self._engine = engine
         self._finder = finder
         self._status = status
 
     async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
-        path = await self._tree.reader.resolve(path)
-        seen = await self._tree.look(partial(ReadTransaction.stat, path=path))
+        path = await self._namespace.reader.resolve(path)
+        seen = await self._namespace.look(partial(ReadTransaction.stat, path=path))
         if seen is None or (seen.row is not None and seen.row.content.kind is Kind.DAG):
             return replace(await self._list_dag(path, start, limit), is_fixed=seen is None)
         if not seen.is_folder:
             return FolderAnswer(path, is_folder=False)
-        return await self._tree.look(partial(_folder, path=path, start=start, limit=limit))
+        return await self._namespace.look(partial(_folder, path=path, start=start, limit=limit))
 
     async def _list_dag(self, path: str, start: str, limit: int) -> FolderAnswer:
-        opened = await self._tree.reader.open(path)
+        opened = await self._namespace.reader.open(path)
         if opened.kind != "directory":
             return FolderAnswer(path, is_folder=False)
         if not opened.cid:  # as it was at a time: what is in it has other names than this path and its own
-            raise await self._tree.reader.unknown(path)
+            raise await self._namespace.reader.unknown(path)
         found: list[Listed] = []
         async with aclosing(opened.entries()) as entries:  # type: ignore[type-var]
             async for listed in entries:
@@ -71,14 +66,14 @@ class Browser:
         return FolderAnswer(path, is_folder=True, entries=tuple(lines), next=following)
 
     async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
-        folder = await self._tree.reader.resolve(folder)
-        found = await self._tree.look(partial(ReadTransaction.find, folder=folder, words=words, limit=limit))
+        folder = await self._namespace.reader.resolve(folder)
+        found = await self._namespace.look(partial(ReadTransaction.find, folder=folder, words=words, limit=limit))
         lines = (replace(_line(seen), path=seen.path[len(folder) :].lstrip("/")) for seen in found)
         return FolderAnswer(folder, is_folder=True, entries=tuple(lines))
 
     async def describe(self, path: str) -> FileAnswer:
-        seen = await self._tree.stat(path)
-        rows = await self._tree.below(seen.path)
+        seen = await self._namespace.stat(path)
+        rows = await self._namespace.below(seen.path)
         roots = [row.content.root for row in rows if row.content.root]
         info = {each.id: each for each in self._engine.nodes()}
         found = await sample_map(self._finder, self._engine, self._keys_of(roots)) if roots else {}
@@ -94,7 +89,7 @@ class Browser:
             root=cid.to_text(seen.row.content.root) if is_single and seen.row else "",
             copies=settings.policy.copies,
             settings=settings,
-            warning=await self._tree.reader.fallbacks.warning(seen.path, roots[0]) if is_single else "",
+            warning=await self._namespace.reader.fallbacks.warning(seen.path, roots[0]) if is_single else "",
             health=status.health.value if status else "",
             changed_unix_ms=max((row.born for row in rows), default=0),
             holders=tuple(

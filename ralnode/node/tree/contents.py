@@ -24,15 +24,9 @@ from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Content
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add.staging import Staging
-from ralnode.node.tree.item_rows import (
-    check_condition,
-    checked_facts,
-    complete_facts,
-    item_at,
-    version_of,
-)
+from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
+from ralnode.node.tree.item_rows import check_condition, checked_facts, complete_facts, item_at, version_of
 from ralnode.node.tree.trash import Trash
-from ralnode.node.tree.tree import Tree, check_not_hidden
 from ralnode.node.write.transaction import WritePath
 
 
@@ -41,14 +35,14 @@ class ContentWriter:
 
     def __init__(
         self,
-        tree: Tree,
+        namespace: NamespaceAccess,
         staging: Staging,
         writes: WritePath,
         trash: Trash,
         engine: Engine,
         now: Callable[[], Instant],
     ) -> None:
-        self._tree = tree
+        self._namespace = namespace
         self._staging = staging
         self._writes = writes
         self._trash = trash
@@ -76,14 +70,16 @@ class ContentWriter:
         await self._staging.forget(staged)
 
     async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:
-        self._tree.check_clock()
+        self._namespace.check_clock()
         check_not_hidden(path)
         facts = complete_facts(self._now(), facts, parts[0].md5 if len(parts) == 1 else joined_etag(parts))
         new = _NewFile(path, facts, checked_facts(facts), only_if)
         try:
             return await self._staging.put(path, parts, new.write)
         except OccupiedError:
-            if not await self._tree.opening.above(path):  # a folder that came by its CID takes no files before that
+            if not await self._namespace.expander.above(
+                path
+            ):  # a folder that came by its CID takes no files before that
                 raise
             return await self._staging.put(path, parts, new.write)
 

@@ -6,14 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from ralnode.api import Instant, RefusedError, UsageError
-from ralnode.api.tree_answers import (
-    BroughtBackAnswer,
-    DeletedLine,
-    LogAnswer,
-    RemovedAnswer,
-    TrashAnswer,
-    VersionLine,
-)
+from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
 from ralnode.dag import cid
 from ralnode.names import retention
 from ralnode.names.looking import ReadTransaction, Version
@@ -21,29 +14,29 @@ from ralnode.names.policy import Policies
 from ralnode.names.rows import DAY_MS, NEVER, Kind, Row
 from ralnode.names.writing import WriteBatch
 from ralnode.node.namespace.times import parse_time
-from ralnode.node.tree.tree import Tree
+from ralnode.node.tree.access import NamespaceAccess
 
 
 class History:
     """Implements `history`, `trash`, `remove`, `restore` and `empty_trash` of `PoolTree`."""
 
-    def __init__(self, tree: Tree, now: Callable[[], Instant]) -> None:
-        self._tree = tree
+    def __init__(self, namespace: NamespaceAccess, now: Callable[[], Instant]) -> None:
+        self._namespace = namespace
         self._now = now
 
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
-        path = await self._tree.reader.resolve(path, with_trash=True)
+        path = await self._namespace.reader.resolve(path, with_trash=True)
 
         def read(looking: ReadTransaction) -> tuple[VersionLine, ...]:
             policies = Policies(looking.table)
             return tuple(_version(each, policies) for each in looking.history(path, limit))
 
-        if not (versions := await self._tree.look(read)):
-            raise await self._tree.reader.unknown(path)
+        if not (versions := await self._namespace.look(read)):
+            raise await self._namespace.reader.unknown(path)
         return LogAnswer(path, versions)
 
     async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
-        folder = await self._tree.reader.resolve(folder, with_trash=True)
+        folder = await self._namespace.reader.resolve(folder, with_trash=True)
 
         def read(looking: ReadTransaction) -> TrashAnswer:
             policies, lines, size_bytes = Policies(looking.table), [], looking.trash_bytes()
@@ -55,47 +48,47 @@ class History:
             folder_bytes = retention.usage(looking.table, folder)[1] if folder else size_bytes
             return TrashAnswer(folder, tuple(lines), size_bytes, folder_bytes)
 
-        return await self._tree.look(read)
+        return await self._namespace.look(read)
 
     async def remove(self, path: str, *, for_good: bool = False) -> RemovedAnswer:
-        path = await self._tree.reader.resolve(path, with_trash=for_good)
+        path = await self._namespace.reader.resolve(path, with_trash=for_good)
         _check_given(path)
+        await self._namespace.expander.above(path, must_exist=True)
         if for_good:
-            await self._tree.opening.above(path, must_exist=True)
-            rows = await self._tree.look(partial(ReadTransaction.versions_below, path=path))
-            await self._tree.remove(partial(WriteBatch.erase, path=path))
+            rows = await self._namespace.look(partial(ReadTransaction.versions_below, path=path))
         else:
-            rows = await self._tree.delete(path)
+            rows = await self._namespace.below((await self._namespace.stat(path)).path)
+        await self._namespace.remove(lambda writing: writing.erase(path) if for_good else writing.delete(path))
         sizes = {row.content.root if for_good else row.id: row.content.size_bytes for row in rows}
         paths = {row.path for row in rows if row.content.kind is not Kind.FOLDER}
-        kept = (0,) if for_good else await self._tree.look(partial(keep_times, path=path, rows=rows))
+        kept = (0,) if for_good else await self._namespace.look(partial(keep_times, path=path, rows=rows))
         return RemovedAnswer(path, len(paths), sum(sizes.values()), for_good, kept)
 
     async def restore(self, path: str) -> BroughtBackAnswer:
-        path = await self._tree.reader.resolve(path, with_trash=True)
+        path = await self._namespace.reader.resolve(path, with_trash=True)
         _check_given(path)
-        rows: Sequence[Row] = await self._tree.look(partial(ReadTransaction.deleted_last, path=path))
-        if not rows and "@" in path and await self._tree.look(partial(ReadTransaction.stat, path=path)) is None:
+        rows: Sequence[Row] = await self._namespace.look(partial(ReadTransaction.deleted_last, path=path))
+        if not rows and "@" in path and await self._namespace.look(partial(ReadTransaction.stat, path=path)) is None:
             path, _, when = path.rpartition("@")
-            path = await self._tree.reader.resolve(path, with_trash=True)
-            rows = await self._tree.look(
+            path = await self._namespace.reader.resolve(path, with_trash=True)
+            rows = await self._namespace.look(
                 partial(ReadTransaction.at, path=path, time_ms=parse_time(when, self._now().unix_ms))
             )
         if not rows:
-            is_there = await self._tree.look(partial(ReadTransaction.stat, path=path)) is not None
+            is_there = await self._namespace.look(partial(ReadTransaction.stat, path=path)) is not None
             raise RefusedError(
                 f"nothing was deleted in {path!r}. Its versions: ralnode log {path}; to bring one back: ralnode undelete {path}@TIME"
                 if is_there
                 else f"nothing that was called {path!r} is in the trash. What is there: ralnode ls --deleted"
             )
-        await self._tree.prepare(path)
-        await self._tree.change(lambda writing: writing.bring_back([(row.path, row) for row in rows]))
-        await self._tree.copies.confirm([row.content.root for row in rows if row.content.root])
+        await self._namespace.prepare(path)
+        await self._namespace.change(lambda writing: writing.bring_back([(row.path, row) for row in rows]))
+        await self._namespace.copies.confirm([row.content.root for row in rows if row.content.root])
         files = [row for row in rows if row.content.kind is not Kind.FOLDER]
         return BroughtBackAnswer(path, len(files), sum(row.content.size_bytes for row in files))
 
     async def empty_trash(self, path: str) -> RemovedAnswer:
-        path = await self._tree.reader.resolve(path, with_trash=True)
+        path = await self._namespace.reader.resolve(path, with_trash=True)
 
         def work(writing: WriteBatch) -> RemovedAnswer:
             looking = ReadTransaction(writing.table)
@@ -103,9 +96,9 @@ class History:
             count = writing.empty_trash(path)
             return RemovedAnswer(path, count, before_bytes - looking.trash_bytes(), is_for_good=True, keep_seconds=(0,))
 
-        if not await self._tree.look(lambda looking: looking.stat(path) or looking.versions_below(path)):
-            raise await self._tree.reader.unknown(path)
-        return await self._tree.remove(work)
+        if not await self._namespace.look(lambda looking: looking.stat(path) or looking.versions_below(path)):
+            raise await self._namespace.reader.unknown(path)
+        return await self._namespace.remove(work)
 
 
 def keep_times(looking: ReadTransaction, path: str, rows: Sequence[Row]) -> tuple[int, ...]:

@@ -6,15 +6,7 @@ import base64
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ralnode.api import (
-    ChangedError,
-    Condition,
-    Facts,
-    Instant,
-    Item,
-    NotFoundError,
-    UsageError,
-)
+from ralnode.api import ChangedError, Condition, Facts, Instant, Item, NotFoundError, UsageError
 from ralnode.core.files import HIDDEN
 from ralnode.names.folders import is_marked, is_vacant
 from ralnode.names.looking import DirEntry, ReadTransaction
@@ -28,7 +20,7 @@ def complete_facts(now: Instant, facts: Facts, etag: str = "") -> Facts:
 
 
 def checked_facts(facts: Facts) -> bytes:
-    """Raises UsageError."""
+    """Encode facts for a row. Raises UsageError if they are too large."""
     try:
         return encode_facts(facts)
     except ValueError as error:
@@ -36,7 +28,7 @@ def checked_facts(facts: Facts) -> bytes:
 
 
 def require_item(writing: WriteBatch, path: str) -> Item:
-    """Raises NotFoundError."""
+    """Return the item at a path during a change. Raises NotFoundError."""
     found = item_at(ReadTransaction(writing.table), path)
     if found is None:
         raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")
@@ -65,7 +57,7 @@ def list_items(looking: ReadTransaction, folder: str, start: str, limit: int) ->
 
 
 def _shown(looking: ReadTransaction, seen: DirEntry) -> Item | None:
-    """None: a link."""
+    """Convert an entry; return None for a symbolic link, which gateways do not show."""
     if seen.row is not None and seen.row.content.kind is Kind.LINK:
         return None
     if is_vacant(looking.table, seen.path, seen.row):

@@ -15,7 +15,7 @@ from ralnode.core.engine import Engine
 from ralnode.core.events import GivenKey
 from ralnode.names.keys import add_key, remove_key
 from ralnode.names.rows import check_path
-from ralnode.node.tree.tree import Tree
+from ralnode.node.tree.access import NamespaceAccess
 
 SCOPES: Final = ("read", "write")
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
@@ -23,10 +23,10 @@ _SECRET_BYTES: Final = 20
 
 
 class ProgramKeys:
-    def __init__(self, identity: Identity, engine: Engine, tree: Tree) -> None:
+    def __init__(self, identity: Identity, engine: Engine, namespace: NamespaceAccess) -> None:
         self._identity = identity
         self._engine = engine
-        self._tree = tree
+        self._namespace = namespace
         self._given: Mapping[str, GivenKey] = {}
         self._made: Mapping[str, ProgramKey] = {}
         """Of `_given`."""
@@ -50,15 +50,15 @@ class ProgramKeys:
                 f"{name[:80]!r} cannot be the name of a token for programs: it needs 1 to 64 letters, digits, dots, hyphens or underscores, "
                 "a letter or digit first. Nothing was changed"
             )
-        folder = await self._tree.reader.resolve(folder.strip("/"))
+        folder = await self._namespace.reader.resolve(folder.strip("/"))
         try:
             check_path(folder or name)
         except ValueError as error:
             raise UsageError(f"{folder[:200]!r} cannot be a folder: {error}. Nothing was changed") from None
         given = GivenKey(scope, folder, secrets.token_hex(8))
-        await self._tree.change(partial(add_key, name=name, key=given))
+        await self._namespace.change(partial(add_key, name=name, key=given))
         return self._key(name, given)
 
     async def remove(self, name: str) -> None:
         """Raises NotFoundError, RefusedError."""
-        await self._tree.change(partial(remove_key, name=name))
+        await self._namespace.change(partial(remove_key, name=name))

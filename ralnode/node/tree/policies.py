@@ -6,19 +6,9 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
 from functools import partial
 
-from ralnode.api import (
-    Instant,
-    Liveness,
-    NotFoundError,
-    RefusedError,
-    UsageError,
-)
+from ralnode.api import Instant, Liveness, NotFoundError, RefusedError, UsageError
 from ralnode.api.policy import Policy, PolicyChange, check_policy_change
-from ralnode.api.tree_answers import (
-    PolicyAnswer,
-    PolicyPreview,
-    QuotaUse,
-)
+from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview, QuotaUse
 from ralnode.core.engine import Engine
 from ralnode.core.features import PATH_POLICY
 from ralnode.names import retention
@@ -27,7 +17,7 @@ from ralnode.names.policy import Policies, needs_no_feature
 from ralnode.names.rows import DAY_MS, Content, Kind, is_within, split
 from ralnode.names.table import within
 from ralnode.names.writing import WriteBatch
-from ralnode.node.tree.tree import Tree, check_not_hidden
+from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
 
 
 class PathPolicies:
@@ -35,13 +25,13 @@ class PathPolicies:
 
     def __init__(
         self,
-        tree: Tree,
+        namespace: NamespaceAccess,
         engine: Engine,
         now: Callable[[], Instant],
         default_copies: int,
         require_feature: Callable[[str, str], Awaitable[None]],
     ) -> None:
-        self._tree = tree
+        self._namespace = namespace
         self._engine = engine
         self._now = now
         self._default_copies = default_copies
@@ -49,10 +39,10 @@ class PathPolicies:
 
     async def at(self, path: str) -> Policy:
         """Return the policy in force at a path, whether or not anything is there yet."""
-        return await self._tree.look(lambda looking: Policies(looking.table).for_write(path, self._default_copies))
+        return await self._namespace.look(lambda looking: Policies(looking.table).for_write(path, self._default_copies))
 
     async def describe(self, path: str) -> PolicyAnswer:
-        path = await self._tree.reader.resolve(path)
+        path = await self._namespace.reader.resolve(path)
 
         def read(looking: ReadTransaction) -> PolicyAnswer:
             table, policies = looking.table, Policies(looking.table)
@@ -66,7 +56,7 @@ class PathPolicies:
             below = {each: dict(settings) for each, settings in inside if each != path and table.exists(each)}
             return PolicyAnswer(path, policies.for_write(own, self._default_copies), quotas, below)
 
-        answer = await self._tree.look(read)
+        answer = await self._namespace.look(read)
         return replace(answer, warnings=tuple(self._warnings(answer)))
 
     def _warnings(self, answer: PolicyAnswer) -> Iterator[str]:
@@ -86,24 +76,26 @@ class PathPolicies:
                 yield f"{use.folder} is over its quota. Its files stay, but new ones are refused until they fit. {advice}".strip()
 
     async def preview(self, path: str, change: PolicyChange) -> PolicyPreview:
-        path = await self._tree.reader.resolve(path)
+        path = await self._namespace.reader.resolve(path)
         _check(path, change)
         if "keep_seconds" not in change:
             return PolicyPreview()
         now_ms = self._now().unix_ms
-        return await self._tree.look(partial(_expiring, path=path, keep_seconds=change["keep_seconds"], now_ms=now_ms))
+        return await self._namespace.look(
+            partial(_expiring, path=path, keep_seconds=change["keep_seconds"], now_ms=now_ms)
+        )
 
     async def set(self, path: str, change: PolicyChange, *, makes_folder: bool = False) -> PolicyAnswer:
-        path = await self._tree.reader.resolve(path)
+        path = await self._namespace.reader.resolve(path)
         _check(path, change)
         has_key = any(is_within(key.folder, path) for key in self._engine.files.keys.values())
-        is_there = await self._tree.look(partial(ReadTransaction.stat, path=path))
-        if not (is_there or makes_folder or has_key or await self._tree.opening.is_within(path)):
-            raise NotFoundError(f"{await self._tree.reader.unknown(path)}. To make this folder: --create")
+        is_there = await self._namespace.look(partial(ReadTransaction.stat, path=path))
+        if not (is_there or makes_folder or has_key or await self._namespace.expander.is_within(path)):
+            raise NotFoundError(f"{await self._namespace.reader.unknown(path)}. To make this folder: --create")
         if not (change or makes_folder):
             return await self.describe(path)
         await self.prepare(path, change)
-        await self._tree.prepare(path)
+        await self._namespace.prepare(path)
 
         def work(writing: WriteBatch) -> None:
             if not writing.table.exists(path):
@@ -112,7 +104,7 @@ class PathPolicies:
                 writing.put(path, Content(Kind.FOLDER))
             writing.set_policy(path, change)
 
-        await self._tree.change(work)
+        await self._namespace.change(work)
         return await self.describe(path)
 
     async def prepare(self, path: str, change: PolicyChange) -> None:

@@ -20,16 +20,16 @@ from ralnode.names.writing import WriteBatch
 from ralnode.node.add.model import Added
 from ralnode.node.add.publishing import new_files
 from ralnode.node.namespace.folders import root_of
-from ralnode.node.tree.tree import Tree
+from ralnode.node.tree.access import NamespaceAccess
 from ralnode.node.upgrade.rows import UNKNOWN_ORIGIN
 
 
-async def make_way(tree: Tree, added: Added, log_event: Callable[[str, str], None]) -> None:
+async def make_way(namespace: NamespaceAccess, added: Added, log_event: Callable[[str, str], None]) -> None:
     """Let the add continue the old entry if both have the same origin or content; else rename the old entry."""
     place = added.place
     if "/" in place.path or place.replaces or place.keeps_both or not place.origin:
         return
-    seen, origin = await tree.look(lambda looking: (looking.stat(place.path), looking.origin(place.path)))
+    seen, origin = await namespace.look(lambda looking: (looking.stat(place.path), looking.origin(place.path)))
     old = seen.row.content if seen and seen.row else None
     is_dag = old is not None and old.kind is Kind.DAG
     is_known = is_dag and is_same_origin(origin, place.origin)
@@ -38,16 +38,16 @@ async def make_way(tree: Tree, added: Added, log_event: Callable[[str, str], Non
     files = await asyncio.to_thread(new_files, added.files)
     single = files[0].content.root if len(files) == 1 and not files[0].path else b""
     if old is None or not old.root:  # the folder has become rows since
-        is_known = await tree.look(partial(_has_same_files, folder=place.path, files=files))
+        is_known = await namespace.look(partial(_has_same_files, folder=place.path, files=files))
     elif not is_known:
         is_known = old.root in ({single} if single else await asyncio.to_thread(_roots, files))
     if is_known:
         with suppress(RefusedError, UnavailableError):  # it has names that no row can have, or cannot be listed now
             if not single:
-                await tree.opening.above(f"{place.path}/")
-            await tree.change(lambda writing: writing.set_origin(place.path, place.origin))
+                await namespace.expander.above(f"{place.path}/")
+            await namespace.change(lambda writing: writing.set_origin(place.path, place.origin))
             return
-    new = await tree.change(partial(_rename, path=place.path))
+    new = await namespace.change(partial(_rename, path=place.path))
     log_event("info", f"{place.path} was added again; the one from before the upgrade is now called {new}")
 
 

@@ -192,9 +192,9 @@ async def test_dates_and_permissions_that_kubo_keeps_come_along(attic: Node) -> 
     for root, name in ((run_me.root, "run-me"), (trip.root, "trip")):
         await attic.publish(await attic.puller.pull(root, ["ipfs"], AddOptions(name), lambda _progress: None))
     for path in ("run-me", "trip/run-me"):
-        found = await attic.tree.reader.open(path)
+        found = await attic.namespace.reader.open(path)
         assert (found.mtime_ms, found.is_executable) == (7000, True)
-    assert (await attic.items.stat("run-me")).facts.mtime_ms == 7000
+    assert (await attic.tree.stat("run-me")).facts.mtime_ms == 7000
 
 
 # --- removing and bringing back ---------------------------------------------------------------------------------------

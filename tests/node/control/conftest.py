@@ -72,12 +72,12 @@ from ralnode.node.settings.node_options import NodeOptions
 from ralnode.node.settings.plugin_find import Refused
 from ralnode.node.settings.plugins import PluginSet
 from ralnode.node.settings.roles import ROLES
+from ralnode.node.tree.access import NamespaceAccess
 from ralnode.node.tree.browser import Browser
 from ralnode.node.tree.contents import ContentWriter
-from ralnode.node.tree.items import Items
 from ralnode.node.tree.keys import ProgramKeys
+from ralnode.node.tree.node_tree import NodeTree
 from ralnode.node.tree.policies import PathPolicies
-from ralnode.node.tree.tree import Tree
 from ralnode.node.write.destination import Destinations
 from ralnode.node.write.transaction import WritePath
 from ralnode.testing.content import Blocks, build_file
@@ -239,7 +239,7 @@ class FakeControl:
 
     def __init__(self, node: ControlNode) -> None:
         self._node = node
-        self._reader = node.tree.reader
+        self._reader = node.namespace.reader
         self.tree: dict[str, FakeReading] = {}
         self.change_count = 2
         self.open_count = 0
@@ -346,17 +346,17 @@ class ControlNode:
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
         self.gc_guard = GcGuard()
         self.compat = Memo()
-        self.tree = Tree(self.keeper, self.engine, self.finder, lambda: self.now, self.check_clock)
-        self.policies = PathPolicies(self.tree, self.engine, lambda: self.now, 2, AsyncMock())
-        browser = Browser(self.tree, self.policies, self.engine, self.finder, self.status)
-        self.program_keys = ProgramKeys(self.identity, self.engine, self.tree)
+        self.namespace = NamespaceAccess(self.keeper, self.engine, self.finder, lambda: self.now, self.check_clock)
+        self.policies = PathPolicies(self.namespace, self.engine, lambda: self.now, 2, AsyncMock())
+        browser = Browser(self.namespace, self.policies, self.engine, self.finder, self.status)
+        self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
         self.writes = WritePath(
             storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
             guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.keeper, 2, self._check_write),
         )  # fmt: skip
-        self.items = Items(
-            self.tree,
-            ContentWriter(self.tree, None, self.writes, NoTrash(), self.engine, lambda: self.now),
+        self.tree = NodeTree(
+            self.namespace,
+            ContentWriter(self.namespace, None, self.writes, NoTrash(), self.engine, lambda: self.now),
             browser,
             self.policies,
             self.engine,

@@ -73,7 +73,7 @@ async def test_small_files_that_come_together_are_one_change_and_each_has_its_ow
     for item in (each for each in outcomes if isinstance(each, Item)):
         assert await tree.stat(item.path) == item
         assert await read(tree, item) == item.path.encode()
-        assert await node.tree.copies.of([item.cid]) == {item.cid: 1}
+        assert await node.namespace.copies.of([item.cid]) == {item.cid: 1}
 
 
 async def test_files_that_are_written_together_are_not_taken_for_a_move(node: Node) -> None:
@@ -119,17 +119,17 @@ async def test_a_small_file_keeps_its_block_when_an_equal_one_is_erased_before_i
 async def test_an_answer_that_a_change_has_overtaken_is_not_remembered(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tree, look = node.api.tree, node.tree.look
+    tree, look = node.api.tree, node.namespace.look
 
     async def late(question: Any) -> Any:
-        monkeypatch.setattr(node.tree, "look", look)
+        monkeypatch.setattr(node.namespace, "look", look)
         found = await look(question)
         await write(tree, "home/a", b"new")
         await tree.stat("home")
         return found
 
     await write(tree, "home/a", b"old")
-    monkeypatch.setattr(node.tree, "look", late)
+    monkeypatch.setattr(node.namespace, "look", late)
     await tree.stat("home/a")
     assert await read(tree, await tree.stat("home/a")) == b"new"
 

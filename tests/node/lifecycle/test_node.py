@@ -230,7 +230,7 @@ async def test_what_is_asked_too_early_is_refused_politely(lab: Lab) -> None:
 async def test_a_refused_change_is_told_to_whoever_waits(lab: Lab) -> None:
     async with lab.running() as node:
         with pytest.raises(NotFoundError, match=r"there is no file or folder 'plan'\. Nothing was changed"):
-            await node.tree.change(lambda writing: writing.delete("plan"))
+            await node.namespace.change(lambda writing: writing.delete("plan"))
 
 
 async def test_a_lacking_role_ends_the_start(lab: Lab) -> None:

@@ -25,19 +25,19 @@ async def noise(megabytes, *, breaks=False):
 
 
 async def put(node, path, megabytes, **options):
-    await node.items.put(path, [await node.items.stage(noise(megabytes), **options)])
+    await node.tree.put(path, [await node.tree.stage(noise(megabytes), **options)])
 
 
 async def test_a_lone_node_evicts_trash_only_for_content_that_has_come_and_will_fit(tmp_path):
     async with Home(tmp_path).node("solo", "30 MB") as node:
         for name in "ab":
             await put(node, name, 10)
-            await node.items.delete(name)
-        assert (await node.items.room()).free_bytes > 20 * MB
+            await node.tree.delete(name)
+        assert (await node.tree.room()).free_bytes > 20 * MB
         with pytest.raises(StorageFullError, match="trash holds 20"):
-            await node.items.stage(noise(0, breaks=True), path="new", size_bytes=31 * MB)
+            await node.tree.stage(noise(0, breaks=True), path="new", size_bytes=31 * MB)
         with pytest.raises(ConnectionResetError):
-            await node.items.stage(noise(2, breaks=True), path="new", size_bytes=22 * MB)
+            await node.tree.stage(noise(2, breaks=True), path="new", size_bytes=22 * MB)
         assert node.engine.files.trash_bytes == 20 * MB
         await put(node, "sized", 12, path="sized", size_bytes=12 * MB)
         assert node.engine.files.trash_bytes == 10 * MB
@@ -72,9 +72,9 @@ async def test_sync_publishes_nothing_that_was_not_copied_and_covers_copies_and_
         await until(lambda: know_each_other(ann, bob))
         await ann.policies.set("db", {"sync": 1}, makes_folder=True)
         await put(ann, "draft", 2)
-        item = await ann.items.move("draft", "db/a")
-        assert (await bob.items.stat("db/a")).cid == item.cid
-        await ann.items.copy(item, "db/b")
+        item = await ann.tree.move("draft", "db/a")
+        assert (await bob.tree.stat("db/a")).cid == item.cid
+        await ann.tree.copy(item, "db/b")
         old = await whole(bob, "db/b")
 
         async def refuse(*_args, **_options):

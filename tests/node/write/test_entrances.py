@@ -108,7 +108,7 @@ class Case:
     def make_trash(self, *sizes):
         for number, size_bytes in enumerate(sizes):
             self.pool.doors.write("page", f"other/{number}", os.urandom(size_bytes))
-            self.pool.run(self.node.items.delete(f"other/{number}"))
+            self.pool.run(self.node.tree.delete(f"other/{number}"))
 
     def assert_unchanged(self):
         """The old file is whole and has no successor, and the room of the failed write is free again."""
@@ -116,7 +116,7 @@ class Case:
             lambda node: not (node.writes.open or node.engine.files.parts() or node.storage.usage().reserved_bytes)
         )
         assert self.pool.doors.read(self.path) == self.old
-        assert len(self.pool.run(self.node.items.versions(self.path))) == 1
+        assert len(self.pool.run(self.node.tree.versions(self.path))) == 1
         self.pool.run(self.node.writes.admission.drop_interrupted())
         free_bytes = self.node.storage.usage().room_bytes - self.node.engine.files.trash_bytes - MB
         wait_for(lambda: self.pool.run(self.node.writes.admission.fits_here(free_bytes)), 20)
@@ -181,9 +181,9 @@ def test_a_quota_refuses(case, size_bytes):
 def test_sync_answers_once_all_have_the_file_and_refuses_with_too_few_machines(case):
     async def is_whole_on(node, size_bytes):
         if case.entrance == "watcher":  # it answers nobody: the copies must be there when the name first shows
-            item = await case.node.items.stat(case.path)
+            item = await case.node.tree.stat(case.path)
         else:
-            item = await node.items.stat(case.path)
+            item = await node.tree.stat(case.path)
         table = node.engine.table
         return item.size_bytes == size_bytes and (table.held_of(table.leaves_of(item.cid)) == COPY).all()
 

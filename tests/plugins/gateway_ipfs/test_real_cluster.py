@@ -162,7 +162,7 @@ async def test_every_holder_is_announced_with_the_address_of_its_gateway(tmp_pat
         async with asyncio.timeout(100):
             while await named() != wanted:
                 await asyncio.sleep(0.05)
-        await a.tree.change(lambda writing: writing.erase("film"))
+        await a.namespace.change(lambda writing: writing.erase("film"))
         target = f"http://127.0.0.1:{port}/ipfs/{cids.to_text(root)}?format=raw"
         async with asyncio.timeout(100):
             while await status_of(target) != 404:  # until its blocks have gone everywhere

@@ -85,7 +85,7 @@ async def status(node: Node) -> ListStatus:
 
 
 async def names(node: Node, folder: str = "films") -> set[str]:
-    return {row.path.removeprefix(f"{folder}/") for row in await node.tree.below(folder)}
+    return {row.path.removeprefix(f"{folder}/") for row in await node.namespace.below(folder)}
 
 
 async def here(node: Node, count: int) -> None:
@@ -142,7 +142,7 @@ async def test_what_the_pool_has_is_not_fetched(world: World, node: Node) -> Non
     content = random.Random(9).randbytes(40_000)
     (world.home.path / "raw").write_bytes(content)
     await add(node, world.home.path / "raw")
-    (root,) = [row.content.root for row in await node.tree.below("raw")]
+    (root,) = [row.content.root for row in await node.namespace.below("raw")]
     world.write(Listed("again", cids.to_text(root), len(content)))
     await world.follow(node)
     await here(node, 1)

@@ -182,7 +182,7 @@ async def test_files_of_one_name_are_all_kept_and_none_twice(tmp_path: Path, fol
                 assert (await client.get(f"/actions/upload?{query}&size={len(data)}")).json["is_there"]
         replaced = await send(client, f"{query}&replace=yes", b"four")
         assert (await client.get(address("content", replaced.json["name"]))).body == b"four"
-        assert [each.name for each in await attic.items.list(folder)] == ["image (2).jpg", "image (3).jpg", "image.jpg"]
+        assert [each.name for each in await attic.tree.list(folder)] == ["image (2).jpg", "image (3).jpg", "image.jpg"]
 
 
 @pytest.mark.parametrize(
@@ -199,7 +199,7 @@ async def test_a_name_that_is_taken_during_an_upload_is_kept(tmp_path: Path, nam
     async with running(tmp_path, "attic") as attic:
 
         async def pieces() -> AsyncIterator[bytes]:
-            await attic.items.make_folder(f"{name}/inner")
+            await attic.tree.make_folder(f"{name}/inner")
             yield b"x"
 
         assert (await attic.api.add(Content(name, 1, keeps_both=True), pieces()))["name"] == second
@@ -230,7 +230,7 @@ async def test_what_finder_writes_for_itself_is_not_listed(tmp_path: Path) -> No
         client = await page_of(attic)
         for name in ("._a.jpg", "._b.jpg", ".DS_Store", "a.jpg"):
             await send(client, f"folder=album&name={name}", b"x")
-        await attic.items.delete("album/._b.jpg")
+        await attic.tree.delete("album/._b.jpg")
         for place in ("files/album", "files/album/a.jpg", "files?q=jpg", "trash"):
             page = await client.get(f"/{place}")
             assert page.status == 200 and "._" not in page.text and "DS_Store" not in page.text, place

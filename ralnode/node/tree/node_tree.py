@@ -1,4 +1,4 @@
-"""`Items`: files and folders as gateways such as S3 and WebDAV read and write them. Every change is one transaction on the table of names."""
+"""`NodeTree`: the one tree behind commands, the page and gateways. Every change is one transaction."""
 
 from __future__ import annotations
 
@@ -27,15 +27,14 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api.limits import MIB
-from ralnode.api.tree_answers import (
-    MovedAnswer,
-)
+from ralnode.api.tree_answers import MovedAnswer
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
 from ralnode.names import folders
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Content, Kind, decode_facts, encode_facts, joined, split
 from ralnode.names.writing import WriteBatch
+from ralnode.node.tree.access import NamespaceAccess
 from ralnode.node.tree.browser import Browser
 from ralnode.node.tree.contents import ContentWriter
 from ralnode.node.tree.history import History
@@ -50,7 +49,6 @@ from ralnode.node.tree.item_rows import (
     version_of,
 )
 from ralnode.node.tree.policies import PathPolicies
-from ralnode.node.tree.tree import Tree
 
 _FOLDER: Final = Content(Kind.FOLDER)
 _KNOWN_MAX: Final = 4096
@@ -59,25 +57,25 @@ _KNOWN_META_MAX: Final = 8
 """Pairs of a file that is remembered. A program may give it hundreds, which take 34 KB."""
 
 
-class Items:
-    """Implements `ralnode.api.Tree`. Links, which only `ralnode add` makes, are not shown."""
+class NodeTree:
+    """Implements `ralnode.api.PoolTree`. It changes names itself, and hands the other jobs to its parts."""
 
     def __init__(
         self,
-        tree: Tree,
+        namespace: NamespaceAccess,
         contents: ContentWriter,
         browser: Browser,
         policies: PathPolicies,
         engine: Engine,
         now: Callable[[], Instant],
     ) -> None:
-        self._tree = tree
+        self._namespace = namespace
         self._contents = contents
         self._engine = engine
         self._now = now
         self._known: dict[str, Item] = {}
         self._known_at = 0
-        history = History(tree, now)
+        history = History(namespace, now)
         self.browse = browser.browse
         self.search = browser.search
         self.describe = browser.describe
@@ -98,25 +96,25 @@ class Items:
         else:
             found = await self._present(path)
             if found is None:  # it may be in a folder that came by its CID
-                await self._tree.opening.above(path, must_exist=True)
+                await self._namespace.expander.above(path, must_exist=True)
                 found = await self._present(path)
         if found is None:
             raise NotFoundError(f"there is no file or folder {path[:200]!r}")
         return found
 
     async def _present(self, path: str) -> Item | None:
-        """Programs ask for the same file again and again: before they read it, and for each range."""
-        if self._known_at != self._tree.change_count or len(self._known) >= _KNOWN_MAX:
-            self._known, self._known_at = {}, self._tree.change_count
+        """Look up a path, cached until any name changes: programs ask again for each range that they read."""
+        if self._known_at != self._namespace.change_count or len(self._known) >= _KNOWN_MAX:
+            self._known, self._known_at = {}, self._namespace.change_count
         known = self._known  # after a change it is another one, which this answer must not get into
-        found = known.get(path) or await self._tree.look(partial(item_at, path=path))
+        found = known.get(path) or await self._namespace.look(partial(item_at, path=path))
         if found is not None and len(found.facts.meta) <= _KNOWN_META_MAX:
             known[path] = found
         return found
 
     async def resolve(self, path: str) -> str:
         """Return the stored spelling of a path."""
-        return path if path.isascii() else await self._tree.reader.resolve(path)
+        return path if path.isascii() else await self._namespace.reader.resolve(path)
 
     async def is_folder(self, path: str) -> bool:
         if (entry := self._engine.files.entries.get(path)) is not None:
@@ -129,18 +127,20 @@ class Items:
     async def list(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         if not (await self.stat(folder)).is_folder:
             raise OccupiedError(f"{folder} is a file, no folder")
-        await self._tree.opening.above(joined(folder, "-"))
-        return await self._tree.look(partial(list_items, folder=folder, start=start, limit=limit))
+        await self._namespace.expander.above(joined(folder, "-"))
+        return await self._namespace.look(partial(list_items, folder=folder, start=start, limit=limit))
 
     async def versions(self, path: str) -> Sequence[Item]:
-        rows = await self._tree.look(partial(ReadTransaction.versions_at, path=path))
+        rows = await self._namespace.look(partial(ReadTransaction.versions_at, path=path))
         if not rows or path.startswith(HIDDEN):
             raise NotFoundError(f"there is no file {path[:200]!r}, and no old version of one")
         return [item_of(path, row) for row in rows]
 
     async def open(self, file: Item, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
         end = file.size_bytes if end is None else min(end, file.size_bytes)
-        pieces = _cut(self._tree.reader.content(file.cid, start, end - start, file.path)) if start < end else _nothing()
+        pieces = (
+            _cut(self._namespace.reader.content(file.cid, start, end - start, file.path)) if start < end else _nothing()
+        )
         first = await anext(pieces, b"")  # so that the caller hears of an error before it has answered
         return _all(first, pieces)
 
@@ -180,10 +180,10 @@ class Items:
             writing.put(path, row.content if row is not None else _FOLDER, changed)
             return require_item(writing, path)
 
-        return await self._tree.change(work)
+        return await self._namespace.change(work)
 
     async def make_folder(self, path: str) -> Item:
-        await self._tree.prepare(path)
+        await self._namespace.prepare(path)
         data = checked_facts(complete_facts(self._now(), NO_FACTS))
 
         def work(writing: WriteBatch) -> Item:
@@ -197,12 +197,12 @@ class Items:
                 writing.put(path, _FOLDER, data)
             return require_item(writing, path)
 
-        return await self._tree.change(work)
+        return await self._namespace.change(work)
 
     async def mark_folder(self, path: str, *, is_marked: bool = True) -> None:
         """Write or remove the key `folder/`."""
-        await self._tree.prepare(joined(path, "-"))
-        await self._tree.change(partial(WriteBatch.mark_folder, path=path, is_marked=is_marked))
+        await self._namespace.prepare(joined(path, "-"))
+        await self._namespace.change(partial(WriteBatch.mark_folder, path=path, is_marked=is_marked))
 
     async def delete(self, path: str, only_if: Condition = ANY, *, with_content: bool = True) -> None:
         await self.stat(path)
@@ -216,7 +216,7 @@ class Items:
                 raise NotEmptyError(f"{path} is not empty. Nothing was changed")
             writing.delete(path)
 
-        await self._tree.remove(work)
+        await self._namespace.remove(work)
 
     async def copy(
         self,
@@ -228,7 +228,7 @@ class Items:
         is_deep: bool = True,
         replaces: bool = False,
     ) -> Item:
-        await self._tree.prepare(new)
+        await self._namespace.prepare(new)
         data = None if facts is None else checked_facts(complete_facts(self._now(), facts, source.facts.etag))
 
         def work(writing: WriteBatch) -> tuple[Item, Root]:
@@ -251,14 +251,14 @@ class Items:
             return require_item(writing, new), b"" if is_there else row.content.root
 
         async with self._contents.syncing(new):
-            item, old = await self._tree.change(work)
+            item, old = await self._namespace.change(work)
         if old:
-            await self._tree.copies.confirm([old])
+            await self._namespace.copies.confirm([old])
         return item
 
     async def move(self, old: str, new: str, only_if: Condition = ANY, *, replaces: bool = False) -> Item:
         source = await self.stat(old)
-        await self._tree.prepare(new)
+        await self._namespace.prepare(new)
 
         def work(writing: WriteBatch) -> Item:
             _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
@@ -266,18 +266,18 @@ class Items:
             return require_item(writing, new)
 
         async with self._contents.syncing(new):
-            return await self._tree.change(work)
+            return await self._namespace.change(work)
 
     async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:
-        old = await self._tree.reader.resolve(old)
+        old = await self._namespace.reader.resolve(old)
         if not old:
             raise UsageError("the pool itself cannot be moved; say which file or folder. Nothing was changed")
-        await self._tree.opening.above(old, must_exist=True)
-        is_respelled = new != old and await self._tree.reader.resolve(new) == old
-        new = await self._tree.reader.resolve_new(new, replaces=not is_respelled)
+        await self._namespace.expander.above(old, must_exist=True)
+        is_respelled = new != old and await self._namespace.reader.resolve(new) == old
+        new = await self._namespace.reader.resolve_new(new, replaces=not is_respelled)
         if into_folder and await self.is_folder(new):
             new = await self.resolve(joined(new, split(old)[1]))
-        await self._tree.prepare(new)
+        await self._namespace.prepare(new)
 
         def work(writing: WriteBatch) -> MovedAnswer:
             if not replaces and writing.table.exists(new):
@@ -287,7 +287,7 @@ class Items:
             return MovedAnswer(old, new, _fewer_copies(new, before, _copies_below(writing, new)))
 
         async with self._contents.syncing(new):
-            return await self._tree.change(work)
+            return await self._namespace.change(work)
 
 
 # --- within a transaction ---------------------------------------------------------------------------------------------
@@ -314,7 +314,7 @@ def _fewer_copies(path: str, before: dict[str, int], after: dict[str, int]) -> s
 
 
 def _make_free(writing: WriteBatch, path: str, only_if: Condition, *, is_folder: bool, replaces: bool) -> None:
-    """For what is copied or moved there: a file replaces a file, and nothing else is replaced unless that is wanted."""
+    """Clear the target of a copy or move. A file replaces a file; anything else needs `replaces`."""
     writing.check_name(path)
     there = item_at(ReadTransaction(writing.table), path)
     check_condition(there, path, only_if)

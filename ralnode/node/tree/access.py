@@ -1,4 +1,4 @@
-"""`Tree`: files and folders by name. Commands, the page and gateways read and change them here; contents come in through node/add/."""
+"""`NamespaceAccess`: transactions on rows, and the readers of their blocks. The parts of `NodeTree` share it."""
 
 from __future__ import annotations
 
@@ -21,11 +21,8 @@ from ralnode.node.tree.expander import DagExpander
 T = TypeVar("T")
 
 
-class Tree:
-    """Paths are `entry/folder/file`, and "" is the top. What was answered is seen at once.
-
-    Raises NotFoundError, UsageError for names that cannot be, and RefusedError when something else is there or this machine's clock is wrong;
-    then nothing was changed. `check_clock` raises RefusedError."""
+class NamespaceAccess:
+    """Every change first calls `check_clock`, which raises RefusedError if this machine's clock is wrong."""
 
     def __init__(
         self,
@@ -36,10 +33,9 @@ class Tree:
         check_clock: Callable[[], None],
     ) -> None:
         self._keeper = keeper
-        self._engine = engine
         self.check_clock = check_clock
         self.reader = Reader(finder, engine, keeper, now)
-        self.opening = DagExpander(finder, keeper)
+        self.expander = DagExpander(finder, keeper)
         self.copies = Copies(engine, finder)
 
     # --- questions --------------------------------------------------------------------------------------------------
@@ -53,20 +49,20 @@ class Tree:
         return await self._keeper.look(question)
 
     async def stat(self, path: str) -> DirEntry:
-        """The error says what there is instead."""
+        """Return the entry at a path. Raises NotFoundError that suggests similar names."""
         seen = await self.look(partial(ReadTransaction.stat, path=await self.reader.resolve(path.strip("/"))))
         if seen is None or not seen.path:
             raise await self.reader.unknown(path)
         return seen
 
     async def below(self, path: str) -> Sequence[Row]:
-        """A file, or everything in a folder."""
+        """List the row of a file, or all rows in a folder."""
         return await self.look(lambda looking: [row for _, row in looking.below(path)])
 
     # --- changes ----------------------------------------------------------------------------------------------------
 
     async def change(self, work: Callable[[WriteBatch], T]) -> T:
-        """Of names alone. Raises what `work` raises."""
+        """Run a transaction that writes no blocks. Raises what `work` raises."""
         self.check_clock()
         return await self._keeper.change(work)
 
@@ -76,20 +72,13 @@ class Tree:
         return await self._keeper.remove(work)
 
     async def prepare(self, path: str) -> None:
-        """Before something is written there: see `DagExpander.above`."""
+        """Make a path writable: expand a folder above it that came by its CID. Raises RefusedError."""
         check_not_hidden(path)
-        await self.opening.above(path)
-
-    async def delete(self, path: str) -> Sequence[Row]:
-        """Move a path to the trash, and return the rows that were shown there."""
-        await self.opening.above(path, must_exist=True)
-        rows = await self.below((await self.stat(path)).path)
-        await self.remove(partial(WriteBatch.delete, path=path))
-        return rows
+        await self.expander.above(path)
 
 
 def check_not_hidden(path: str) -> None:
-    """Raises RefusedError."""
+    """Raise RefusedError for a name that is reserved for ralnode."""
     if path.startswith(HIDDEN):
         raise RefusedError(
             f"names that begin with {HIDDEN!r} belong to ralnode itself. Nothing was changed. Choose another one"
