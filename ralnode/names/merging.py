@@ -19,6 +19,7 @@ from ralnode.dag.cid import is_hash
 from ralnode.dag.dagcbor import decode_plain
 from ralnode.names.clashing import resolve
 from ralnode.names.policy import POLICIES, path_in
+from ralnode.names.row_writer import BLANK
 from ralnode.names.rows import (
     AHEAD_MS_MAX,
     DAY_MS,
@@ -40,7 +41,7 @@ from ralnode.names.rows import (
     split,
 )
 from ralnode.names.table import COLUMNS, Table
-from ralnode.names.writing import BLANK, WriteBatch
+from ralnode.names.writing import WriteBatch
 
 T = TypeVar("T")
 VERSION: Final = 1
@@ -267,9 +268,9 @@ class _Merge:
         self._news = news
         self._latest = max(self._table.value("clock"), news.latest)
         """Never from this machine's own clock, which may be wrong."""
-        writing.clock = self._latest
-        writing.expired = max(writing.expired, news.expired)
-        self._now_ms = max(self._latest, writing.expired)
+        writing.rows.clock = self._latest
+        writing.rows.expired = max(writing.rows.expired, news.expired)
+        self._now_ms = max(self._latest, writing.rows.expired)
         """The date as the pool has it."""
         self._seen = self._table.seen()
         self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in news.writers]
@@ -290,7 +291,7 @@ class _Merge:
             "UPDATE writers SET seen = max(seen, ?), gone = max(gone, ?) WHERE id = ?",
             [(seen, gone, place) for place, (_, _, seen, gone) in zip(self._places, self._news.writers, strict=True)],
         )
-        writing.expire(writing.expired)
+        writing.rows.expire(writing.rows.expired)
         self._table.set_value("clock", self._latest)
         writing.touched.roots |= resolve(self._table, self._paths)
         if self._policy_paths:
@@ -313,7 +314,7 @@ class _Merge:
         if mine is None:
             name = split(row.path)[1] if row.ended == NEVER else None
             times = (row.born, row.ended, row.until, int(row.is_beside))
-            writing.insert(key, row.path, row.content, row.facts, times, name)
+            writing.rows.insert(key, row.path, row.content, row.facts, times, name)
         elif row != mine:
             self._alter(key, mine, row)
         table.db.executemany(
@@ -323,7 +324,7 @@ class _Merge:
 
     def _alter(self, key: tuple[int, int], mine: Row, row: Row) -> None:
         writing = self._writing
-        is_out_of_sight = row.ended < self._now_ms - STALE_MS or row.until <= writing.expired
+        is_out_of_sight = row.ended < self._now_ms - STALE_MS or row.until <= writing.rows.expired
         if mine.ended == NEVER and is_out_of_sight and mine.content.root == row.content.root and _is_file(mine):
             self._lost.append(mine)
         if mine.content.root and not row.content.root:
@@ -357,7 +358,7 @@ class _Merge:
                 writing.touched.entries.add(self._table.entry(row.path.partition("/")[0]))
                 if row.ended == NEVER and _is_file(row):
                     self._lost.append(row)
-            writing.drop([(place, number) for number in gone])
+            writing.rows.drop([(place, number) for number in gone])
 
     def _take_options(self) -> None:
         """Take the later default options of each top-level name. Of two written at once, the larger copy count wins."""

@@ -22,9 +22,10 @@ from ralnode.names.keys import KEYS, keys_in
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.merging import merge, news_for, read_news
 from ralnode.names.policy import Policies
+from ralnode.names.row_writer import Touched
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer, entry_of, joined, node_of
 from ralnode.names.table import FILE, Table
-from ralnode.names.writing import DEFAULT_RULES, Touched, WriteBatch
+from ralnode.names.writing import DEFAULT_RULES, WriteBatch
 
 T = TypeVar("T")
 _SOURCES: Final = (
@@ -92,7 +93,7 @@ class Names:
                 writing = self._writing(now_ms)
                 try:
                     result = work(writing)
-                    writing.finish()
+                    writing.rows.finish()
                     results.append(result)
                     touched.add(writing.touched)
                 except sqlite3.Error:
@@ -110,7 +111,7 @@ class Names:
         with self._transaction():
             writing = self._writing(now_ms)
             result = work(writing)
-            writing.finish()
+            writing.rows.finish()
             return result, self._changed(writing.touched)
 
     def merge(self, data: bytes, now_ms: int) -> NamesChanged:
@@ -120,7 +121,7 @@ class Names:
             self._look_for_lost_numbers({writer: seen for writer, _, seen, _ in news.writers})
             writing = self._writing(now_ms)
             merge(writing, news)
-            writing.finish()
+            writing.rows.finish()
             self._look_whether_found()
             return self._changed(writing.touched)
 
@@ -140,14 +141,14 @@ class Names:
 
         def work(writing: WriteBatch) -> None:
             if self.table.value("clock") > now_ms + CLOCK_AHEAD_MS_MAX:
-                writing.redate(now_ms + CLOCK_AHEAD_MS_MAX, now_ms)
+                writing.rows.redate(now_ms + CLOCK_AHEAD_MS_MAX, now_ms)
             if (
-                writing.expired > now_ms + AHEAD_MS_MAX + DAY_MS
+                writing.rows.expired > now_ms + AHEAD_MS_MAX + DAY_MS
                 and len({writer[:32] for writer in self.table.seen()}) <= 1
             ):
                 self.table.set_value("expired", now_ms)  # no other machine would take this table
-            elif until > writing.expired:
-                writing.expire(until)
+            elif until > writing.rows.expired:
+                writing.rows.expire(until)
 
         return self.change(work, now_ms)[1]
 

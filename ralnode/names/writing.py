@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import dataclass
 
 from ralnode.api import BadNameError, NotFoundError, OccupiedError, RefusedError, Root, UsageError
 from ralnode.api.policy import PolicyChange, check_policy_change
@@ -13,8 +12,10 @@ from ralnode.api.quantities import format_size
 from ralnode.core.files import HIDDEN
 from ralnode.names import folders, policy, retention, spelling
 from ralnode.names.clashing import resolve_one
+from ralnode.names.lineage import expanded_folders, rows_before_moves, twins_of
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.policy import Policies
+from ralnode.names.row_writer import BLANK, RowWriter
 from ralnode.names.rows import (
     DAY_MS,
     HOLD_MS,
@@ -31,31 +32,9 @@ from ralnode.names.rows import (
     check_path,
     entry_of,
     folders_above,
-    is_within,
     split,
 )
 from ralnode.names.table import BELOW, Table, within
-
-BLANK = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
-_INSERT = f"INSERT INTO rows VALUES({', '.join('?' * 19)})"
-
-
-@dataclass(slots=True)
-class Touched:
-    """What a transaction has changed, for those who keep the blocks."""
-
-    roots: set[Root] = field(default_factory=set)
-    erased: set[Root] = field(default_factory=set)
-    """Deleted for good."""
-    entries: set[int] = field(default_factory=set)
-    notes: list[str] = field(default_factory=list)
-    """Lines for the event log."""
-
-    def add(self, other: Touched) -> None:
-        self.roots |= other.roots
-        self.erased |= other.erased
-        self.entries |= other.entries
-        self.notes += other.notes
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,44 +49,27 @@ DEFAULT_RULES = WriteRules()
 
 
 class WriteBatch:
-    """Within a transaction that the caller has begun; `finish` gives the change its number."""
+    """Within a transaction that the caller has begun; `rows.finish` gives the change its number."""
 
     def __init__(self, table: Table, me: Writer, now_ms: int, rules: WriteRules = DEFAULT_RULES) -> None:
         self.table = table
         self.policies = Policies(table)
         self._rules = rules
-        self.touched = Touched()
-        clock, self.expired = table.values("clock", "expired")
-        self.clock: int = max(clock + 1, now_ms)
-        self._writer, self._me = me, table.number_of(me)
-        (self._before,) = table.db.execute("SELECT seen FROM writers WHERE id = ?", (self._me,)).fetchone()
-        self._number = self._before
-        self._changed: set[tuple[int, int]] = set()
-        """Rows that have ended, or were marked."""
-        self._said: set[int] = set()
-        """Entries whose options are new."""
+        self.rows = RowWriter(table, me, now_ms)
+        self.touched = self.rows.touched
         self._ended_roots: set[Root] = set()
         self._claimed: set[str] = set()
         """Top-level names that have their default options."""
         self._is_restoring = False
         self._emptied: set[str] = set()
         """Paths that were there when this change began, and may be gone now."""
-        self._entries: dict[str, int] = {}
         self._folders: set[str] = set()
         """Found to be folders, or free, in this change."""
 
-    def finish(self) -> None:
-        last = max(self._number, self._before + 1)
-        if not (self._changed or self._said or self._number > self._before):
-            return
-        db = self.table.db
-        db.executemany("INSERT INTO changes VALUES(?, ?, ?, ?)", [(self._me, last, *row) for row in self._changed])
-        db.executemany(
-            "UPDATE entries SET said = max(?, min(said, 1 << 62) + 1), writer = ?, number = ? WHERE id = ?",
-            [(self.clock, self._me, last, entry) for entry in self._said],
-        )
-        db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last, self._me))
-        self.table.set_value("clock", self.clock)
+    @property
+    def clock(self) -> int:
+        """Return the time of this change, in milliseconds."""
+        return self.rows.clock
 
     # --- files and folders ------------------------------------------------------------------------------------------
 
@@ -131,14 +93,14 @@ class WriteBatch:
         replaces_new = before is not None and before.content.root in self.touched.roots
         if is_separate and (replaces_new or content.root in self._ended_roots):
             # Content that ends under one name and begins under another at the same time counts as moved.
-            self.clock += 1
+            self.rows.clock += 1
         is_plain = count == 0 if before is None else count == 1 and before.path == path
         if before is not None:
-            self._replace([before] if is_plain else self._twins(before), content, is_rewrite=not keeps)
-        self._insert_live(path, content, facts)
+            self._replace([before] if is_plain else twins_of(self.table, before), content, is_rewrite=not keeps)
+        written = self.rows.insert_live(path, content, facts)
         if not is_plain and self.table.live_count(path) > 1:
             self.touched.roots |= resolve_one(self.table, path)
-        return Id(self._writer, self._number)
+        return written
 
     def mark_folder(self, path: str, *, is_marked: bool) -> None:
         """Set or clear the mark of a folder; see folders.py. Raises BadNameError, and OccupiedError for a file."""
@@ -157,7 +119,7 @@ class WriteBatch:
     def put_new(self, path: str, content: Content, facts: bytes = b"") -> None:
         """Where nothing is, and no folder above is a file: the caller knows that. Raises QuotaError."""
         self._admit(path, content)
-        self._insert_live(path, content, facts)
+        self.rows.insert_live(path, content, facts)
 
     def _admit(self, path: str, content: Content) -> None:
         """Apply the policy of a path to a file that is about to be written there. Raises QuotaError."""
@@ -190,10 +152,6 @@ class WriteBatch:
             yield
         finally:
             self._is_restoring = False
-
-    def _insert_live(self, path: str, content: Content, facts: bytes) -> None:
-        self._number += 1
-        self.insert((self._me, self._number), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
 
     def check_free(self, path: str, kind: Kind, before: Row | None) -> bool:
         """Raise OccupiedError as `put` does. Returns whether a vacant folder has to give way."""
@@ -230,7 +188,7 @@ class WriteBatch:
         below = list(self.table.rows(f"r.ended = :never AND {BELOW}", path=path, never=NEVER))
         if found is None and not below:
             raise NotFoundError(f"there is no file or folder {path!r}. Nothing was changed")
-        self._end([*(self._twins(found) if found else ()), *below])
+        self._end([*(twins_of(self.table, found) if found else ()), *below])
         self._emptied.update((path, *folders_above(path), *self.policies.within(path)))
         self._leave_beside([path, *folders_above(path)])
         self._folders.clear()
@@ -239,7 +197,7 @@ class WriteBatch:
     def _keep_folder(self, path: str) -> None:
         """Give a row to a folder that something has left. Even if it is not empty: another node may be removing the rest."""
         if path and not path.startswith(HIDDEN) and self.table.kind_at(path) is None:
-            self._insert_live(path, Content(Kind.FOLDER), folders.IMPLIED)
+            self.rows.insert_live(path, Content(Kind.FOLDER), folders.IMPLIED)
 
     def _leave_beside(self, paths: Iterable[str]) -> None:
         """What stood beside one of these must not take the name that is free now."""
@@ -250,7 +208,7 @@ class WriteBatch:
                 (parent, name, NEVER),
             ).fetchall()
             self.table.db.executemany("UPDATE rows SET beside = 1 WHERE writer = ? AND number = ?", found)
-            self._changed.update(found)
+            self.rows.changed.update(found)
 
     def move(self, old: str, new: str) -> None:
         """Nobody is asked: the end of the old names and the new ones are one change. Takes the options along. What somebody else
@@ -283,13 +241,13 @@ class WriteBatch:
         found = self.table.shown_at(path)
         former = f"(r.parent = :parent AND r.name = :name AND r.ended < :never) OR {BELOW}"
         rows = [
-            *(self._twins(found) if found else ()),
+            *(twins_of(self.table, found) if found else ()),
             *self.table.rows(former, parent=parent, name=name, never=NEVER, path=path),
         ]
         if not rows:
             raise NotFoundError(f"there is no file or folder {path!r}, and none was deleted. Nothing was changed")
-        rows += self._opened_for(path, {row.born for row in rows})
-        rows += self._former(rows)
+        rows += expanded_folders(self.table, path, {row.born for row in rows})
+        rows += rows_before_moves(self.table, rows)
         self._end([row for row in rows if row.ended == NEVER])
         self._blank(rows)
         self._leave_beside([path, *folders_above(path)])
@@ -306,7 +264,7 @@ class WriteBatch:
 
     def evict(self, rows: Sequence[Row], room_for: str = "") -> None:
         """Blank rows that retention.py lets go. Their blocks become cache: an undelete may be under way elsewhere."""
-        self._update(rows, f"{BLANK}, beside = 1")
+        self.rows.update(rows, f"{BLANK}, beside = 1")
         sizes = {row.content.root: row.content.size_bytes for row in rows}
         self.touched.roots.update(sizes)
         if rows and room_for:
@@ -318,42 +276,11 @@ class WriteBatch:
     def release(self, rows: Sequence[Row]) -> None:
         """End the hold on these versions, for good."""
         current = (self.table.by_id(row.id) for row in rows if row.is_held)
-        self._update([row for row in current if row and row.is_held], f"until = until - {HOLD_MS}")
-
-    def _shorten(self, rows: Iterable[Row], kept_ms: int) -> None:
-        """Keep these rows for at most so long after their end. Holds stay."""
-        longer = [row for row in rows if row.kept_until > row.ended + kept_ms + REWRITTEN_MS]
-        self._update(longer, f"until = ended + {kept_ms} + iif(until >= {HOLD_MS}, {HOLD_MS}, 0)")
-
-    def _update(self, rows: Sequence[Row], assignments: str) -> None:
-        keys = [self._key(row) for row in rows]
-        self.table.db.executemany(f"UPDATE rows SET {assignments} WHERE writer = ? AND number = ?", keys)
-        self._changed.update(keys)
-
-    def _former(self, rows: Sequence[Row]) -> list[Row]:
-        """Where they were before they were moved: there the old name has ended and the new one begun in one change."""
-        found: dict[Id, Row] = {row.id: row for row in rows}
-        waiting = [row for row in rows if row.content.root]
-        while waiting:
-            row = waiting.pop()
-            for former in self.table.rows(
-                "r.root = :root AND r.root != x'' AND r.ended = :born", root=row.content.root, born=row.born
-            ):
-                if former.id not in found:
-                    found[former.id] = former
-                    waiting.append(former)
-        return list(found.values())[len(rows) :]
-
-    def _opened_for(self, path: str, births: set[int]) -> list[Row]:
-        """Folders above it that came by their CID, from when they became rows: its content is in them, too."""
-        above = map(split, folders_above(path))
-        where = "r.parent = :parent AND r.name = :name AND r.kind = 4 AND r.ended < :never"
-        rows = (row for parent, name in above for row in self.table.rows(where, parent=parent, name=name, never=NEVER))
-        return [row for row in rows if row.ended in births]
+        self.rows.update([row for row in current if row and row.is_held], f"until = until - {HOLD_MS}")
 
     def _blank(self, rows: Sequence[Row]) -> None:
         full = [row for row in rows if row.content.root]
-        self._update(full, BLANK)
+        self.rows.update(full, BLANK)
         self.release(rows)
         self.touched.roots.update(row.content.root for row in full)
         self.touched.erased.update(row.content.root for row in full if not row.path.startswith(HIDDEN))
@@ -402,14 +329,14 @@ class WriteBatch:
             where, values = within(path)
             ended = self.table.rows(f"{retention.ENDED} AND {where}", **values)
             governed = (row for row in ended if self.policies.at(row.path).set_at["keep_seconds"] == path)
-            self._shorten(governed, max(DAY_MS, keep_seconds * 1000, self.expired + DAY_MS - self.clock))
+            self.rows.shorten(governed, max(DAY_MS, keep_seconds * 1000, self.rows.expired + DAY_MS - self.clock))
 
     def _write_settings(self, path: str, change: PolicyChange) -> None:
         for setting, value in change.items():
             place = policy.row_path(path, setting)
             self._end(self.table.live_at(place))
             if value is not None:
-                self._insert_live(place, Content(Kind.FOLDER), policy.row_facts(path, value))
+                self.rows.insert_live(place, Content(Kind.FOLDER), policy.row_facts(path, value))
         self.policy_changed([path])
 
     def policy_changed(self, paths: Iterable[str]) -> None:
@@ -438,7 +365,7 @@ class WriteBatch:
         self.table.db.execute(
             "UPDATE entries SET copies = ?, priority = ?, origin = ? WHERE id = ?", (copies, priority, origin, entry)
         )
-        self._said.add(entry)
+        self.rows.said.add(entry)
         self.touched.entries.add(entry)
         if found[:2] != (copies, priority):
             self.touched.roots.update(
@@ -452,83 +379,34 @@ class WriteBatch:
         if found and old != new and new not in self._emptied and not self.table.exists(new):
             self.set_options(new, found[0], found[1], "")
 
-    # --- time -------------------------------------------------------------------------------------------------------
-
-    def expire(self, until: int) -> None:
-        """Lets go what is kept no longer. The clock of the trash only grows, and is a fact of the pool, never read from one node's own
-        clock."""
-        self.expired = max(until, self.expired)
-        self.table.set_value("expired", self.expired)
-        db = self.table.db
-        found = db.execute(
-            f"SELECT writer, number, root, entry FROM rows WHERE until < {NEVER} AND until <= ?", (self.expired,)
-        ).fetchall()
-        self._forget_folders()
-        for writer, number, root, entry in found:
-            for changer, change in db.execute(
-                "SELECT writer, number FROM changes WHERE row_writer = ? AND row_number = ?", (writer, number)
-            ):
-                db.execute("UPDATE writers SET gone = max(gone, ?) WHERE id = ?", (change, changer))
-            self.touched.roots.add(root)
-            self.touched.entries.add(entry)
-        self.touched.roots.discard(b"")
-        self.drop([each[:2] for each in found])
-        db.executemany(
-            "DELETE FROM entries WHERE id = ? AND (said = 0 OR name GLOB ?) AND NOT EXISTS (SELECT 1 FROM rows WHERE entry = entries.id)",
-            [(entry, f"{HIDDEN}*") for entry in {each[3] for each in found}],
-        )
-
-    def _forget_folders(self) -> None:
-        """Of whose CIDs this node has made the blocks: they cannot be made again without what expires now."""
-        below = BELOW.replace(":path", "f.path")
-        was_there = (
-            f"r.until < {NEVER} AND r.until <= ? AND r.born <= f.time AND r.ended > f.time AND (f.path = '' OR {below})"
-        )
-        db = self.table.db
-        db.execute(f"DELETE FROM folders AS f WHERE EXISTS (SELECT 1 FROM rows r WHERE {was_there})", (self.expired,))
-        db.execute("DELETE FROM folder_blocks WHERE folder NOT IN (SELECT id FROM folders)")
-
-    def drop(self, rows: Sequence[tuple[int, int]]) -> None:
-        """Without a trace."""
-        self.table.db.executemany("DELETE FROM changes WHERE row_writer = ? AND row_number = ?", rows)
-        self.table.db.executemany("DELETE FROM rows WHERE writer = ? AND number = ?", rows)
-
     # --- rows -------------------------------------------------------------------------------------------------------
-
-    def _twins(self, row: Row) -> list[Row]:
-        """All live rows of its path with the same content: nodes have written the same."""
-        return [
-            each
-            for each in self.table.live_at(row.path)
-            if (each.sameness, each.is_beside) == (row.sameness, row.is_beside)
-        ]
 
     def _replace(self, rows: Sequence[Row], content: Content, *, is_rewrite: bool) -> None:
         """End the rows of a file that gets a new version, by rules 3 and 4 of retention.py."""
         old, path = rows[0].content.root, rows[0].path
         is_other = bool(old and content.root) and old != content.root and not path.startswith(HIDDEN)
         # 636bb0d may have moved the date of the trash ahead: a day from now would then be over at once.
-        if is_rewrite and is_other and self.expired <= self.clock:
+        if is_rewrite and is_other and self.rows.expired <= self.clock:
             parent, name = split(path)
             where = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND (r.until - r.ended) % 1000 = {REWRITTEN_MS}"
             day = self.clock // DAY_MS * DAY_MS
             today = list(self.table.rows(f"{where} ORDER BY r.ended, r.number", parent=parent, name=name, day=day))
-            self._shorten(today[1:], INTERMEDIATE_MS)
+            self.rows.shorten(today[1:], INTERMEDIATE_MS)
         self._end(rows, (HOLD_MS if is_other else 0) + (REWRITTEN_MS if is_rewrite else 0))
 
     def _end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:
         """End live rows. Each stays for a day at least, since its end needs time to get round."""
         ended = []
         for row in rows:
-            until = max(self.clock + self._kept_ms(row.path), self.expired + DAY_MS) + extra_ms
-            ended.append((self.clock, until, *self._key(row)))
-            self._touch(row.path, row.content.root)
+            until = max(self.clock + self._kept_ms(row.path), self.rows.expired + DAY_MS) + extra_ms
+            ended.append((self.clock, until, *self.rows.key(row)))
+            self.rows.touch(row.path, row.content.root)
             self._ended_roots.add(row.content.root)
         self.table.db.executemany(
             "UPDATE rows SET ended = min(ended, ?), until = min(until, ?), shown = NULL WHERE writer = ? AND number = ?",
             ended,
         )
-        self._changed.update(map(self._key, rows))
+        self.rows.changed.update(map(self.rows.key, rows))
 
     def _kept_ms(self, path: str) -> int:
         if path.startswith(HIDDEN):
@@ -539,54 +417,5 @@ class WriteBatch:
         """What others have removed long ago, and was still here: from today on it can be brought back for 30 days. `latest_ms`: no change is
         known that is later."""
         for row in rows:
-            self._number += 1
-            times = row.born, latest_ms, max(latest_ms, self.expired) + max(KEEP_MS, self._kept_ms(row.path)), 0
-            self.insert((self._me, self._number), row.path, row.content, row.facts, times, None)
-
-    def insert(
-        self,
-        row: tuple[int, int],
-        path: str,
-        content: Content,
-        facts: bytes,
-        times: tuple[int, int, int, int],
-        shown: str | None,
-    ) -> None:
-        parent, name = split(path)
-        values: tuple[Any, ...] = (
-            *row, self._touch(path, content.root), parent, name, int(content.kind), content.root, content.size_bytes, content.dag_bytes,
-            content.leaf_count, content.leaf_bytes, content.interior_count, content.interior_bytes, facts, *times, shown,
-        )  # fmt: skip
-        self.table.db.execute(_INSERT, values)
-        for folder in self.table.usage_bounds:
-            self.table.usage_bounds[folder] += content.size_bytes if is_within(path, folder) else 0
-
-    def _touch(self, path: str, root: Root) -> int:
-        """Returns the entry's number."""
-        name = entry_of(path)
-        if name not in self._entries:
-            self._entries[name] = self.table.entry(name)
-        entry = self._entries[name]
-        self.touched.entries.add(entry)
-        if root:
-            self.touched.roots.add(root)
-        return entry
-
-    def _key(self, row: Row) -> tuple[int, int]:
-        return self.table.number_of(row.id.writer), row.id.number
-
-    def redate(self, limit_ms: int, now_ms: int) -> None:
-        """Own rows that a wrong clock had put into the future, where nobody takes them, are dated now."""
-        db = self.table.db
-        late = "SELECT writer, number, entry, root FROM rows WHERE born > :limit OR (ended > :limit AND ended < :never)"
-        found = db.execute(late, {"limit": limit_ms, "never": NEVER}).fetchall()
-        db.executemany(
-            "UPDATE rows SET born = min(born, ?), ended = iif(ended = ?, ended, min(ended, ?)), until = iif(until = ?, until, until - max(0, ended - ?)) "
-            "WHERE writer = ? AND number = ?",
-            [(now_ms, NEVER, now_ms, NEVER, now_ms, *row[:2]) for row in found],
-        )
-        self._changed.update(row[:2] for row in found)
-        self.touched.entries.update(row[2] for row in found)
-        self.touched.roots.update(row[3] for row in found if row[3])
-        self.table.set_value("clock", now_ms)
-        self.clock = now_ms
+            times = row.born, latest_ms, max(latest_ms, self.rows.expired) + max(KEEP_MS, self._kept_ms(row.path)), 0
+            self.rows.insert(self.rows.next_key(), row.path, row.content, row.facts, times, None)

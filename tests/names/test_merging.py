@@ -120,7 +120,7 @@ class World:
             self.bring_back(node, what)
         elif kind == "expire":
             ahead = min(what % 5 * 7 * DAY_MS, AHEAD_MS_MAX)  # the pool is short of room
-            node.names.change(lambda writing: writing.expire(self.now + min(0, node.behind_ms) + ahead), self.now)
+            node.names.change(lambda writing: writing.rows.expire(self.now + min(0, node.behind_ms) + ahead), self.now)
         else:
             self.write(node, kind, other, what)
 

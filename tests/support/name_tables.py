@@ -36,6 +36,9 @@ class Node:
         self._hear(told)
         return result
 
+    def expire(self, until):
+        self.change(lambda w: w.rows.expire(until))
+
     def pull(self, other):
         self._hear(self.names.merge(other.names.news_for(self.names.seen()), self.pool.now))
 

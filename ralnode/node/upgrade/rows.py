@@ -59,7 +59,7 @@ def as_news(catalogue: OldCatalogue, me: NodeInfo, origins: Mapping[Root, str], 
         for count, record in enumerate(live, 1):
             row = (table.number_of(record.author + _TOKEN), record.number) if catalogue.known else (own, count)
             times = (unix_ms_of(record.clock), NEVER, NEVER, 0)
-            writing.insert(row, path_for(record.name), record.content, b"", times, None)
+            writing.rows.insert(row, path_for(record.name), record.content, b"", times, None)
         table.db.execute("UPDATE writers SET seen = ? WHERE id = ?", (len(live), own))
         table.db.executemany(
             "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = 1 WHERE name = ?",

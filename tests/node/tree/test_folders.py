@@ -133,7 +133,7 @@ async def test_a_folder_is_forgotten_with_the_versions_it_was_made_of(pool, stor
     await pool.write(photos_a="1", kept_b="2")
     gone, kept = [await pool.folders.cid_of(name) for name in ("photos", "kept")]
     await pool.keeper.change(lambda writing: writing.delete("photos"))
-    await pool.keeper.change(lambda writing: writing.expire(NOW_MS + KEEP_MS + DAY_MS))
+    await pool.keeper.change(lambda writing: writing.rows.expire(NOW_MS + KEEP_MS + DAY_MS))
     await pool.keeper.close()
     async with opened(tmp_path, storage) as again:
         assert [again.folders.can_make(key_of(root)) for root in (gone, kept)] == [False, True]

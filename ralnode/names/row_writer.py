@@ -1,0 +1,181 @@
+"""`RowWriter`: numbers, inserts, updates and expires the rows of one change. The rules for paths are in writing.py."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from ralnode.api import Root
+from ralnode.core.files import HIDDEN
+from ralnode.names.rows import (
+    HOLD_MS,
+    NEVER,
+    REWRITTEN_MS,
+    Content,
+    Id,
+    Row,
+    Writer,
+    entry_of,
+    is_within,
+    split,
+)
+from ralnode.names.table import BELOW, Table
+
+BLANK = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
+_INSERT = f"INSERT INTO rows VALUES({', '.join('?' * 19)})"
+
+
+@dataclass(slots=True)
+class Touched:
+    """What a transaction has changed, for those who keep the blocks."""
+
+    roots: set[Root] = field(default_factory=set)
+    erased: set[Root] = field(default_factory=set)
+    """Deleted for good."""
+    entries: set[int] = field(default_factory=set)
+    notes: list[str] = field(default_factory=list)
+    """Lines for the event log."""
+
+    def add(self, other: Touched) -> None:
+        self.roots |= other.roots
+        self.erased |= other.erased
+        self.entries |= other.entries
+        self.notes += other.notes
+
+
+class RowWriter:
+    """Works within a transaction that the caller has begun; `finish` gives the change its number."""
+
+    def __init__(self, table: Table, me: Writer, now_ms: int) -> None:
+        self.table = table
+        self.touched = Touched()
+        clock, self.expired = table.values("clock", "expired")
+        self.clock: int = max(clock + 1, now_ms)
+        self._writer, self._me = me, table.number_of(me)
+        (self._before,) = table.db.execute("SELECT seen FROM writers WHERE id = ?", (self._me,)).fetchone()
+        self._number = self._before
+        self.changed: set[tuple[int, int]] = set()
+        """Rows that have ended, or were marked."""
+        self.said: set[int] = set()
+        """Entries whose options are new."""
+        self._entries: dict[str, int] = {}
+
+    def finish(self) -> None:
+        last = max(self._number, self._before + 1)
+        if not (self.changed or self.said or self._number > self._before):
+            return
+        db = self.table.db
+        db.executemany("INSERT INTO changes VALUES(?, ?, ?, ?)", [(self._me, last, *row) for row in self.changed])
+        db.executemany(
+            "UPDATE entries SET said = max(?, min(said, 1 << 62) + 1), writer = ?, number = ? WHERE id = ?",
+            [(self.clock, self._me, last, entry) for entry in self.said],
+        )
+        db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last, self._me))
+        self.table.set_value("clock", self.clock)
+
+    def next_key(self) -> tuple[int, int]:
+        """Take the number for a new row of this node."""
+        self._number += 1
+        return self._me, self._number
+
+    def insert_live(self, path: str, content: Content, facts: bytes) -> Id:
+        self.insert(self.next_key(), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
+        return Id(self._writer, self._number)
+
+    def insert(
+        self,
+        row: tuple[int, int],
+        path: str,
+        content: Content,
+        facts: bytes,
+        times: tuple[int, int, int, int],
+        shown: str | None,
+    ) -> None:
+        parent, name = split(path)
+        values: tuple[Any, ...] = (
+            *row, self.touch(path, content.root), parent, name, int(content.kind), content.root, content.size_bytes, content.dag_bytes,
+            content.leaf_count, content.leaf_bytes, content.interior_count, content.interior_bytes, facts, *times, shown,
+        )  # fmt: skip
+        self.table.db.execute(_INSERT, values)
+        for folder in self.table.usage_bounds:
+            self.table.usage_bounds[folder] += content.size_bytes if is_within(path, folder) else 0
+
+    def update(self, rows: Sequence[Row], assignments: str) -> None:
+        keys = [self.key(row) for row in rows]
+        self.table.db.executemany(f"UPDATE rows SET {assignments} WHERE writer = ? AND number = ?", keys)
+        self.changed.update(keys)
+
+    def shorten(self, rows: Iterable[Row], kept_ms: int) -> None:
+        """Keep these rows for at most so long after their end. Holds stay."""
+        longer = [row for row in rows if row.kept_until > row.ended + kept_ms + REWRITTEN_MS]
+        self.update(longer, f"until = ended + {kept_ms} + iif(until >= {HOLD_MS}, {HOLD_MS}, 0)")
+
+    def drop(self, rows: Sequence[tuple[int, int]]) -> None:
+        """Without a trace."""
+        self.table.db.executemany("DELETE FROM changes WHERE row_writer = ? AND row_number = ?", rows)
+        self.table.db.executemany("DELETE FROM rows WHERE writer = ? AND number = ?", rows)
+
+    def touch(self, path: str, root: Root) -> int:
+        """Returns the entry's number."""
+        name = entry_of(path)
+        if name not in self._entries:
+            self._entries[name] = self.table.entry(name)
+        entry = self._entries[name]
+        self.touched.entries.add(entry)
+        if root:
+            self.touched.roots.add(root)
+        return entry
+
+    def key(self, row: Row) -> tuple[int, int]:
+        return self.table.number_of(row.id.writer), row.id.number
+
+    def expire(self, until: int) -> None:
+        """Lets go what is kept no longer. The clock of the trash only grows, and is a fact of the pool, never read from one node's own
+        clock."""
+        self.expired = max(until, self.expired)
+        self.table.set_value("expired", self.expired)
+        db = self.table.db
+        found = db.execute(
+            f"SELECT writer, number, root, entry FROM rows WHERE until < {NEVER} AND until <= ?", (self.expired,)
+        ).fetchall()
+        self._forget_folders()
+        for writer, number, root, entry in found:
+            for changer, change in db.execute(
+                "SELECT writer, number FROM changes WHERE row_writer = ? AND row_number = ?", (writer, number)
+            ):
+                db.execute("UPDATE writers SET gone = max(gone, ?) WHERE id = ?", (change, changer))
+            self.touched.roots.add(root)
+            self.touched.entries.add(entry)
+        self.touched.roots.discard(b"")
+        self.drop([each[:2] for each in found])
+        db.executemany(
+            "DELETE FROM entries WHERE id = ? AND (said = 0 OR name GLOB ?) AND NOT EXISTS (SELECT 1 FROM rows WHERE entry = entries.id)",
+            [(entry, f"{HIDDEN}*") for entry in {each[3] for each in found}],
+        )
+
+    def _forget_folders(self) -> None:
+        """Of whose CIDs this node has made the blocks: they cannot be made again without what expires now."""
+        below = BELOW.replace(":path", "f.path")
+        was_there = (
+            f"r.until < {NEVER} AND r.until <= ? AND r.born <= f.time AND r.ended > f.time AND (f.path = '' OR {below})"
+        )
+        db = self.table.db
+        db.execute(f"DELETE FROM folders AS f WHERE EXISTS (SELECT 1 FROM rows r WHERE {was_there})", (self.expired,))
+        db.execute("DELETE FROM folder_blocks WHERE folder NOT IN (SELECT id FROM folders)")
+
+    def redate(self, limit_ms: int, now_ms: int) -> None:
+        """Own rows that a wrong clock had put into the future, where nobody takes them, are dated now."""
+        db = self.table.db
+        late = "SELECT writer, number, entry, root FROM rows WHERE born > :limit OR (ended > :limit AND ended < :never)"
+        found = db.execute(late, {"limit": limit_ms, "never": NEVER}).fetchall()
+        db.executemany(
+            "UPDATE rows SET born = min(born, ?), ended = iif(ended = ?, ended, min(ended, ?)), until = iif(until = ?, until, until - max(0, ended - ?)) "
+            "WHERE writer = ? AND number = ?",
+            [(now_ms, NEVER, now_ms, NEVER, now_ms, *row[:2]) for row in found],
+        )
+        self.changed.update(row[:2] for row in found)
+        self.touched.entries.update(row[2] for row in found)
+        self.touched.roots.update(row[3] for row in found if row[3])
+        self.table.set_value("clock", now_ms)
+        self.clock = now_ms
