@@ -59,7 +59,7 @@ async def run(node: Node, name: str, path: str = "", **params: Any) -> Any:
 
 async def tree(node: Node) -> dict[str, bytes]:
     """Every file that people see, with its content."""
-    paths = await node.keeper.look(lambda looking: [path for path, _ in looking.everything()])
+    paths = await node.keeper.look(lambda looking: [path for path, row in looking.everything() if row.content.root])
     return {path: await whole(node, path) for path in paths}
 
 
@@ -328,7 +328,7 @@ async def test_files_with_odd_names_are_found_moved_and_removed(attic: Node, tmp
         assert await whole(attic, name) == name.encode()
 
 
-@pytest.mark.parametrize("name", ["\udcff", "a/../b", "a//b", "..", "new\nline", "x" * 300, "a/" * 600 + "b", "\0"])
+@pytest.mark.parametrize("name", ["a/../b", "a//b", "..", "x" * 300, "a/" * 600 + "b", "\0"])
 async def test_names_that_cannot_be_are_refused_and_end_nothing(attic: Node, tmp_path: Path, name: str) -> None:
     (tmp_path / "film").write_bytes(b"film")
     await publish(attic, tmp_path / "film")
@@ -340,3 +340,10 @@ async def test_names_that_cannot_be_are_refused_and_end_nothing(attic: Node, tmp
     with pytest.raises(RalnodeError):
         await run(attic, "rm", name, now=True)
     assert await tree(attic) == {"film": b"film"}
+
+
+@pytest.mark.parametrize("name", ["\udcff", "new\nline"])
+async def test_a_file_moved_to_an_odd_name_is_stored_escaped(attic: Node, tmp_path: Path, name: str) -> None:
+    await add(attic, tmp_path / "film", 4)
+    assert (await run(attic, "mv", old="film", new=name))["new"] != name
+    assert await whole(attic, name) == (tmp_path / "film").read_bytes()
