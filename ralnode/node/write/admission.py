@@ -8,7 +8,6 @@ never on an announcement alone.
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -83,7 +82,8 @@ class Admission:
         self._discard = discard
         self._turn = asyncio.Lock()
         """Groups get room in the order in which they came: leaves can only become a part after those before them."""
-        self._freeing_until = -math.inf
+        self._unnamed = (0, 0.0)
+        """A checksum of the copies that no file has, and when it last changed."""
         self._overcommitted: tuple[object, bool] = (None, False)
 
     # --- the pool ---------------------------------------------------------------------------------------------------
@@ -175,6 +175,8 @@ class Admission:
                 await self._spiller.activate(claim.spill)
                 return
             if time.monotonic() - began > _SETTLED_SECONDS or not (self._may_grow() or await self._is_freeing()):
+                if await self.fits_here(size_bytes):  # freed while the store was read
+                    return
                 raise self.refusal(destination, lacking or self._lacking_here(size_bytes))
             await asyncio.sleep(ROOM_SECONDS)
 
@@ -263,7 +265,6 @@ class Admission:
         if not 0 < lacking <= reclaimable:
             return False
         await self.check_quotas(claim.destination, claim.content_bytes)  # nothing goes for a write that cannot commit
-        self._freeing_until = time.monotonic() + _FREEING_SECONDS
         return await self._trash.make_room(lacking, path)
 
     async def _can_free(self, size_bytes: int, path: str) -> bool:
@@ -274,14 +275,16 @@ class Admission:
         before = self._engine.files.trash_bytes
         if before:
             await self._trash.look()
-        if has_shrunk := self._engine.files.trash_bytes < before:
-            self._freeing_until = time.monotonic() + _FREEING_SECONDS
-        return has_shrunk
+        return self._engine.files.trash_bytes < before
 
     async def _is_freeing(self) -> bool:
-        """Tell whether trash that has just gone still has copies in the store."""
-        is_recent = time.monotonic() < self._freeing_until
-        return is_recent and len(self._engine.table.of_no_file(await self._storage.copies())) > 0
+        """Tell whether files that have just gone still have copies in the store."""
+        if not self._engine.is_listed():
+            return False
+        keys, now = self._engine.table.of_no_file(await self._storage.copies()), time.monotonic()
+        if (checksum := int(keys.sum())) != self._unnamed[0]:
+            self._unnamed = checksum, now
+        return len(keys) > 0 and now < self._unnamed[1] + _FREEING_SECONDS
 
 
 def _stored_bytes(blocks: Sequence[Block]) -> int:

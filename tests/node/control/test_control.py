@@ -12,6 +12,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import pytest
+from made_dags import file_of
 
 from ralnode.api import (
     Block,
@@ -324,7 +325,7 @@ async def test_what_does_not_fit_is_refused_before_anything_is_stored(
     (tmp_path / "f").write_bytes(bytes(2_000_000))
     await node.storage.set_capacity(1_000_000)
     before = node.storage.usage()
-    with pytest.raises(StorageFullError, match="aise the capacity"):
+    with pytest.raises(StorageFullError, match="aise a capacity"):
         await upload(client, tmp_path / "f")
     assert node.storage.usage() == before
 
@@ -523,8 +524,8 @@ async def test_a_car_that_does_not_fit_is_refused_before_anything_is_stored(
     client: NodeClient, node: ControlNode
 ) -> None:
     before = node.storage.usage()
-    with pytest.raises(StorageFullError, match="aise the capacity"):
-        await bring(client, b"x", content_bytes=10**9)
+    with pytest.raises(StorageFullError, match="aise a capacity"):
+        await bring(client, file_of(b"x").car(), content_bytes=10**9)
     assert node.storage.usage() == before
 
 

@@ -46,7 +46,7 @@ async def test_a_lone_node_evicts_trash_only_for_content_that_has_come_and_will_
 
 
 async def test_an_interrupted_add_yields_its_room(tmp_path):
-    async with Home(tmp_path).node("solo", "45 MB") as node:
+    async with Home(tmp_path).node("solo", "50 MB") as node:
         with pytest.raises(ConnectionResetError):
             await node.api.add(Content("film", 36 * MB), noise(35, breaks=True))
         assert not await node.writes.admission.fits_here(35 * MB)

@@ -154,8 +154,8 @@ def test_a_file_may_be_larger_than_the_node(case):
 
 def test_the_oldest_trash_gives_way_and_no_more(case, trash_is_old):
     case.set(copies=3)
-    case.make_trash(11 * MB, MB)
-    data = case.write(11 * MB)
+    case.make_trash(6 * MB, MB)
+    data = case.write(6 * MB)
     assert case.await_copies()["copies"] == 3
     assert case.pool.doors.read(case.path) == data
     assert case.node.engine.files.trash_bytes // MB == 1

@@ -168,7 +168,7 @@ class BlockingClient:
         address, asked = self._address, path
         for _ in range(REDIRECTS_MAX + 1):
             connection = self._connection(address)
-            is_done = False
+            response, is_done = None, False
             try:
                 response = self._ask(connection, address, asked, {"Accept": accept, **(more or {})})
                 location = response.getheader("location") if response.status in _REDIRECTS else None
@@ -180,6 +180,8 @@ class BlockingClient:
                     is_done = response.isclosed()
                     return
             finally:
+                if response is not None:
+                    response.close()  # after `Connection: close` it has the socket to itself
                 self._put_back(connection, address, is_reusable=is_done)
             address = address.redirected(asked, location)
             if self._dialled and address.host != self._address.host:
