@@ -84,6 +84,8 @@ class Admission:
         """Groups get room in the order in which they came: leaves can only become a part after those before them."""
         self._unnamed = (0, 0.0)
         """A checksum of the copies that no file has, and when it last changed."""
+        self._offers: dict[tuple[bytes, int], list[tuple[int, float]]] = {}
+        """By node and capacity: recent offers in falling order, and until when each counts."""
         self._overcommitted: tuple[object, bool] = (None, False)
 
     # --- the pool ---------------------------------------------------------------------------------------------------
@@ -105,15 +107,28 @@ class Admission:
             self._overcommitted = made, bool(self._shortfall(blocks=made.view.blocks)[0])
         return self._overcommitted[1]
 
+    def note_offers(self) -> list[int]:
+        """Record the room that each node offers to the plan, and return the most that each has offered lately.
+
+        An offer dips between deleting blocks and getting their space back. That must not refuse a write or cost trash.
+        """
+        made, now, offers = self._engine.made, time.monotonic(), {}
+        for node in made.view.nodes if made else ():
+            info = self._engine.node(node.id)
+            key = node.id, info.capacity_bytes if info else 0  # a new capacity counts at once
+            higher = [each for each in self._offers.get(key, ()) if each[0] > node.room_bytes and each[1] > now]
+            offers[key] = [*higher, (node.room_bytes, now + _FREEING_SECONDS)]
+        self._offers = offers
+        return [each[0][0] for each in offers.values()]
+
     def _has_peers(self) -> bool:
         return self._engine.made is not None and len(self._engine.made.view.nodes) > 1
 
     def _shortfall(self, extra: Sequence[tuple[int, int]] = (), blocks: Blocks | None = None) -> tuple[int, int]:
         """Return the bytes of copies without a place, given `extra` (size, copies), and the bytes to free for them."""
-        made = self._engine.made
-        if made is None or not self._has_peers():
+        if not self._has_peers():
             return 0, 0
-        rooms = [node.room_bytes for node in made.view.nodes]
+        rooms = self.note_offers()
         blocks = self._engine.table.blocks if blocks is None else blocks
         block_bytes = int(blocks.sizes.sum()) + sum(size for size, _ in extra)
         copy_bytes = wanted_bytes(blocks, len(rooms)) + sum(size * min(copies, len(rooms)) for size, copies in extra)

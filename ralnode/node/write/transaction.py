@@ -382,6 +382,7 @@ class WritePath:
         """Clean up after abandoned writes until cancelled. Interrupted ones yield to the copies planned here."""
         while True:
             await asyncio.sleep(_TEND_SECONDS)
+            self.admission.note_offers()
             for transaction in [each for each in self.open.values() if each.expires_at < time.monotonic()]:
                 await transaction.abort()
             if self.admission.interrupted:
