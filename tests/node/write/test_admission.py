@@ -24,7 +24,7 @@ async def noise(megabytes, *, breaks=False):
         raise ConnectionResetError
 
 
-async def put(node, path, megabytes, **options):
+async def put(node, path, megabytes, /, **options):
     await node.tree.put(path, [await node.tree.stage(noise(megabytes), **options)])
 
 

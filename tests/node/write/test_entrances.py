@@ -229,7 +229,9 @@ def test_a_kill_in_the_middle_of_writes_loses_nothing_and_publishes_no_half():
         assert all(write.exception() for write in writes) and not machine.is_running
         machine.start()
         doors.await_open()
+        watched = paths.pop("watcher")
+        wait_for(lambda: doors.read(watched) == new["watcher"])  # it goes on by itself
         for entrance, path in paths.items():
-            assert entrance == "watcher" or doors.read(path) == path.encode()  # the watcher goes on by itself
+            assert doors.read(path) == path.encode()
             doors.write(entrance, path, new[entrance])
             assert doors.read(path) == new[entrance]

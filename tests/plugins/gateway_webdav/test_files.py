@@ -11,7 +11,6 @@ import pytest
 from webdav_drive import Drive, sign_in
 
 from ralnode.api import NotFoundError, UnavailableError
-from ralnode_gateway_webdav import writing
 
 DATA = Random(1).randbytes(300_000)
 MD5 = hashlib.md5(DATA).hexdigest()
@@ -157,8 +156,7 @@ async def test_a_file_that_came_damaged_is_refused(drive: Drive, checksum: str) 
     assert (await drive.ask("PUT", "/a", DATA, oc_checksum=f"SHA1:{hashlib.sha1(DATA).hexdigest()}")).status == 201
 
 
-async def test_a_full_pool_says_so_and_keeps_what_it_has(drive: Drive, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(writing, "LARGE_BYTES", 100_000)
+async def test_a_full_pool_says_so_and_keeps_what_it_has(drive: Drive) -> None:
     await drive.ask("PUT", "/a", DATA)
     drive.node.tree._capacity_bytes = 400_000
     assert (await drive.ask("PUT", "/a", DATA)).status == 507  # said before the body is read
