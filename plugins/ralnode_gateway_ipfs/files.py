@@ -18,6 +18,7 @@ from ralnode_gateway_ipfs.blocks import View
 _SNIFF_BYTES: Final = 512
 _TYPES: Final = mimetypes.MimeTypes()
 """The built-in table only: the same answer on every machine."""
+_TYPES.add_type("audio/x-wav", ".wav")  # Python 3.14 says audio/vnd.wave, which browsers do not play
 _MAGIC: Final[Sequence[tuple[int, bytes, str]]] = (
     (0, b"\x89PNG\r\n\x1a\n", "image/png"),
     (0, b"\xff\xd8\xff", "image/jpeg"),

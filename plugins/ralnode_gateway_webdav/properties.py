@@ -22,6 +22,7 @@ _DATES: Final = (f"{DAV}lastmodified", f"{DAV}getlastmodified", f"{WINDOWS}Win32
 """Names under which clients set the time of change: rclone, others, Windows."""
 _TYPES: Final = mimetypes.MimeTypes()
 """The built-in table only: the same answer on every machine."""
+_TYPES.add_type("audio/x-wav", ".wav")  # Python 3.14 says audio/vnd.wave, which browsers do not play
 _LOCKS: Final = "".join(
     f"<D:lockentry><D:lockscope><D:{scope}/></D:lockscope><D:locktype><D:write/></D:locktype></D:lockentry>"
     for scope in ("exclusive", "shared")

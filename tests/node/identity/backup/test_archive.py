@@ -107,7 +107,9 @@ def member(kind: bytes, size: bytes, sparse_bytes: int = 0) -> bytes:
     ids=["reads itself for ever", "900 MB of nothing"],
 )
 def test_members_that_would_eat_the_machine_are_refused(evil: bytes) -> None:
-    with pytest.raises(UsageError, match="unexpected member"):
+    with pytest.raises(
+        UsageError, match=r"unexpected member|invalid offset"
+    ):  # newer Pythons refuse the first themselves
         unpack(evil + bytes(1024))
 
 
