@@ -34,6 +34,7 @@ _FAILURE: Final = re.compile(r"ERROR : (.+?): Failed to copy: (.*)")
 _FLAGS: Final = (
     "--vfs-cache-mode=writes",  # programs may write in any order, and read meanwhile
     "--vfs-write-back=1s",
+    "--attr-timeout=1ms",  # a name that the kernel remembers from before its folder was renamed reads as EIO
     "--vfs-cache-max-size=1G",  # rclone never evicts what is open, or not in the pool yet
     "--vfs-cache-poll-interval=10s",
     "--dir-cache-time=10s",  # so late does it show what other machines have changed

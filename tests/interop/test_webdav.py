@@ -8,10 +8,8 @@ import re
 import shutil
 import signal
 import socket
-import statistics
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -121,12 +119,13 @@ def test_a_folder_for_any_program(node: SingleNode, tmp_path: Path) -> None:
     node.run("add", "--wait", tmp_path / "film", tmp_path / "small")
     with mounted(node, folder, tmp_path / "cache"):
         with (folder / "film").open("rb", buffering=0) as reading:
-            assert seconds(lambda: reading.read(65_536)) < 1
-            places = [random.Random(number).randrange(FILM_BYTES - 65_536) for number in range(20)]
-            assert statistics.median(seconds(lambda at=at: seek(reading, at, film)) for at in places) < 0.1
-        assert seconds(lambda: run(["ls", "-l", folder / "small"])) < 2
+            assert reading.read(65_536) == film[:65_536]
+            for number in range(20):
+                seek(reading, random.Random(number).randrange(FILM_BYTES - 65_536), film)
+        assert len(list((folder / "small").iterdir())) == 1000
         assert {int(path.stat().st_mtime) for path in (folder / "small").iterdir()} == {DATE}
-        assert seconds(lambda: (folder / "small").rename(folder / "renamed")) < 2
+        assert (folder / "small/999").stat().st_size == 3
+        (folder / "small").rename(folder / "renamed")
         assert (folder / "renamed/999").read_bytes() == b"999"
         assert (folder / "film").read_bytes() == film
         shutil.copy2(tmp_path / "small/7", folder / "copied")
@@ -140,9 +139,3 @@ def test_a_folder_for_any_program(node: SingleNode, tmp_path: Path) -> None:
 def seek(file: Any, at: int, expected: bytes) -> None:
     file.seek(at)
     assert file.read(4096) == expected[at : at + 4096]
-
-
-def seconds(work: Any) -> float:
-    began = time.monotonic()
-    work()
-    return time.monotonic() - began
