@@ -38,13 +38,17 @@ def _plain_path(value: object) -> Path | None:
     return Path(value) if isinstance(value, str) and value.startswith("/") and value.isprintable() else None
 
 
-def watched_paths(layout: Layout, config: Path) -> list[Path]:
+def remembered_folder(data_dir: Path) -> Path | None:
+    """Read the folder of an earlier `run --sources`. A service can write this, so its own must open nothing to it."""
+    try:
+        return _plain_path(json.loads((data_dir / NODE_FILE).read_bytes()).get("sources"))
+    except (OSError, ValueError, AttributeError):
+        return None
+
+
+def watched_paths(config: Path) -> list[Path]:
     """List a unit's watched folder and the targets of the links at its top, which the node follows."""
     folder = configured_path(config, "sources_dir")
-    if folder is None:
-        data_dir = configured_path(config, "data_dir") or layout.state_dir(layout.unit_of(config))
-        with suppress(OSError, ValueError, AttributeError):
-            folder = _plain_path(json.loads((data_dir / NODE_FILE).read_bytes()).get("sources"))
     if folder is None:
         return []
     paths = [folder]
@@ -67,7 +71,10 @@ def _may_expose(link: Path, target: Path) -> bool:
 def unreadable_notes(layout: Layout) -> Iterator[str]:
     """Name each watched folder that the service cannot read whole, with the command that lets it. Needs root."""
     for config in layout.configs:
-        paths = watched_paths(layout, config)
+        paths = watched_paths(config)
+        data_dir = configured_path(config, "data_dir") or layout.state_dir(layout.unit_of(config))
+        if not paths and (folder := remembered_folder(data_dir)) and is_hidden(folder):
+            yield f"the node watches {folder}, which is hidden from it. If you want that stored, set sources_dir in {config}"
         for link, target in _links_in(paths[0]).items() if paths else ():
             if not _may_expose(link, target):
                 yield (

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
@@ -17,7 +19,8 @@ from ralnode.cli.install.layout import USER, Layout
 from ralnode.cli.install.step import Plan, Step, never
 from ralnode.cli.install.usernodes import UserNode
 from ralnode.cli.install.usersettings import carry_settings
-from ralnode.node.identity.data_dir_record import DataDirRecord, write_record
+from ralnode.node.identity.data_dir_record import FOLDER, DataDirRecord, write_record
+from ralnode.node.identity.held_folder import hold_folder
 from ralnode.node.identity.identity import KEY_FILE, stored_id
 from ralnode.node.identity.last_start import (
     DEFAULT_SLOT,
@@ -75,7 +78,7 @@ def plan_nodes(layout: Layout, choice: Choice) -> Plan:
             _plan_move(layout, unit, found, target, plan)
     waiting = record_path(layout.state_dir("ralnode"), WAITING_SLOT)
     if waiting.exists() and (plan.moved or choice.is_new or not usernodes.find_all(layout)):
-        plan.steps.append(Step("allow the service to start", never, waiting.unlink))
+        plan.steps.append(Step("allow the service to start", never, lambda: _release_service(layout)))
     return plan
 
 
@@ -90,10 +93,27 @@ def hold_service(layout: Layout) -> Path | None:
 
 def _record(layout: Layout, state: Path, slot: str, data_dir: Path) -> None:
     """Tell a service, before its next start, in which folder there is a node."""
-    file = record_path(state, slot)
-    for folder in (state, file.parent):
-        make_data_folder(folder, account.owner(layout))
-    write_record(file, asdict(LastStart(str(data_dir))))
+    with _records_folder(layout, state) as folder:
+        write_record(folder / record_path(state, slot).name, asdict(LastStart(str(data_dir))))
+
+
+def _release_service(layout: Layout) -> None:
+    state = layout.state_dir("ralnode")
+    with _records_folder(layout, state) as folder:
+        (folder / record_path(state, WAITING_SLOT).name).unlink()
+
+
+@contextmanager
+def _records_folder(layout: Layout, state: Path) -> Iterator[Path]:
+    """Create and hold the folder of a service's records, which the service could replace by a link."""
+    folder = state.resolve() / FOLDER
+    try:
+        for each in (folder.parent, folder):
+            make_data_folder(each, account.owner(layout))
+        with hold_folder(folder) as held:
+            yield held
+    except OSError as error:
+        raise LocalError(f"cannot write in {folder}: {error.strerror}. Fix that and run this again") from error
 
 
 def _overriding_drop_in(layout: Layout, unit: str) -> Path | None:
@@ -180,7 +200,8 @@ def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan
         move_node(source, target, account.owner(layout))
         _record(layout, layout.state_dir(unit), DEFAULT_SLOT, target)
         if node := stored_id(target):  # its disk may be missing at the very next start
-            DataDirRecord(target, layout.state_dir(unit)).note(node)
+            with _records_folder(layout, layout.state_dir(unit)) as folder:
+                DataDirRecord(target, layout.state_dir(unit)).note(node, folder)
 
     what = f"move the node from {source} to {target}"
     if source == target:

@@ -51,7 +51,7 @@ def removing(place: Path) -> Step:
 def _lines(layout: Layout, config: Path) -> list[str]:
     """List a drop-in's lines. With `-` before a path, the node itself reports a missing folder, in better words."""
     unit, service = [], []
-    binds = [f'BindReadOnlyPaths="-{_escape(path)}"' for path in watched_paths(layout, config) if is_hidden(path)]
+    binds = [f'BindReadOnlyPaths="-{_escape(path)}"' for path in watched_paths(config) if is_hidden(path)]
     folder = configured_path(config, "data_dir")
     if folder is not None and not folder.is_relative_to(Layout().state_dir(layout.unit_of(config))):
         unit = ["[Unit]", f'RequiresMountsFor="{_escape(folder)}"', ""]

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from ralnode.api import RefusedError
 from ralnode.api.files import atomic_write, sync_folder
-from ralnode.cli.install import account
+from ralnode.cli.install import access, account
 from ralnode.cli.install.configfile import Key, canonical, read_settings, with_settings
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.step import Plan, Step, never
@@ -22,6 +22,9 @@ def carry_settings(layout: Layout, node: UserNode, target: Path, plan: Plan) -> 
     """Add the steps that give the service the node's settings and `target` as its data folder."""
     _check_plugins(layout, node)
     wanted = _settings_of(node)
+    is_services = account.exists(layout) and node.folder.stat().st_uid == account.owner(layout).uid
+    if not is_services and (watched := access.remembered_folder(node.folder)):
+        wanted.setdefault(("node", "sources_dir"), str(watched))
     if target != layout.state_dir("ralnode").resolve():
         wanted[DATA_DIR] = str(target)
     present = {canonical(key): value for key, value in read_settings(layout.config).items()}

@@ -58,11 +58,11 @@ class DataDirRecord:
             if found is None or cid.peer_id(found) != record["node"]:
                 raise LocalError(self._refusal(record, place / FOLDER / self._name, is_empty=found is None))
 
-    def note(self, node: NodeId) -> None:
-        """Once the node is open. What cannot be noted is no reason not to run."""
+    def note(self, node: NodeId, folder: Path | None = None) -> None:
+        """Once the node is open. What cannot be noted is no reason not to run. `folder` is the records' folder, held."""
         if self._place is None:
             return
-        record = self._place / FOLDER / self._name
+        record = (folder or self._place / FOLDER) / self._name
         with suppress(OSError):
             if self._needs_record(self._place):
                 write_record(record, {"data_dir": str(self._data_dir), "node": cid.peer_id(node), "disk": self._disk()})

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ralnode.api import ConfigError
-from ralnode.node.identity.identity import KEY_FILE, SECRET_FILE
+from ralnode.api import ConfigError, LocalError
+from ralnode.dag import cid
+from ralnode.node.identity.identity import KEY_FILE, SECRET_FILE, stored_id
 
 PENDING_KEY_FILE: Final = "identity.moving"
 """The key in a move's target. It is written after everything else has been copied."""
@@ -47,6 +48,14 @@ def read_marker(folder: Path) -> MoveMarker | None:
         return None
 
 
+def node_id(folder: Path) -> str:
+    """Return the id in the folder's key or marker; empty if it has neither. Raises as `stored_id`."""
+    if marker := read_marker(folder):
+        return marker.node
+    found = stored_id(folder)
+    return cid.peer_id(found) if found else ""
+
+
 def is_occupied(folder: Path) -> bool:
     """Tell whether the folder has a key, a marker or a cluster secret. One that this user cannot enter may have."""
     for name in (KEY_FILE, SECRET_FILE):
@@ -63,14 +72,14 @@ def is_occupied(folder: Path) -> bool:
 def locate(folder: Path) -> Path | None:
     """Follow markers to the folder that has the node's current data; None if `folder` never had a node.
 
-    Raises ConfigError when a marker leads to no node.
+    Raises ConfigError when a marker leads to no node, or to another one.
     """
     folder, seen = folder.resolve(), set()
     while (marker := read_marker(folder)) is not None:
         other = marker.other.resolve()
-        if marker.is_incoming and _has_moved_to(other, folder):
+        if marker.is_incoming and has_moved_to(other, folder, marker.node):
             break
-        if folder in seen or not is_occupied(other):
+        if folder in seen or not _may_hold(other, marker.node):
             raise ConfigError(
                 f"the node of {folder} should be in {other}, but is not there. Nothing was changed. If that disk is "
                 f"not mounted, mount it. {_advice_if_lost(folder)}"
@@ -87,9 +96,17 @@ def _advice_if_lost(folder: Path) -> str:
     return f"If the node is lost for good, remove {key}"
 
 
-def _has_moved_to(source: Path, target: Path) -> bool:
+def _may_hold(folder: Path, node: str) -> bool:
+    try:
+        return node_id(folder) == node
+    except LocalError:  # closed to this user, who cannot move it either
+        return is_occupied(folder)
+
+
+def has_moved_to(source: Path, target: Path, node: str) -> bool:
+    """Tell whether the marker in `source` commits the move of `node` to `target`."""
     marker = read_marker(source)
-    return marker is not None and not marker.is_incoming and marker.other.resolve() == target
+    return marker is not None and not marker.is_incoming and (marker.node, marker.other.resolve()) == (node, target)
 
 
 def refuse_if_moved(folder: Path) -> None:
@@ -100,13 +117,16 @@ def refuse_if_moved(folder: Path) -> None:
     move = move_command(marker.other, folder, is_service=marker.is_service)
     if marker.is_incoming:
         raise ConfigError(f"the node's move from {marker.other} to {folder} is not finished. To finish it: {move}")
+    arrival = read_marker(marker.other)
+    if arrival and arrival.is_incoming and arrival.node == marker.node:
+        refuse_if_moved(marker.other)
     if marker.is_service:
         advice = f"It runs as a service: sudo ralnode status. If you have changed the service's data_dir: {move}"
     else:
         advice = f"Set [node] data_dir to that folder, or move it back: {move}"
     raise ConfigError(
         f"the node of {folder} has moved to {marker.other}. Nothing was changed. {advice}. "
-        f"To use this folder for another node, remove {folder / KEY_FILE}"
+        f"To use this folder for another node, wait until this one has run there, then remove {folder / KEY_FILE}"
     )
 
 

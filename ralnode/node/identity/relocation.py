@@ -25,17 +25,23 @@ from ralnode.api.ballast import BALLAST_FILES
 from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.limits import MIB
 from ralnode.api.quantities import format_size
-from ralnode.dag import cid
 from ralnode.node.identity import data_dir_record
 from ralnode.node.identity.data_dir import LOCK_FILE, RESERVE_FILE
+from ralnode.node.identity.held_folder import hold_folder
 from ralnode.node.identity.identity import KEY_FILE, open_identity, stored_id
-from ralnode.node.identity.move_marker import PENDING_KEY_FILE, MoveMarker, locate, read_marker
-from ralnode.node.identity.sparse_copy import copy_sparse, data_bytes
+from ralnode.node.identity.move_marker import PENDING_KEY_FILE, MoveMarker, has_moved_to, locate, node_id, read_marker
+from ralnode.node.identity.sparse_copy import copy_sparse, data_bytes, open_no_follow
 from ralnode.node.identity.suitability import find_flaw
 
 _SPARE_FILES: Final = (RESERVE_FILE, *BALLAST_FILES)
 _STAYING: Final = frozenset({KEY_FILE, LOCK_FILE, *_SPARE_FILES, data_dir_record.FOLDER, "lost+found"})
 """Entries that belong to the folder and are not copied."""
+_NODE_ENTRIES: Final = (
+    "segments", "index.db*", "index.old*", "index.new*", "index.broken*", "storage.lock", "names.db*", "names-damaged-*",
+    "cluster.secret", "cluster.next", "cluster.yielding", PENDING_KEY_FILE, "node.json", "boot.json", "lists.json",
+    "page.json", "pins.sqlite*", "pinning.token", "gateway-ipfs.pem", "restored-ralnode.toml", "before-restore-*",
+)  # fmt: skip
+"""What any release and its own plugins write. Anything else may be the user's: watched, linked or unrelated."""
 _TEMPORARY_PREFIX: Final = ".ralnode-"
 _MARGIN_BYTES: Final = 16 * MIB
 """For the file system's metadata, and for the node to open its databases."""
@@ -67,10 +73,10 @@ def move_node(source: Path, target: Path, service: Owner | None = None) -> None:
             if locate(found) != found:
                 raise UnavailableError(f"another command has just moved the node in {found}. Nothing was changed")
             _finish(found, owner)
+            check_move(found, target)
             if found == target:
                 _give(target, owner)
                 return
-            check_move(found, target)
             make_data_folder(target, owner)
             with _locked(target):
                 _check_target(found, target)  # again, now that no node can start there
@@ -83,13 +89,17 @@ def move_node(source: Path, target: Path, service: Owner | None = None) -> None:
 
 
 def check_move(source: Path, target: Path) -> None:
-    """Raise RefusedError if `target` is taken, unsuitable or too small for the node in `source`. Both paths are resolved."""
+    """Raise RefusedError if `source` holds more than a node, or `target` is taken, unsuitable or too small.
+
+    Both paths are resolved.
+    """
+    _check_only_node(source)
+    files = [path for path in _walk(source) if path.is_file()]
     if source == target:
         return
     if target.is_relative_to(source) or source.is_relative_to(target):
         raise RefusedError(f"cannot move the node from {source} to {target}: one is inside the other. Choose another")
     _check_target(source, target)
-    files = [path for path in _walk(source) if path.is_file()]
     disk = next(each for each in (target, *target.parents) if each.exists())
     if disk.stat().st_dev != source.stat().st_dev:
         _check_space(files, target, disk)
@@ -99,24 +109,40 @@ def check_move(source: Path, target: Path) -> None:
 def check_stopped(folder: Path) -> None:
     """Raise UnavailableError if a node runs in the folder."""
     if (folder / LOCK_FILE).exists():
-        with _locked(folder):
+        with _locked(folder.resolve()):
             pass
 
 
 def make_data_folder(folder: Path, owner: Owner) -> None:
-    """Create a folder for `owner` alone, durably; missing parents can be entered by everybody."""
+    """Create a resolved folder for `owner` alone, durably; missing parents can be entered by everybody."""
     for each in (*reversed(folder.parents), folder):
         if not each.exists():
-            each.mkdir()
-            each.chmod(0o755)
+            with hold_folder(each.parent) as parent:
+                (parent / each.name).mkdir()
+            with hold_folder(each) as held:
+                held.chmod(0o755)
             sync_folder(each.parent)
-    folder.chmod(0o700)
+    with hold_folder(folder) as held:
+        held.chmod(0o700)
     _chown(folder, owner)
+
+
+def _check_only_node(folder: Path) -> None:
+    if (folder / KEY_FILE).is_symlink():
+        raise RefusedError(f"cannot move {folder / KEY_FILE}: it is a link. Replace it by its contents")
+    entries = [path for path in _entries(folder) if not path.is_socket()]
+    own = [path.name for path in entries if any(map(path.match, _NODE_ENTRIES))]
+    if others := [path.name for path in entries if path.name not in own]:
+        raise RefusedError(
+            f"{folder} also holds files that ralnode does not know: {', '.join(others)}. The node was not moved. "
+            "Take them out; put those of a plugin back into the data folder afterwards. Or move the node's own files "
+            f"to an empty folder, and set data_dir to that: {', '.join([KEY_FILE, *own])}"
+        )
 
 
 def _check_target(source: Path, target: Path) -> None:
     marker = read_marker(target)
-    if not target.exists() or (marker and marker.is_incoming and marker.node == _node_id(source)):
+    if not target.exists() or (marker and marker.is_incoming and marker.node == node_id(source)):
         return
     has_key = (target / KEY_FILE).exists() and (marker is None or marker.is_incoming)
     if has_key or _entries(target):
@@ -142,41 +168,39 @@ def _check_file_system(target: Path, disk: Path) -> None:
         raise RefusedError(f"cannot move the node to {target}: it is {flaw.found}. To fix this, {flaw.remedy}")
 
 
-def _node_id(folder: Path) -> str:
-    if marker := read_marker(folder):
-        return marker.node
-    found = stored_id(folder)
-    return cid.peer_id(found) if found else ""
-
-
 def _copy_and_commit(source: Path, target: Path, *, is_service: bool) -> None:
     if stored_id(source) is None:  # it has joined, but never run
-        open_identity(source)
+        with hold_folder(source) as held:
+            open_identity(held)
         _chown(source / KEY_FILE, Owner.of(source))
-    node = _node_id(source)
+    node = node_id(source)
     _mark(target, MoveMarker(node, source, is_incoming=True, is_service=is_service))
     for left in _entries(target):
         _remove(left)
     _copy_tree(source, target)
-    atomic_write(target / PENDING_KEY_FILE, (source / KEY_FILE).read_bytes())
-    for name in _SPARE_FILES:  # room for the marker on a full disk; the node makes them again
-        (source / name).unlink(missing_ok=True)
+    with hold_folder(source) as old, hold_folder(target) as new:
+        with open(old / KEY_FILE, "rb", opener=open_no_follow) as key:
+            atomic_write(new / PENDING_KEY_FILE, key.read())
+        for name in _SPARE_FILES:  # room for the marker on a full disk; the node makes them again
+            (old / name).unlink(missing_ok=True)
     _mark(source, MoveMarker(node, target, is_incoming=False, is_service=is_service))
 
 
 def _copy_tree(source: Path, target: Path) -> None:
     """Copy the node's files durably; as hard links, which take no space, where the file system allows it."""
-    paths, can_link = list(_walk(source)), _can_link(source, target)
+    paths = list(_walk(source))
+    with hold_folder(source) as old, hold_folder(target) as new:
+        can_link = _can_link(old, new)
     if not can_link:
         _check_space([path for path in paths if path.is_file()], target, target)
     for path in paths:
-        copy = target / path.relative_to(source)
-        if path.is_dir():
-            copy.mkdir(mode=0o700)
-        elif can_link:
-            os.link(path, copy, follow_symlinks=False)
-        else:
-            copy_sparse(path, copy)
+        with hold_folder(path.parent) as old, hold_folder(target / path.parent.relative_to(source)) as new:
+            if path.is_dir():
+                (new / path.name).mkdir(mode=0o700)
+            elif can_link:
+                os.link(old / path.name, new / path.name, follow_symlinks=False)
+            else:
+                copy_sparse(old / path.name, new / path.name)
     for folder in (*filter(Path.is_dir, paths), source):
         sync_folder(target / folder.relative_to(source))
 
@@ -184,7 +208,7 @@ def _copy_tree(source: Path, target: Path) -> None:
 def _can_link(source: Path, target: Path) -> bool:
     probe = target / "link-probe"
     try:
-        os.link(source / LOCK_FILE, probe)
+        os.link(source / LOCK_FILE, probe, follow_symlinks=False)
     except OSError as error:
         if error.errno in (errno.EXDEV, errno.EPERM, errno.ENOTSUP, errno.ENOSYS):
             return False
@@ -198,32 +222,52 @@ def _finish(target: Path, owner: Owner) -> None:
     marker = read_marker(target)
     if marker is None:
         return
-    _chown(marker.other / KEY_FILE, Owner.of(marker.other))
-    for path in _entries(marker.other):
+    source = marker.other.resolve()
+    _check_committed(source, target, marker.node)
+    _chown(source / KEY_FILE, Owner.of(source))
+    for path in _entries(source):
         if (target / path.name).exists() or path.is_socket():
             _remove(path)
-    sync_folder(marker.other)
+    sync_folder(source)
     _give(target, owner)
-    (target / PENDING_KEY_FILE).replace(target / KEY_FILE)
+    with hold_folder(target) as held:
+        (held / PENDING_KEY_FILE).replace(held / KEY_FILE)
     sync_folder(target)
+
+
+def _check_committed(source: Path, target: Path, node: str) -> None:
+    """Raise RefusedError unless the owner of `source`, or root, has committed this move, and its copy is complete."""
+    with hold_folder(source) as held:
+        mark = (held / KEY_FILE).lstat()
+        is_owners = stat.S_ISREG(mark.st_mode) and mark.st_uid in (0, os.geteuid(), Owner.of(held).uid)
+        if not (is_owners and has_moved_to(held, target, node)):
+            raise RefusedError(f"the owner of {source} has not begun a move to {target}. Nothing was deleted")
+    if not (target / PENDING_KEY_FILE).is_file():
+        raise RefusedError(
+            f"cannot finish the move from {source}: the key {target / PENDING_KEY_FILE} is missing. Nothing was "
+            "deleted. Restore it from a backup's identity.key"
+        )
+    _check_only_node(target)
 
 
 def _give(folder: Path, owner: Owner) -> None:
     """Change the owner of a data folder; the key comes last, so its owner tells whether this is complete."""
-    _chown(folder, owner)
-    key = folder / KEY_FILE
-    for path in sorted(folder.rglob("*"), key=lambda path: path == key):
-        if "lost+found" not in path.relative_to(folder).parts:
+    sockets = filter(Path.is_socket, _entries(folder))
+    staying = (folder / name for name in (data_dir_record.FOLDER, *_SPARE_FILES, LOCK_FILE, KEY_FILE))
+    for path in (folder, *_walk(folder), *sockets, *staying):
+        if os.path.lexists(path):
             _chown(path, owner)
 
 
 def _chown(path: Path, owner: Owner) -> None:
     if path.lstat().st_uid != owner.uid and os.geteuid() == 0:
-        os.chown(path, *owner, follow_symlinks=False)
+        with hold_folder(path.parent) as held:
+            os.chown(held / path.name, *owner, follow_symlinks=False)
 
 
 def _mark(folder: Path, marker: MoveMarker) -> None:
-    atomic_write(folder / KEY_FILE, marker.encode())
+    with hold_folder(folder) as held:
+        atomic_write(held / KEY_FILE, marker.encode())
     _chown(folder / KEY_FILE, Owner.of(folder))
 
 
@@ -252,17 +296,19 @@ def _walk(folder: Path) -> Iterator[Path]:
 
 
 def _remove(path: Path) -> None:
-    if stat.S_ISDIR(path.lstat().st_mode):
-        shutil.rmtree(path)
-    else:
-        path.unlink()
+    with hold_folder(path.parent) as held:
+        if stat.S_ISDIR(path.lstat().st_mode):
+            shutil.rmtree(held / path.name)
+        else:
+            (held / path.name).unlink()
 
 
 @contextmanager
 def _locked(folder: Path) -> Iterator[None]:
     """Hold the lock that a node of any release holds while it runs."""
     with ExitStack() as stack:
-        descriptor = os.open(folder / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        held = stack.enter_context(hold_folder(folder))
+        descriptor = os.open(held / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
         stack.callback(os.close, descriptor)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -13,7 +13,7 @@ from ralnode.api.limits import MIB
 
 def copy_sparse(source: Path, target: Path) -> None:
     """Copy a file to a new one with the same holes, permissions and times, and fsync it. Raises OSError."""
-    with open(source, "rb", opener=_open) as reader, open(target, "xb", opener=_open) as writer:
+    with open(source, "rb", opener=open_no_follow) as reader, open(target, "xb", opener=open_no_follow) as writer:
         found = os.fstat(reader.fileno())
         for offset, end in _data_ranges(reader.fileno()):
             writer.seek(offset)
@@ -31,11 +31,12 @@ def copy_sparse(source: Path, target: Path) -> None:
 
 def data_bytes(path: Path) -> int:
     """Count the bytes that a copy takes. `st_blocks` would be too few where the source's disk compresses."""
-    with open(path, "rb", opener=_open) as file:
+    with open(path, "rb", opener=open_no_follow) as file:
         return sum(end - start for start, end in _data_ranges(file.fileno()))
 
 
-def _open(path: str, flags: int) -> int:
+def open_no_follow(path: str, flags: int) -> int:
+    """Open a file unless it is a symbolic link; an `opener` for `open`."""
     return os.open(path, flags | os.O_NOFOLLOW, 0o600)
 
 

@@ -21,5 +21,5 @@ def test_only_its_owner_or_root_can_link_a_hidden_folder_in(tmp_path, monkeypatc
     (watched / "link").symlink_to(letters)
     os.chown(letters, 1001, -1)
     os.lchown(watched / "link", link_uid, -1)
-    assert (letters in access.watched_paths(layout, layout.config)) == is_shown
+    assert (letters in access.watched_paths(layout.config)) == is_shown
     assert any("stays hidden" in note for note in access.unreadable_notes(layout)) != is_shown

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from ralnode.api import ConfigError, RefusedError, UnavailableError
+from ralnode.api import ConfigError, LocalError, RefusedError, UnavailableError
 from ralnode.cli.install import access, datafolder
 from ralnode.cli.install.carrying import Choice, hold_service, plan_nodes
 from ralnode.cli.install.layout import Layout
@@ -181,3 +181,28 @@ def test_a_new_data_folder_is_created_for_the_service(machine: Machine) -> None:
     machine.configure(f'data_dir = "{machine.disk}"')
     machine.install()
     assert (machine.disk.stat().st_uid, machine.disk.stat().st_mode & 0o777) == (990, 0o700)
+
+
+def test_guards_against_a_link_in_place_of_the_services_records(machine: Machine) -> None:
+    machine.run_by_hand()
+    for folder in (machine.state, machine.disk):
+        folder.mkdir(parents=True)
+    machine.disk.chmod(0o755)
+    (machine.state / "data-folders").symlink_to(machine.disk)
+    with pytest.raises(LocalError, match="a link"):
+        hold_service(machine.layout)
+    assert (machine.disk.stat().st_mode & 0o777, list(machine.disk.iterdir())) == (0o755, [])
+
+
+def test_guards_homes_from_a_watched_folder_that_the_service_names(machine: Machine) -> None:
+    machine.run_by_hand()
+    (machine.annas / "node.json").write_text(f'{{"sources": "{machine.home}/photos"}}')
+    machine.install()
+    (machine.state / "node.json").write_text(f'{{"sources": "{machine.home}/letters"}}')
+    machine.install()
+    (drop_in,) = datafolder.made(machine.layout)
+    assert "photos" in drop_in.read_text() and "letters" not in drop_in.read_text()
+    machine.configure("")
+    machine.install()
+    assert not datafolder.made(machine.layout)
+    assert "set sources_dir" in "".join(access.unreadable_notes(machine.layout))

@@ -15,13 +15,16 @@ from typing import Any
 
 import pytest
 
-from ralnode.api import ConfigError, NotFoundError, RefusedError, UnavailableError
+from ralnode.api import ConfigError, LocalError, NotFoundError, RefusedError, UnavailableError
 from ralnode.api.limits import MIB
+from ralnode.node.identity import relocation
 from ralnode.node.identity.data_dir import DataDir
 from ralnode.node.identity.identity import open_identity, store_secret, stored_id
-from ralnode.node.identity.relocation import move_node
+from ralnode.node.identity.move_marker import refuse_if_moved
+from ralnode.node.identity.relocation import Owner, move_node
 
-FILES = {"segments/000001.car": b"blocks", "index.db-wal": b"log", "of-a-plugin": b""}
+FILES = {"segments/000001.car": b"blocks", "index.db-wal": b"log", "pins.sqlite": b""}
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 class Killed(BaseException):
@@ -190,3 +193,79 @@ def test_a_node_that_has_only_joined_keeps_its_cluster(tmp_path: Path) -> None:
     store_secret(tmp_path / "old", b"s" * 32)
     move_node(tmp_path / "old", tmp_path / "new")
     assert open_identity(tmp_path / "new").cluster_secret == b"s" * 32
+
+
+@pytest.fixture
+def unfinished(tmp_path: Path) -> tuple[Path, Path]:
+    old, new = tmp_path / "old", tmp_path / "new"
+    make_node(old)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(relocation, "_finish", lambda target, owner: None)
+        move_node(old, new)
+    return old, new
+
+
+@pytest.mark.parametrize("flaw", ["no key", "node", pytest.param("owner", marks=[needs_root, pytest.mark.slow])])
+def test_guards_against_deleting_for_a_doubtful_marker(unfinished: tuple[Path, Path], flaw: str) -> None:
+    old, new = unfinished
+    marker = old / "identity.key"
+    if flaw == "no key":
+        (new / "identity.moving").unlink()
+    elif flaw == "node":
+        marker.write_text(marker.read_text().replace('"node": "', '"node": "x'))
+    else:
+        os.chown(marker, 1000, 1000)
+    with pytest.raises((RefusedError, ConfigError)):
+        move_node(new, new)
+    assert contents(old) == FILES
+
+
+def test_guards_the_old_marker_of_an_unfinished_move(unfinished: tuple[Path, Path]) -> None:
+    with pytest.raises(ConfigError, match="not finished") as refusal:
+        refuse_if_moved(unfinished[0])
+    assert "remove" not in str(refusal.value)
+
+
+def test_guards_another_node_in_a_reused_destination(tmp_path: Path) -> None:
+    make_node(tmp_path / "old")
+    move_node(tmp_path / "old", tmp_path / "new")
+    shutil.rmtree(tmp_path / "new")
+    other = make_node(tmp_path / "new")
+    with pytest.raises(ConfigError, match="is not there"):
+        move_node(tmp_path / "old", tmp_path / "third")
+    assert stored_id(tmp_path / "new") == other
+
+
+@pytest.mark.parametrize("target", ["old", "new"])
+@pytest.mark.parametrize("name", ["film.mkv", "photos/cat.jpg"])
+def test_guards_the_users_files_in_the_data_folder(tmp_path: Path, target: str, name: str) -> None:
+    make_node(tmp_path / "old")
+    file = tmp_path / "old" / name
+    file.parent.mkdir(exist_ok=True)
+    file.touch()
+    with pytest.raises(RefusedError, match=Path(name).parts[0]):
+        move_node(tmp_path / "old", tmp_path / target, Owner(990, 990))
+    assert file.stat().st_uid == os.geteuid()
+
+
+@needs_root
+@pytest.mark.slow
+@pytest.mark.parametrize(("call", "target"), [("mkdir", "new"), ("chown", "old")])
+def test_guards_against_a_folder_that_becomes_a_link(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str, target: str
+) -> None:
+    for name in ("old", "other"):
+        make_node(tmp_path / name)
+    segments, real = tmp_path / "old/segments", getattr(os, call)
+
+    def swap_after(path: Path, *arguments: Any, **options: Any) -> None:
+        real(path, *arguments, **options)
+        if Path(path).name == "segments":
+            segments.rename(tmp_path / "aside")
+            segments.symlink_to(tmp_path / "other/segments")
+
+    monkeypatch.setattr(os, call, swap_after)
+    with pytest.raises(LocalError, match="a link"):
+        move_node(tmp_path / "old", tmp_path / target, Owner(990, 990))
+    found = (tmp_path / "other/segments/000001.car").stat()
+    assert (found.st_uid, found.st_nlink) == (0, 1)
