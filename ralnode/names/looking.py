@@ -90,11 +90,11 @@ class ReadTransaction:
         return {name: self.table.row(row) for name, *row in found}
 
     def below(self, path: str) -> Iterator[tuple[str, Row]]:
-        """A file, or everything in a folder."""
+        """Yield a file, or everything in a folder but the rows of implied folders."""
         found = self.table.shown_at(path) if path else None
-        if found is not None:
+        if found is not None and not is_implied(found):
             yield path, found
-        yield from self.everything(path)
+        yield from (each for each in self.everything(path) if not is_implied(each[1]))
 
     def page(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[DirEntry]:
         """What is in a folder, from `start` on, itself included, in the byte order of `name` for files and `name/` for folders.

@@ -111,14 +111,14 @@ async def test_name_may_be_given(bench, tmp_path: Path) -> None:
         await bench.ingest.add_path(tmp_path / "x", AddOptions(name="n" * 1025))
 
 
-async def test_names_that_are_no_text_are_replaced_at_the_top_and_left_out_below(bench, tmp_path: Path) -> None:
+async def test_names_that_are_no_text_are_escaped(bench, tmp_path: Path) -> None:
     folder = tmp_path / "odd\udcff"
     folder.mkdir()
     (folder / "\udcfe").touch()
     (folder / "good").touch()
     added = await bench.ingest.add_path(folder, AddOptions())
-    assert added.place.path == "odd\ufffd"
-    assert [made.item.path for made in added.files if made.built] == [(b"good",)]
+    assert added.place.path == "odd%FF~214c1a9b"
+    assert [made.item.path for made in added.files if made.built] == [(b"good",), (b"\xfe",)]
     with pytest.raises(UsageError, match="no text"):
         await bench.ingest.add_path(tmp_path, AddOptions(name="\ud800"))
 

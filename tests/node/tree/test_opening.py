@@ -52,7 +52,7 @@ def test_what_is_deleted_for_good_is_not_in_the_old_folder_either(names) -> None
     open_it(names)
     _, changed = names.change(lambda writing: writing.erase("came/a"), NOW_MS + 120_000)
     assert set(changed.gone) == {ROOT, FILES[0].content.root} == set(changed.erased)
-    assert there(names) == ["came/in/b"]
+    assert there(names) == ["came", "came/in/b"]
 
 
 def test_the_folder_as_it_came_can_be_brought_back(names) -> None:
