@@ -40,15 +40,17 @@ class Lists:
         about: list[Node] = [("KeyMarker", found.text(call.asked.query.get("key-marker", "")))]
         about += [("NextKeyMarker", found.text(key)) for key in found.last]
         deleted = f"{call.asked.bucket}/{call.asked.query.get('prefix', '')}"
-        paths = [item.path for item in found.items if not item.is_folder]
+        paths = {item.path: item for item in found.items if not found.is_common(item)}
         for path in paths or [deleted]:
             try:
-                versions = await self._tree.versions(path)
+                versions = [paths[path]] if paths and paths[path].is_folder else await self._tree.versions(path)
             except NotFoundError:
                 continue
             for place, item in enumerate(versions):
                 is_latest = "true" if paths and place == 0 else "false"
-                about += [("Version", [("VersionId", item.version), ("IsLatest", is_latest), *found.facts(item)])]
+                about += [
+                    ("Version", [("VersionId", item.version or "null"), ("IsLatest", is_latest), *found.facts(item)])
+                ]
         return answer("ListVersionsResult", [*found.head(), *about, *found.folders()])
 
     async def _find(self, call: Call, after: str) -> _Found:
@@ -100,10 +102,10 @@ class _Found:
         return found + [(names[name], query[name]) for name in names if query.get(name)]
 
     def contents(self) -> list[Node]:
-        return [("Contents", self.facts(item)) for item in self.items if not self._is_common(item)]
+        return [("Contents", self.facts(item)) for item in self.items if not self.is_common(item)]
 
     def folders(self) -> list[Node]:
-        return [("CommonPrefixes", [("Prefix", self.text(_key(item)))]) for item in self.items if self._is_common(item)]
+        return [("CommonPrefixes", [("Prefix", self.text(_key(item)))]) for item in self.items if self.is_common(item)]
 
     def facts(self, item: Item) -> list[Node]:
         return [
@@ -111,7 +113,7 @@ class _Found:
             ("Size", item.size_bytes), ("StorageClass", "STANDARD"),
         ]  # fmt: skip
 
-    def _is_common(self, item: Item) -> bool:
+    def is_common(self, item: Item) -> bool:
         """A folder for all that is in it. An empty one is a key of its own where one asks for what is in it."""
         return item.is_folder and bool(self._asked.query.get("delimiter")) and _key(item) != self._prefix
 

@@ -199,7 +199,7 @@ class Objects:
             item = await self._tree.stat(path)
             if item.is_folder != key.endswith("/"):
                 return
-            if version not in ("", item.version):
+            if version not in ("", item.version or "null"):
                 raise S3Error(
                     "NotImplemented",
                     "Old versions cannot be deleted; they go by themselves after the folder's keep time. Nothing was changed",

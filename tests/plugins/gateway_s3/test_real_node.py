@@ -54,8 +54,10 @@ async def test_deleting_the_listed_keys_empties_a_bucket_whose_folders_stay(conn
         for key in written:
             await s3.put_object(Bucket="b", Key=key)
         assert [each["Key"] for each in (await s3.list_objects_v2(Bucket="b"))["Contents"]] == written
-        for key in written:
-            await s3.delete_object(Bucket="b", Key=key)
+        versions = (await s3.list_object_versions(Bucket="b"))["Versions"]
+        assert [each["Key"] for each in versions] == written
+        for each in versions:
+            await s3.delete_object(Bucket="b", Key=each["Key"], VersionId=each["VersionId"])
         assert await node.tree.is_folder("b/x/y")
         assert (await s3.list_objects_v2(Bucket="b", Delimiter="/"))["CommonPrefixes"] == [{"Prefix": "made/"}]
         await s3.put_object(Bucket="b", Key="x", IfNoneMatch="*")
