@@ -49,20 +49,27 @@ class Buckets:
     async def delete(self, call: Call) -> Response:
         await self.check(call)
         try:
-            await self._delete_plain_folders(call.path(writes=True))
+            await self._delete_if_only_folders(call.path(writes=True))
             await self._tree.delete(call.asked.bucket, with_content=False)
         except NotEmptyError as error:
             raise S3Error("BucketNotEmpty", str(error)) from None
         return Response(status_code=204)
 
-    async def _delete_plain_folders(self, bucket: str) -> None:
-        """Delete empty folders without a mark, if no other key is in sight: they were not listed while they held files."""
+    async def _delete_if_only_folders(self, bucket: str) -> None:
+        """Delete a bucket's folders if it has no file: rclone leaves folder keys behind, and others were not listed."""
         while True:
-            page = await keys(self._tree, bucket, "", "", KEYS_MAX, is_flat=False)
-            if not page.items or any(item.is_marked or not item.is_folder for item in page.items):
+            folders: list[str] = []
+            after = ""
+            while items := (await keys(self._tree, bucket, "", after, KEYS_MAX, is_flat=False)).items:
+                if not all(item.is_folder for item in items):
+                    return
+                folders += [item.path for item in items]
+                after = f"{folders[-1].partition('/')[2]}/"
+            if not folders:
                 return
-            for item in page.items:
-                await self._tree.delete(item.path, with_content=False)
+            for folder, following in zip(folders, [*folders[1:], ""], strict=True):
+                if not following.startswith(f"{folder}/"):  # the innermost; those above follow in the next round
+                    await self._tree.delete(folder, with_content=False)
 
     async def location(self, call: Call) -> Response:
         """Signatures for any region are taken. Nothing means `us-east-1`, which all programs know."""

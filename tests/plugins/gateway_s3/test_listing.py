@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any
 
+import pytest
+from botocore.exceptions import ClientError
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -91,3 +93,16 @@ async def test_boto3_gets_all_pages(connect, node) -> None:
         assert [len(page[name]) for page in await listed(version, Prefix="3/", Delimiter="/")] == [50]
         assert [len(page[name]) for page in await listed(version, Prefix="3/00")] == [2]
         assert name not in (await listed(version, Prefix="none/"))[0]
+
+
+async def test_only_files_keep_a_bucket_from_being_deleted(connect, node) -> None:
+    s3, written = connect(), ["d/", "d/made/e/", "z"]
+    await node.tree.make_folder("b/d/made")
+    for key in written:
+        await s3.put_object(Bucket="b", Key=key)
+    with pytest.raises(ClientError, match="BucketNotEmpty"):
+        await s3.delete_bucket(Bucket="b")
+    assert [each["Key"] for each in (await s3.list_objects_v2(Bucket="b"))["Contents"]] == written
+    await s3.delete_object(Bucket="b", Key="z")
+    await s3.delete_bucket(Bucket="b")
+    assert not await node.tree.list("")

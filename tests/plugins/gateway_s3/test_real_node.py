@@ -26,7 +26,7 @@ async def test_files_come_back_and_a_full_pool_loses_none(connect, node, tmp_pat
             io.BytesIO(data[: 11 * MIB]), "b", "a/k", Config=TransferConfig(multipart_chunksize=5 * MIB)
         )
         for size_bytes in (70 * MIB, 45_500_000):  # beyond the capacity, and just beyond what is left
-            with pytest.raises(ClientError, match="XMinioStorageFull.*no room for b/a/k"):
+            with pytest.raises(ClientError, match=r"XMinioStorageFull.*no room for b/a/k"):
                 await s3.put_object(Bucket="b", Key="a/k", Body=data[-size_bytes:])
         found = await s3.list_objects_v2(Bucket="b")
         assert [(each["Key"], each["Size"]) for each in found["Contents"]] == [("a/k", 11 * MIB)]
