@@ -234,7 +234,7 @@ def _compare(listed: FileList, folder: str, roots: Mapping[str, Root], ours: Map
     here = [name for name, key in listed.keys.items() if name in there and _key_of(there[name]) == key]
     known = set(here)
     others = [each for each in listed.files if each.name not in known]
-    missing = [each for each in others if each.name in there or ours.get(each.name) != listed.keys[each.name]]
+    missing = [each for each in others if there.get(each.name) or ours.get(each.name) != listed.keys[each.name]]
     news = {name: listed.keys[name] for name in here if ours.get(name) != listed.keys[name]}
     return _Compared(there, here, missing, len(others) - len(missing), news)
 

@@ -85,7 +85,7 @@ async def status(node: Node) -> ListStatus:
 
 
 async def names(node: Node, folder: str = "films") -> set[str]:
-    return {row.path.removeprefix(f"{folder}/") for row in await node.namespace.below(folder)}
+    return {path.removeprefix(f"{folder}/") for path in await node.api.contents(folder) if path != folder}
 
 
 async def here(node: Node, count: int) -> None:
