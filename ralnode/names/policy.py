@@ -96,7 +96,7 @@ class Policies:
             for row_name, facts in self._table.db.execute(query, (POLICIES + name,)):
                 meta, setting = decode_facts(facts).meta, row_name.partition(".")[2]
                 with suppress(KeyError, ValueError):  # from a faulty peer, or a later release
-                    if int(meta["value"]) in RANGES[setting]:
+                    if entry_of(meta["path"]) == name and int(meta["value"]) in RANGES[setting]:
                         found.setdefault(meta["path"], {})[setting] = int(meta["value"])
             self._by_entry[name] = found
         return self._by_entry[name]

@@ -7,7 +7,9 @@ from name_tables import Tables, content
 
 from ralnode.api import RefusedError, UsageError
 from ralnode.api.policy import QuotaError
+from ralnode.names import retention
 from ralnode.names.adding import NewFile, Place, add
+from ralnode.names.policy import row_facts, row_path
 from ralnode.names.rows import DAY_MS, Content, Kind
 from ralnode.names.writing import WriteRules
 
@@ -130,3 +132,12 @@ def test_a_full_quota_names_its_trash_and_still_lets_files_be_moved_and_brought_
     assert node.empty_trash("my backups") == 2
     node.put("my backups/c", content(2))
     assert {row.path for row in node.rows().values()} == {"other", "my backups/c"}
+
+
+@pytest.mark.parametrize("named", ["", "other"])
+def test_a_setting_counts_only_under_the_top_level_name_of_its_path(pool, node, named):
+    node.put("other/file", content(1))
+    node.delete("other/file")
+    node.put(row_path("docs", "keep_seconds"), Content(Kind.FOLDER), row_facts(named, 0))
+    pool.meet()
+    assert retention.overdue(pool.nodes[1].table, pool.now) == []
