@@ -41,6 +41,8 @@ class Trash:
         self._count_copies = count_copies
         self._began = clock().seconds
         self._lock = asyncio.Lock()
+        self._freed_bytes = 0
+        """The total that `make_room` has freed."""
         self._lacked_room = False
 
     async def run(self) -> None:
@@ -85,7 +87,12 @@ class Trash:
 
     async def make_room(self, size_bytes: int, path: str = "") -> bool:
         """Let the oldest trash go that frees this much for a write to `path`. False, with nothing gone, if none would."""
+        freed_before = self._freed_bytes
         async with self._lock:
+            if meanwhile := self._freed_bytes - freed_before:  # callers that wait here have measured the same shortage
+                size_bytes -= meanwhile
+                if size_bytes <= 0:
+                    return True
             await self.look()
             victims = await self._victims(path)
             freed = self._freed_by(victims)
@@ -100,7 +107,9 @@ class Trash:
                     writing.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
                 return len(still) == len(chosen)
 
-            return await self._keeper.remove(evict)
+            if is_evicted := await self._keeper.remove(evict):
+                self._freed_bytes += int(freed[:count].sum())
+            return is_evicted
 
     async def check_quotas(self, path: str, size_bytes: int) -> None:
         """Raise QuotaError if new content of this size could not be named `path`. Nothing goes before it is named."""

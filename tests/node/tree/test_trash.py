@@ -1,5 +1,6 @@
 """The date by which deleted files are kept: no single clock may move it far."""
 
+import asyncio
 from types import SimpleNamespace
 
 import numpy as np
@@ -160,3 +161,14 @@ async def test_a_machine_whose_clock_is_wrong_makes_no_room(bench: Bench) -> Non
     bench.others = None
     assert not await bench.trash.make_room(1)
     assert bench.machine.files.all()
+
+
+async def test_writes_that_find_the_same_shortage_at_once_free_it_once(bench: Bench) -> None:
+    await bench.machine.put("book")
+    book = next(each for each in bench.machine.files.all() if each.name == "book")
+    bench.table.put(book, Leaves.of(np.full(1, 2, np.uint64), np.ones(1, np.uint32)), np.zeros(1, np.uint8))
+    await bench.machine.keeper.change(lambda writing: writing.delete("film"))
+    await bench.machine.keeper.change(lambda writing: writing.delete("book"))
+    bench.pass_days(8)
+    assert all(await asyncio.gather(bench.trash.make_room(1), bench.trash.make_room(1)))
+    assert [each.name for each in bench.machine.files.all()] == ["book"]
