@@ -74,7 +74,17 @@ def overdue(table: Table, now_ms: int) -> list[Row]:
             for row in table.rows(f"{ENDED} AND r.ended <= :since AND {where}", since=since_ms, **values):
                 if not row.is_held and policies.at(row.path).set_at["keep_seconds"] == path:
                     found[row.id] = row
-    return list(found.values())
+    # After a move, a hold knows of the later version only by the row that ended at the old path.
+    held_since = {row.path: row.ended for row in table.rows(f"{HELD} ORDER BY r.ended DESC")} if found else {}
+    return [row for row in found.values() if row.born < held_since.get(row.path, NEVER)]
+
+
+def would_shorten(table: Table, path: str, keep_seconds: int) -> bool:
+    """Tell whether `overdue` would take trash at or below a path earlier if the path had this `keep`."""
+    if keep_seconds * 1000 >= DAY_MS or keep_seconds >= Policies(table).at(path).keep_seconds:
+        return False
+    where, values = within(path)
+    return bool(list(table.rows(f"{ENDED} AND {where} LIMIT 1", **values)))
 
 
 def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list[Victim]:

@@ -226,9 +226,19 @@ class WriteBatch:
         is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)
         for path, settings in self.policies.within(old).items():
             if self.table.exists(target := new + path[len(old) :]):
-                self._write_settings(target, settings)
+                self._carry_settings(target, settings)
             if is_folder:  # editors move a file away and write it anew; and `keep` still guards the versions here
                 self._write_settings(path, dict.fromkeys(sorted(settings.keys() - {"keep_seconds"})))
+
+    def _carry_settings(self, target: str, settings: PolicyChange) -> None:
+        """Give a moved path its settings, except a `keep` that would cut short the trash that is already there."""
+        keep_seconds = settings.get("keep_seconds")
+        if keep_seconds is not None and retention.would_shorten(self.table, target, keep_seconds):
+            settings = {name: value for name, value in settings.items() if name != "keep_seconds"}
+            self.touched.notes.append(
+                f"a shorter keep did not move to {target}, which has trash. To apply it: ralnode set PATH --keep TIME"
+            )
+        self._write_settings(target, settings)
 
     def seen_below(self, folder: str) -> list[tuple[str, Row]]:
         """Everything in a folder, under the names that people see."""

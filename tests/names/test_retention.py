@@ -142,3 +142,35 @@ def live(seed):
 def test_nothing_goes_unless_a_rule_allows_it_and_all_trash_goes_in_the_end(first):
     reasons = sum(map(live, range(first, first + 20)), Counter())
     assert reasons.keys() == {"expired", "intermediate", "same file", "room", "refused"}
+
+
+@pytest.mark.parametrize("settings", [{}, {"keep_seconds": 365 * 86_400}])
+def test_a_moved_folder_does_not_shorten_the_history_at_its_new_path(settings):
+    with closing(Tables(2)) as pool:
+        (node,) = pool.nodes
+        node.put("home/docs/thesis", content(1))
+        node.put("home/scratch/file", content(2))
+        node.set_policy("home/docs", settings)
+        node.set_policy("home/scratch", {"keep_seconds": 0, "copies": 3})
+        node.move("home/scratch", "home/tmp")
+        assert node.policy("home/tmp").keep_seconds == 0
+        node.delete("home/docs")
+        node.move("home/tmp", "home/docs")
+        assert "home/docs/thesis" not in {row.path for row in retention.overdue(node.table, pool.now)}
+        assert node.policy("home/docs").copies == 3
+        assert "--keep" in node.told.notes[0]
+
+
+def test_a_hold_outlasts_a_move_under_a_short_keep():
+    with closing(Tables(2)) as pool:
+        (node,) = pool.nodes
+        node.put("docs/plan", content(1))
+        node.set_policy("docs", {"keep_seconds": 0})
+        node.put("docs/plan", content(2))
+        node.move("docs/plan", "docs/final")
+        node.evict(retention.overdue(node.table, pool.now))
+        (hold,) = retention.holds(node.table)
+        assert not hold.released_by(set())
+        node.release(hold.released_by({content(2).root}))
+        node.evict(retention.overdue(node.table, pool.now))
+        assert [row.path for row in node.rows().values()] == ["docs/final"]
