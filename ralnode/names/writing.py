@@ -88,7 +88,7 @@ class WriteBatch:
             return before.id
         self._admit(path, content)
         if takes_vacant:
-            self._remove(path)
+            self.unlink(path)
             before, count = None, self.table.live_count(path)
         replaces_new = before is not None and before.content.root in self.touched.roots
         if is_separate and (replaces_new or content.root in self._ended_roots):
@@ -179,11 +179,12 @@ class WriteBatch:
 
     def delete(self, path: str) -> None:
         """A file, or a folder with all that is in it; into the trash. Raises NotFoundError."""
-        self._remove(path)
+        self.unlink(path)
         where, values = within(path)
         self.release(list(self.table.rows(f"{retention.HELD} AND {where}", **values)))
 
-    def _remove(self, path: str) -> None:
+    def unlink(self, path: str) -> None:
+        """End the rows at and below a path whose files live on, so holds stay. Raises NotFoundError."""
         found = self.table.shown_at(path)
         below = list(self.table.rows(f"r.ended = :never AND {BELOW}", path=path, never=NEVER))
         if found is None and not below:
@@ -220,7 +221,7 @@ class WriteBatch:
         if not moved:
             raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
         self.take_options_along(top.path if top else old, new)
-        self._remove(old)  # what it holds stays held: the file is not deleted
+        self.unlink(old)  # what it holds stays held: the file is not deleted
         for path, row in moved:
             self.put(path, row.content, row.facts, keeps=True)
         is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)

@@ -80,7 +80,7 @@ def _open(writing: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]
     if found is None or found.content.root != root:
         return  # somebody else has changed it meanwhile
     writing.take_options_along(found.path, folder)
-    writing.delete(folder)
+    writing.unlink(folder)
     with writing.restoring():
         for file in files:
             writing.put(joined(folder, file.path) if file.path else folder, file.content, file.facts)

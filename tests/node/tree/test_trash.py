@@ -1,15 +1,20 @@
 """The date by which deleted files are kept: no single clock may move it far."""
 
 import asyncio
+from contextlib import closing
+from dataclasses import replace
 from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from name_tables import Tables, content
 from named_files import Machine, MakeMachine
 
 from ralnode.api import Instant
 from ralnode.core.blocktable import BlockTable, Leaves
-from ralnode.names.rows import DAY_MS
+from ralnode.names.adding import NewFile
+from ralnode.names.rows import DAY_MS, Kind
+from ralnode.node.tree import expander
 from ralnode.node.tree.trash import Trash
 
 DAY_SECONDS = 86_400.0
@@ -172,3 +177,13 @@ async def test_writes_that_find_the_same_shortage_at_once_free_it_once(bench: Be
     bench.pass_days(8)
     assert all(await asyncio.gather(bench.trash.make_room(1), bench.trash.make_room(1)))
     assert [each.name for each in bench.machine.files.all()] == ["book"]
+
+
+def test_expanding_an_imported_folder_keeps_the_hold_on_the_one_before() -> None:
+    old, new = (replace(content(label), kind=Kind.DAG) for label in ("old", "new"))
+    with closing(Tables(2)) as pool:
+        (node,) = pool.nodes
+        node.put("site", old)
+        node.put("site", new)
+        node.change(lambda writing: expander._open(writing, "site", new.root, [NewFile("index", content(1))]))
+        assert [row.content for row in node.rows().values() if row.is_held] == [old]
