@@ -28,6 +28,8 @@ from ralnode.names.table import FILE, Table
 from ralnode.names.writing import DEFAULT_RULES, WriteBatch
 
 T = TypeVar("T")
+_ROOTS_PER_QUERY: Final = 400
+"""Below what any SQLite allows of variables in one statement."""
 _SOURCES: Final = (
     "SELECT r.root, r.kind, r.parent, r.name, r.size, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, r.born, r.writer, "
     f"max(r.born + iif(r.shown IS NULL, 0, {NEVER})) AS last, iif(r.parent = '', coalesce(r.shown, e.name), e.name), e.copies, e.priority "
@@ -188,11 +190,12 @@ class Names:
         return self._told_of(self._sources("rows r"), (), frozenset(), entries)
 
     def _changed(self, touched: Touched) -> NamesChanged:
-        db = self.table.db
-        db.execute("CREATE TEMP TABLE IF NOT EXISTS roots(root BLOB PRIMARY KEY) WITHOUT ROWID")
-        db.execute("DELETE FROM roots")
-        db.executemany("INSERT INTO roots VALUES(?)", [(root,) for root in touched.roots])
-        found = self._sources("roots t CROSS JOIN rows r ON r.root = t.root")
+        roots, found = sorted(touched.roots), list[Source]()
+        for start in range(0, len(roots), _ROOTS_PER_QUERY):
+            some = roots[start : start + _ROOTS_PER_QUERY]
+            found += self._sources(
+                f"(VALUES {','.join(['(?)'] * len(some))}) t CROSS JOIN rows r ON r.root = t.column1", some
+            )
         gone = tuple(sorted(touched.roots - {source.root for source in found}))
         told = self._told_of(found, gone, frozenset(touched.erased.intersection(gone)), touched.entries)
         return replace(told, notes=tuple(touched.notes)) if touched.notes else told
@@ -216,13 +219,13 @@ class Names:
             is_lost=lost_ms > max(0, latest_ms - KEEP_MS),
         )
 
-    def _sources(self, roots: str) -> list[Source]:
+    def _sources(self, roots: str, values: Sequence[Root] = ()) -> list[Source]:
         """What rows name, each once, with what the files ask for that have it."""
         found: list[Source] = []
         shared: dict[tuple[str, ...], tuple[str, ...]] = {}
         group: list[Any] = []
         policies = Policies(self.table)
-        for row in self.table.db.execute(_SOURCES.format(roots=roots)):
+        for row in self.table.db.execute(_SOURCES.format(roots=roots), values):
             if group and group[-1][0] != row[0]:
                 found.append(self._source(group, shared))
                 group = []

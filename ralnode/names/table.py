@@ -207,6 +207,15 @@ class Table:
         query = "SELECT count(*) FROM rows WHERE parent = ? AND name = ? AND ended = ?"
         return int(self.db.execute(query, (*split(path), NEVER)).fetchone()[0])
 
+    def is_unused(self, path: str) -> bool:
+        """Tell in one query whether no live row has this path, and nothing is shown at or below it."""
+        parent, name = split(path)
+        query = (
+            f"SELECT 1 FROM rows WHERE parent = :parent AND name = :name AND ended = {NEVER} "
+            f"UNION ALL SELECT 1 FROM rows WHERE parent = :parent AND shown = :name UNION ALL {_ANY_BELOW}"
+        )
+        return self.db.execute(query, {"parent": parent, "name": name, "path": path}).fetchone() is None
+
     def shown_at(self, path: str) -> Row | None:
         """What people see under this name, if it is no folder that only has things in it."""
         found = self.db.execute(_SHOWN_AT, split(path)).fetchone()

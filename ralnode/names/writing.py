@@ -82,8 +82,12 @@ class WriteBatch:
         Returns the row that is shown there now. Raises, before it changes anything, BadNameError, QuotaError
         and OccupiedError: a folder is there, or a file where a folder is needed."""
         self.check_name(path)
-        before, count = self.table.shown_at(path), self.table.live_count(path)
-        takes_vacant = self.check_free(path, content.kind, before)
+        if self.table.is_unused(path):
+            before, count, takes_vacant = None, 0, False
+            self._check_folders_above(path)
+        else:
+            before, count = self.table.shown_at(path), self.table.live_count(path)
+            takes_vacant = self.check_free(path, content.kind, before)
         if before is not None and (before.content, before.facts) == (content, facts):
             return before.id
         self._admit(path, content)
@@ -161,6 +165,10 @@ class WriteBatch:
             raise OccupiedError(
                 f"{path} is a folder. Nothing was changed. Choose another name, or remove the folder first"
             )
+        self._check_folders_above(path)
+        return is_in_the_way
+
+    def _check_folders_above(self, path: str) -> None:
         for folder in folders_above(path):
             if folder not in self._folders:
                 if self.table.kind_at(folder) not in (None, Kind.FOLDER):
@@ -168,7 +176,6 @@ class WriteBatch:
                         f"{folder} is no folder that files can be put into. Nothing was changed. Choose another name"
                     )
                 self._folders.add(folder)
-        return is_in_the_way
 
     def check_name(self, path: str) -> None:
         """Raises BadNameError."""
