@@ -102,8 +102,15 @@ async def test_an_add_that_needs_all_machines_waits_for_one_that_restarts(tmp_pa
 
 
 async def test_an_add_that_broke_off_is_not_in_the_way_of_the_next(tmp_path: Path) -> None:
+    async def film(*, breaks: bool) -> AsyncIterator[bytes]:
+        async for piece in pieces(FILM_BYTES):
+            yield piece
+        if breaks:
+            await until(ann.engine.files.parts)
+            raise ConnectionResetError
+
     async def entries(*, breaks: bool) -> AsyncIterator[UploadEntry]:
-        yield UploadEntry("", FILE, FILM_BYTES, chunks=pieces(FILM_BYTES, breaks=breaks))
+        yield UploadEntry("", FILE, FILM_BYTES, chunks=film(breaks=breaks))
 
     home = Home(tmp_path / "home")
     async with home.node("ann", "60 MB") as ann, home.node("bob", "60 MB"), home.node("cat", "60 MB"):
@@ -111,7 +118,6 @@ async def test_an_add_that_broke_off_is_not_in_the_way_of_the_next(tmp_path: Pat
         totals = uploaded_totals(FILM_BYTES, 1)
         with pytest.raises(ConnectionResetError):
             await ann.ingest.add_tree("film", entries(breaks=True), totals, AddOptions())
-        assert ann.engine.files.parts()
         async with asyncio.timeout(200):
             await ann.publish(await ann.ingest.add_tree("film", entries(breaks=False), totals, AddOptions()))
 
