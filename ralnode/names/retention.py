@@ -44,12 +44,15 @@ class Hold(NamedTuple):
 
     held: Sequence[Row]
     versions: Sequence[Row]
+    was_moved: bool
+    """Whether its last version lives on under another name. That version is then held too, until it is confirmed."""
 
     def released_by(self, confirmed: set[Root]) -> list[Row]:
         """Return the rows of which a later version is among the confirmed contents, or no later version is left."""
         last = max((row.born for row in self.versions), default=0)
         safe = max((row.born for row in self.versions if row.content.root in confirmed), default=0)
-        return [row for row in self.held if row.ended <= safe or row.ended > last]
+        is_waiting = self.was_moved and safe < last
+        return [row for row in self.held if row.ended <= safe or (row.ended > last and not is_waiting)]
 
 
 def holds(table: Table) -> list[Hold]:
@@ -57,11 +60,23 @@ def holds(table: Table) -> list[Hold]:
     by_path: dict[str, list[Row]] = {}
     for row in table.rows(HELD):
         by_path.setdefault(row.path, []).append(row)
-    where = "r.parent = :parent AND r.name = :name AND r.root != x''"
-    return [
-        Hold(held, list(table.rows(where, parent=split(path)[0], name=split(path)[1])))
-        for path, held in by_path.items()
-    ]
+    return [_hold(table, path, held) for path, held in by_path.items()]
+
+
+def held_within(table: Table, path: str) -> list[Row]:
+    """Return the held rows at and below a path, at a cost that does not depend on holds elsewhere."""
+    where, values = within(path)
+    return list(table.rows(f"+r.until BETWEEN {HOLD_MS} AND {NEVER - 1} AND {where}", **values))
+
+
+def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
+    parent, name = split(path)
+    where = "r.parent = :parent AND r.name = :name AND r.root != x'' ORDER BY r.born"
+    versions = list(table.rows(where, parent=parent, name=name))
+    if not versions or (last := versions[-1]).ended == NEVER:
+        return Hold(held, versions, was_moved=False)
+    later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND r.until >= {HOLD_MS} LIMIT 1"
+    return Hold(held, versions, bool(list(table.rows(later, root=last.content.root, ended=last.ended))))
 
 
 def overdue(table: Table, now_ms: int) -> list[Row]:
@@ -74,7 +89,7 @@ def overdue(table: Table, now_ms: int) -> list[Row]:
             for row in table.rows(f"{ENDED} AND r.ended <= :since AND {where}", since=since_ms, **values):
                 if not row.is_held and policies.at(row.path).set_at["keep_seconds"] == path:
                     found[row.id] = row
-    # After a move, a hold knows of the later version only by the row that ended at the old path.
+    # Once an imported folder is expanded, a hold knows of the later version only by the row that has ended.
     held_since = {row.path: row.ended for row in table.rows(f"{HELD} ORDER BY r.ended DESC")} if found else {}
     return [row for row in found.values() if row.born < held_since.get(row.path, NEVER)]
 

@@ -187,8 +187,7 @@ class WriteBatch:
     def delete(self, path: str) -> None:
         """A file, or a folder with all that is in it; into the trash. Raises NotFoundError."""
         self.unlink(path)
-        where, values = within(path)
-        self.release(list(self.table.rows(f"{retention.HELD} AND {where}", **values)))
+        self.release(retention.held_within(self.table, path))
 
     def unlink(self, path: str) -> None:
         """End the rows at and below a path whose files live on, so holds stay. Raises NotFoundError."""
@@ -196,7 +195,10 @@ class WriteBatch:
         below = list(self.table.rows(f"r.ended = :never AND {BELOW}", path=path, never=NEVER))
         if found is None and not below:
             raise NotFoundError(f"there is no file or folder {path!r}. Nothing was changed")
-        self._end([*(twins_of(self.table, found) if found else ()), *below])
+        rows = [*(twins_of(self.table, found) if found else ()), *below]
+        held = {row.path for row in retention.held_within(self.table, path)}
+        self._end([row for row in rows if row.path in held], HOLD_MS)  # see `Hold.was_moved`
+        self._end([row for row in rows if row.path not in held])
         self._emptied.update((path, *folders_above(path), *self.policies.within(path)))
         self._leave_beside([path, *folders_above(path)])
         self._folders.clear()

@@ -479,7 +479,7 @@ class Node:
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
         self.namespace = NamespaceAccess(self.keeper, self.engine, self.finder, clock, self.check_clock)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
-        self.trash = Trash(self.keeper, self.engine, clock, self.namespace.copies.of)
+        self.trash = Trash(self.keeper, self.engine, clock, lambda wanted: self.writes.copies.confirmed(wanted))  # noqa: PLW0108 - made below
         self.policies = PathPolicies(self.namespace, self.engine, clock, self.config.node.copies, self.require_feature)
         self.writes = WritePath(
             storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,

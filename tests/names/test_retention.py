@@ -174,3 +174,27 @@ def test_a_hold_outlasts_a_move_under_a_short_keep():
         node.release(hold.released_by({content(2).root}))
         node.evict(retention.overdue(node.table, pool.now))
         assert [row.path for row in node.rows().values()] == ["docs/final"]
+
+
+@pytest.mark.parametrize("ending", ["confirmed", "deleted"])
+def test_a_hold_outlasts_a_move_for_as_long_as_the_moved_file_lacks_its_copies(ending):
+    with closing(Tables(2)) as pool:
+        (node,) = pool.nodes
+
+        def kept_after_a_year(*confirmed):
+            for _ in range(3):
+                node.release([row for hold in retention.holds(node.table) for row in hold.released_by(set(confirmed))])
+                pool.now += 120 * DAY_MS
+                node.expire(pool.now)
+            return {row.content for row in node.rows().values()}
+
+        node.put("a/plan", content(1))
+        node.put("a/plan", content(2))
+        node.move("a", "b")
+        node.move("b/plan", "c")
+        assert kept_after_a_year() == {content(1), content(2)}
+        if ending == "confirmed":
+            assert kept_after_a_year(content(2).root) == {content(2)}
+        else:
+            node.delete("c")
+            assert kept_after_a_year() == set()

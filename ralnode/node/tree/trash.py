@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -23,7 +23,7 @@ _LOOK_SECONDS: Final = 15.0
 
 
 class Trash:
-    """`run` is an essential service. `count_copies` asks on how many machines each content is whole.
+    """`run` is an essential service. `confirm` returns those contents that have the given numbers of copies.
 
     Sizes are those of all copies together. Nothing goes while this machine's clock may be wrong.
     """
@@ -33,12 +33,12 @@ class Trash:
         keeper: NamespaceDb,
         engine: Engine,
         clock: Callable[[], Instant],
-        count_copies: Callable[[Iterable[Root]], Awaitable[Mapping[Root, int]]],
+        confirm: Callable[[Mapping[Root, int]], Awaitable[set[Root]]],
     ) -> None:
         self._keeper = keeper
         self._engine = engine
         self._clock = clock
-        self._count_copies = count_copies
+        self._confirm = confirm
         self._began = clock().seconds
         self._lock = asyncio.Lock()
         self._freed_bytes = 0
@@ -71,13 +71,12 @@ class Trash:
         if not holds:
             return
         engine = self._engine
-        counts = await self._count_copies({row.content.root for hold in holds for row in hold.versions})
         members = sum(not each.draining and engine.liveness(each.id) is not Liveness.LEFT for each in engine.nodes())
-        confirmed = {
-            root
-            for root, count in counts.items()
-            if (source := engine.files.get(root)) and count >= max(1, min(source.copies, members))
-        }
+        sources = (engine.files.get(row.content.root) for hold in holds for row in hold.versions)
+        wanted = {source.root: max(1, min(source.copies, members)) for source in sources if source}
+        confirmed = await self._confirm(
+            {root: copies for root, copies in wanted.items() if copies <= len(engine.live())}
+        )
         if rows := [row for hold in holds for row in hold.released_by(confirmed)]:
             await self._keeper.remove(lambda writing: writing.release(rows))
 

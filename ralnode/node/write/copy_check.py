@@ -36,10 +36,22 @@ class CopyCheck:
         has_leaves = all(found.get(root, 0) >= copies for root, copies in wanted.items())
         return least, has_leaves and await self._have_interiors(wanted)
 
+    async def confirmed(self, wanted: Mapping[Root, int]) -> set[Root]:
+        """Return the contents that have the `wanted` copies, of their interior nodes too."""
+        found = await self._copies.of(wanted)
+        copied = {root: copies for root, copies in wanted.items() if found.get(root, 0) >= copies}
+        if self._plans_agree():
+            return set(copied)
+        return {root for root, copies in copied.items() if await self._have_interiors({root: copies})}
+
+    def _plans_agree(self) -> bool:
+        """Tell whether all nodes have made the same plan, which takes the interior nodes of the same files."""
+        return self._engine.table.is_planned and not self._engine.copies().disagreeing
+
     async def _have_interiors(self, wanted: Mapping[Root, int]) -> bool:
         """Check the interior nodes: a peer may have the leaves from a spill, and no way yet to put them together."""
         engine = self._engine
-        if engine.table.is_planned and not engine.copies().disagreeing:  # equal plans are made from equal files
+        if self._plans_agree():
             return True
         for root, copies in wanted.items():
             source = engine.files.get(root)

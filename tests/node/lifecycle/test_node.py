@@ -181,7 +181,7 @@ async def test_an_open_node_answers_what_it_is_asked(lab: Lab) -> None:
 
 async def test_every_documented_metric_is_told(lab: Lab) -> None:
     async with lab.running() as node:
-        told = {metric.name.removesuffix("_count") for metric in node.metrics()}
+        told = {each["name"].removesuffix("_count") for each in (await node.api.command("metrics", {}))["metrics"]}
     assert set(SPECS) - told == {"ralnode_gossip_state"}, "the fake membership has no gauges"
 
 

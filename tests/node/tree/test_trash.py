@@ -12,6 +12,7 @@ from named_files import Machine, MakeMachine
 
 from ralnode.api import Instant
 from ralnode.core.blocktable import BlockTable, Leaves
+from ralnode.names import retention
 from ralnode.names.adding import NewFile
 from ralnode.names.rows import DAY_MS, Kind
 from ralnode.node.tree import expander
@@ -186,4 +187,5 @@ def test_expanding_an_imported_folder_keeps_the_hold_on_the_one_before() -> None
         node.put("site", old)
         node.put("site", new)
         node.change(lambda writing: expander._open(writing, "site", new.root, [NewFile("index", content(1))]))
+        node.release([row for hold in retention.holds(node.table) for row in hold.released_by(set())])
         assert [row.content for row in node.rows().values() if row.is_held] == [old]
