@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -80,8 +80,11 @@ class Admission:
         self._spiller = spiller
         self._trash = trash
         self._discard = discard
-        self._turn = asyncio.Lock()
+        self._queue: list[object] = []
         """Groups get room in the order in which they came: leaves can only become a part after those before them."""
+        self._queue_moved = asyncio.Event()
+        self._refused: dict[str, float] = {}
+        """By spill: until when others wait for the room of a write that was refused halfway."""
         self._unnamed = (0, 0.0)
         """A checksum of the copies that no file has, and when it last changed."""
         self._offers: dict[tuple[bytes, int], list[tuple[int, float]]] = {}
@@ -140,7 +143,8 @@ class Admission:
 
     def _may_grow(self) -> bool:
         """Tell whether room may come soon: a machine was silent for a moment, or a failed write is being removed."""
-        return bool(self._engine.left_out(clock())) or self._spiller.has_leftovers()
+        is_aborting = time.monotonic() < max(self._refused.values(), default=0)
+        return is_aborting or bool(self._engine.left_out(clock())) or self._spiller.has_leftovers()
 
     # --- before any block -------------------------------------------------------------------------------------------
 
@@ -218,10 +222,32 @@ class Admission:
         is_roomy = not spill.is_active and (not self._has_peers() or await self.fits_here(size_bytes + _HEADROOM_BYTES))
         reservation = await self.try_reserve(size_bytes) if is_roomy else None
         if reservation is None:
-            async with self._turn:
+            async with self._turn(claim):
                 reservation = await self._wait_for_room(claim, blocks)
         spill.left_bytes = max(0, spill.left_bytes - size_bytes)
         return reservation
+
+    def withdraw(self, claim: Claim) -> None:
+        """Stop looking for room for a write that has failed."""
+        claim.is_withdrawn = True
+        self._queue_moved.set()
+
+    def note_aborted(self, claim: Claim) -> None:
+        """Record that the blocks of a write have been discarded."""
+        self._refused.pop(claim.spill.name, None)
+
+    @asynccontextmanager
+    async def _turn(self, claim: Claim) -> AsyncIterator[None]:
+        """Wait for the groups that came earlier. Those of a failed write do not: others may be waiting for its end."""
+        self._queue.append(ticket := object())
+        try:
+            while self._queue[0] is not ticket and not claim.is_withdrawn:
+                self._queue_moved.clear()
+                await self._queue_moved.wait()
+            yield
+        finally:
+            self._queue.remove(ticket)
+            self._queue_moved.set()
 
     async def _wait_for_room(self, claim: Claim, blocks: Sequence[Block]) -> Reservation:
         spill, began = claim.spill, time.monotonic()
@@ -244,7 +270,9 @@ class Admission:
             elif not (has_hope and (self._may_grow() or await self._evict_for(claim, lacking, rest_bytes))):
                 if (reservation := await self.try_reserve(size_bytes)) is not None:  # freed while the trash was read
                     return reservation
-                claim.is_withdrawn = True
+                if not claim.is_withdrawn:
+                    claim.is_withdrawn = True
+                    self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
                 raise self.refusal(claim.destination, lacking or self._lacking_here(rest_bytes))
             await asyncio.sleep(ROOM_SECONDS)
 

@@ -215,7 +215,8 @@ class WriteTransaction:
         )
 
     async def _end_storing(self, error: BaseException | None) -> None:
-        self._claim.is_withdrawn = error is not None
+        if error is not None:
+            self._writes.admission.withdraw(self._claim)
         self.expires_at = time.monotonic() + UNCOMMITTED_SECONDS
         may_resume = self._options.is_resumable and not self.is_spilling and not isinstance(error, StorageFullError)
         writer, self._writer = self._writer, None
@@ -258,6 +259,7 @@ class WriteTransaction:
         """End the transaction, and free at once the blocks that nothing else needs. Idempotent."""
         with suppress(RalnodeError):  # staged blocks go by themselves after a day
             await self._writes.committer.discard(self.close())
+        self._writes.admission.note_aborted(self._claim)
 
     def close(self) -> Keys:
         """End the transaction and leave its blocks as they are, since a file has them. Return them. Idempotent."""

@@ -1,5 +1,6 @@
 """Room and trash in the cases that do not depend on the entrance."""
 
+import asyncio
 import os
 
 import pytest
@@ -85,3 +86,11 @@ async def test_sync_publishes_nothing_that_was_not_copied_and_covers_copies_and_
         with pytest.raises(UnavailableError, match="Nothing was changed"):
             await put(ann, "db/b", 1)
         assert await whole(ann, "db/b") == old and not ann.engine.files.parts()
+
+
+async def test_of_uploads_that_fill_a_node_together_only_as_many_are_refused_as_must_be(tmp_path):
+    async with Home(tmp_path).node("solo", "50 MB") as node:
+        writes = [put(node, name, 16, path=name, size_bytes=16 * MB) for name in "abcd"]
+        outcomes = await asyncio.gather(*writes, return_exceptions=True)
+        assert outcomes.count(None) == 2
+        assert sum(isinstance(outcome, StorageFullError) for outcome in outcomes) == 2
