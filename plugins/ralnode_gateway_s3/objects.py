@@ -105,10 +105,12 @@ class Objects:
         about = {"etag": f'"{item.facts.etag}"', "x-amz-version-id": item.version}
         return Response(headers=about | call.body.checksums)
 
-    async def stage(self, call: Call, *, is_part: bool = False) -> Staged:
+    async def stage(self, call: Call, *, is_part: bool = False, earlier_bytes: int = 0) -> Staged:
         """The content of this request. Raises S3Error when it is damaged."""
         path, size_bytes = call.path(writes=True), call.body.size_bytes
-        staged = await self._tree.stage(call.body.pieces(), is_part=is_part, path=path, size_bytes=size_bytes)
+        staged = await self._tree.stage(
+            call.body.pieces(), is_part=is_part, path=path, size_bytes=size_bytes, earlier_bytes=earlier_bytes
+        )
         try:
             check_md5(call.asked.headers, staged.md5)
         except S3Error:

@@ -76,7 +76,11 @@ class Uploads:
         if not 1 <= number <= PARTS_MAX:
             raise S3Error("InvalidArgument", f"partNumber must be from 1 to {PARTS_MAX}")
         is_copy = "x-amz-copy-source" in call.asked.headers
-        staged = await (self._copied(call) if is_copy else self._objects.stage(call, is_part=True))
+        earlier_bytes = sum(part.size_bytes for other, part in upload.parts.items() if other != number)
+        if is_copy:
+            staged = await self._copied(call, earlier_bytes)
+        else:
+            staged = await self._objects.stage(call, is_part=True, earlier_bytes=earlier_bytes)
         async with upload.turn:  # not while its parts become a file
             if upload.done or self._uploads.get(call.asked.query["uploadId"]) is not upload:
                 await self._tree.forget(staged)
@@ -93,7 +97,7 @@ class Uploads:
             else Response(headers={"etag": etag} | call.body.checksums)
         )
 
-    async def _copied(self, call: Call) -> Staged:
+    async def _copied(self, call: Call, earlier_bytes: int) -> Staged:
         source = await self._objects.source(call)
         wanted = call.asked.headers.get("x-amz-copy-source-range", "")
         try:
@@ -101,7 +105,10 @@ class Uploads:
         except UnsatisfiableError as error:
             raise S3Error("InvalidRange", str(error)) from None
         return await self._tree.stage(
-            await self._tree.open(source, *spans[0]), is_part=True, path=call.path(writes=True)
+            await self._tree.open(source, *spans[0]),
+            is_part=True,
+            path=call.path(writes=True),
+            earlier_bytes=earlier_bytes,
         )
 
     async def complete(self, call: Call) -> Response:

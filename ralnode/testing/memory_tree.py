@@ -104,7 +104,13 @@ class MemoryTree:
         return _pieces(data)
 
     async def stage(
-        self, source: AsyncIterator[bytes], *, is_part: bool = False, path: str = "", size_bytes: int | None = None
+        self,
+        source: AsyncIterator[bytes],
+        *,
+        is_part: bool = False,
+        path: str = "",
+        size_bytes: int | None = None,
+        earlier_bytes: int = 0,
     ) -> Staged:
         if size_bytes and size_bytes > (await self.room()).free_bytes:
             raise StorageFullError(f"there is no room for {path or 'this upload'}. Nothing was stored")

@@ -153,13 +153,20 @@ class Tree(Protocol):
         ...
 
     async def stage(
-        self, source: AsyncIterator[bytes], *, is_part: bool = False, path: str = "", size_bytes: int | None = None
+        self,
+        source: AsyncIterator[bytes],
+        *,
+        is_part: bool = False,
+        path: str = "",
+        size_bytes: int | None = None,
+        earlier_bytes: int = 0,
     ) -> Staged:
         """Takes content that has no name yet, in pieces of any size. If `source` raises, nothing is left. It may be larger than this
         node. Less than 1 MiB may stay in memory until `put`, unless it `is_part` of an upload that other requests go on with.
 
         Give the `path` that it is meant for and its size, where they are known. Then room is found for that path's copies,
-        and what would be stored now but cannot be committed is refused before `source` is read."""
+        and what would be stored now but cannot be committed is refused before `source` is read. `earlier_bytes` is
+        the size of the upload's other parts so far, which count against quotas together with this one."""
         ...
 
     async def forget(self, staged: Staged) -> None:

@@ -52,13 +52,17 @@ class Staging:
         self._cutter.stop()
         self._summer.stop()
 
-    async def stage(self, source: AsyncIterator[bytes], path: str, size_bytes: int | None, *, is_part: bool) -> Staged:
+    async def stage(
+        self, source: AsyncIterator[bytes], path: str, size_bytes: int | None, earlier_bytes: int, *, is_part: bool
+    ) -> Staged:
         """Store an upload in a transaction that stays open. See `ralnode.api.Tree.stage`."""
         chunks = _Chunks(source)
         may_be_small = not is_part and (size_bytes or 0) < V1_2025.chunk_bytes
         if may_be_small and (content := await chunks.all_if_small()) is not None:
             return _in_memory(content) if len(content) <= _QUICK_BYTES else await asyncio.to_thread(_in_memory, content)
         async with await self._writes.begin(Place(path), _size(size_bytes), self._options) as transaction:
+            if is_part or not size_bytes:
+                transaction.expect_unsized_file(earlier_bytes)
             return await self._store(chunks, transaction)
 
     async def forget(self, staged: Staged) -> None:

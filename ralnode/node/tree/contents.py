@@ -63,8 +63,10 @@ class ContentWriter:
         """Apply `sync` to a copy or a move; see `WritePath.syncing`."""
         return self._writes.syncing(path)
 
-    async def stage(self, source: AsyncIterator[bytes], path: str, size_bytes: int | None, *, is_part: bool) -> Staged:
-        return await self._staging.stage(source, path, size_bytes, is_part=is_part)
+    async def stage(
+        self, source: AsyncIterator[bytes], path: str, size_bytes: int | None, earlier_bytes: int, *, is_part: bool
+    ) -> Staged:
+        return await self._staging.stage(source, path, size_bytes, earlier_bytes, is_part=is_part)
 
     async def forget(self, staged: Staged) -> None:
         await self._staging.forget(staged)

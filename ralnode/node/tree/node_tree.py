@@ -150,9 +150,15 @@ class NodeTree:
         return await self._contents.room()
 
     async def stage(
-        self, source: AsyncIterator[bytes], *, is_part: bool = False, path: str = "", size_bytes: int | None = None
+        self,
+        source: AsyncIterator[bytes],
+        *,
+        is_part: bool = False,
+        path: str = "",
+        size_bytes: int | None = None,
+        earlier_bytes: int = 0,
     ) -> Staged:
-        return await self._contents.stage(source, path, size_bytes, is_part=is_part)
+        return await self._contents.stage(source, path, size_bytes, earlier_bytes, is_part=is_part)
 
     async def forget(self, staged: Staged) -> None:
         await self._contents.forget(staged)

@@ -101,6 +101,7 @@ class WriteTransaction:
         self._writer: GroupWriter | None = None
         self._keys = array("Q")
         self._put_bytes = 0
+        self._limit_bytes = 0
         if options.is_resumable:
             self._track(writes.admission.interrupted.pop(destination.path, (0, NO_KEYS))[1])
 
@@ -153,12 +154,20 @@ class WriteTransaction:
         else:
             await reservation.release()
 
+    def expect_unsized_file(self, earlier_bytes: int) -> None:
+        """Count the blocks as one file of which so much came earlier, and have `put` stop it once it outgrows its quota."""
+        self._put_bytes += earlier_bytes
+        self._claim.content_bytes += earlier_bytes
+        self._limit_bytes = self.destination.policy.quota_bytes
+
     async def put(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
         """Store verified blocks, one call at a time. `then` is called once they and all before them are durable."""
         self._track(cids.short_keys([block.key for block in blocks]))
         leaves = leaves_among(blocks) if self._reservation is None else []
         self._put_bytes += sum(leaf.stored_bytes for leaf in leaves)
         self._claim.content_bytes = max(self._claim.content_bytes, self._put_bytes)
+        if 0 < self._limit_bytes < self._claim.content_bytes:
+            await self._writes.admission.check_quotas(self.destination, self._claim.content_bytes)
 
         def stored() -> None:
             self._spill.add(leaves)

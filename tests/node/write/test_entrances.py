@@ -178,6 +178,16 @@ def test_a_quota_refuses(case, size_bytes):
     case.assert_unchanged()
 
 
+@pytest.mark.parametrize("case", ["s3_multipart"], indirect=True)
+def test_parts_count_together_at_a_quota_and_take_no_trash_from_other_folders(case, trash_is_old):
+    case.set(copies=3, quota_bytes=6 * MB)
+    case.make_trash(6 * MB)
+    with pytest.raises(StorageFullError, match=f"does not fit the quota of {case.top}"):
+        case.write(14 * MB)
+    assert case.node.engine.files.trash_bytes == 6 * MB
+    case.assert_unchanged()
+
+
 def test_sync_answers_once_all_have_the_file_and_refuses_with_too_few_machines(case):
     async def is_whole_on(node, size_bytes):
         if case.entrance == "watcher":  # it answers nobody: the copies must be there when the name first shows
