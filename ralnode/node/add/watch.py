@@ -22,10 +22,10 @@ from ralnode.api import BlockKey, Held, OccupiedError, RalnodeError, Source, Sto
 from ralnode.core.blocktable import ABSENT
 from ralnode.core.engine import Engine
 from ralnode.names.adding import Outcome
-from ralnode.names.rows import NEVER
+from ralnode.names.rows import NEVER, decode_facts
 from ralnode.node.add import Added, AddOptions
 from ralnode.node.add.ingest import Ingest
-from ralnode.node.add.model import Made
+from ralnode.node.add.model import SYMLINK, Made
 from ralnode.node.add.seed_index import Look, Seeded, SeedIndex, list_entries, look_at, origin_of
 from ralnode.node.add.tree import pool_name
 from ralnode.node.blocks.index import DagIndex
@@ -126,13 +126,22 @@ class Seeder:
         return self._changed.is_set()
 
     async def _watch(self) -> None:
-        """A folder that is not there, or a system that cannot watch it, leaves the looks in between."""
+        """Signal each change in the folder. While watching fails, signal at each retry and warn once per kind of error.
+
+        watchfiles fails whenever a path that is not UTF-8 is opened, which a look at the folder may do itself.
+        """
+        reported: set[type[Exception]] = set()
         while True:
             try:
                 async for _ in awatch(self.folder, stop_event=self._stop, step=WATCH_STEP_MS):
                     self._changed.set()
             except Exception as error:
-                self._tell(f"cannot watch {self.folder}, checking it from time to time instead: {error}")
+                cause = error.exceptions[0] if isinstance(error, ExceptionGroup) else error
+                if type(cause) not in reported:
+                    reported.add(type(cause))
+                    self._node.say(
+                        "warning", f"cannot watch {self.folder}, checking it from time to time instead: {cause}"
+                    )
             await asyncio.sleep(WATCH_RETRY_SECONDS)
             self._changed.set()
 
@@ -235,17 +244,17 @@ class Seeder:
         rows = await self._node.keeper.look(lambda looking: looking.versions_below(path))
         there = {row.path for row in rows if row.ended == NEVER}
         last = {row.path: row for row in sorted(rows, key=lambda row: row.born) if row.path not in there}
-        roots = {name: row.content.root for name, row in last.items()}
         filled = {made.item.path[:depth] for made in added.files for depth in range(len(made.item.path))}
-        return [
-            made
-            for made in added.files
-            if (
-                made.built.cid != roots.get(f"{path}/{made.item.pool_path}".rstrip("/"))
-                if made.built
-                else made.item.path not in filled
-            )
-        ]
+
+        def is_wanted(made: Made) -> bool:
+            removed = last.get(f"{path}/{made.item.pool_path}".rstrip("/"))
+            if made.built:
+                return removed is None or made.built.cid != removed.content.root
+            if made.item.kind == SYMLINK:
+                return removed is None or made.item.facts.target != decode_facts(removed.facts).target
+            return made.item.path not in filled
+
+        return list(filter(is_wanted, added.files))
 
     async def _gone(self, name: str) -> None:
         try:

@@ -362,3 +362,36 @@ async def test_changes_are_noticed_while_it_runs(pool: Pool, folder: Path, monke
         stopping = time.monotonic()
     assert time.monotonic() - stopping < 4.0, "the watching thread must not hold up a stop"
     assert time.monotonic() - began < 20
+
+
+async def test_a_removed_link_is_not_added_again_until_it_changes(pool: Pool, folder: Path) -> None:
+    link = folder / "album" / "link"
+    link.symlink_to("one")
+    seeder = await pool.started()
+    await seeder.look(full=True)
+    await pool.keeper.change(lambda writing: writing.delete("album/link"))
+    (folder / "album" / "three").write_bytes(b"333")
+    await seeder.look(full=False)
+    assert not await pool.keeper.look(lambda looking: looking.table.exists("album/link"))
+    link.unlink()
+    link.symlink_to("three")
+    await seeder.look(full=False)
+    assert await pool.keeper.look(lambda looking: looking.table.exists("album/link"))
+
+
+async def test_a_failing_watch_is_reported_once_with_its_cause(pool: Pool, monkeypatch: pytest.MonkeyPatch) -> None:
+    seeder, attempts = await pool.started(), []
+
+    async def failing(*_paths, **_options):
+        attempts.append(await seeder.look(full=False))
+        yield set()
+        if len(attempts) == 3:
+            raise asyncio.CancelledError
+        raise ExceptionGroup("unhandled errors in a TaskGroup", [RuntimeError("Unable to decode path")])
+
+    monkeypatch.setattr(module, "awatch", failing)
+    monkeypatch.setattr(module, "WATCH_RETRY_SECONDS", 0)
+    with pytest.raises(asyncio.CancelledError):
+        await seeder._watch()
+    (warning,) = (line for line in pool.log if "cannot watch" in line)
+    assert warning.endswith("instead: Unable to decode path")
