@@ -25,7 +25,7 @@ def command(
     \b
     Examples:
       ralnode mv holiday "holiday 2026"
-      ralnode mv scan.pdf papers
+      ralnode mv scan.pdf papers/     makes the folder if it is missing
     """
     params = {"old": old, "new": new, "replaces": replace}
     show(

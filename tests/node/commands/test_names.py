@@ -308,6 +308,16 @@ async def test_moving_copies_no_block_and_replaces_nothing_unasked(attic: Node, 
     assert attic.storage.usage().block_count == stored
 
 
+async def test_a_target_with_a_final_slash_is_a_folder(attic: Node, photos: Path) -> None:
+    await publish(attic, photos)
+    assert (await run(attic, "mv", old="photos/a.jpg", new="best/"))["new"] == "best/a.jpg"
+    with pytest.raises(RefusedError):
+        await run(attic, "mv", old="photos/b.jpg", new="best/a.jpg/", replaces=True)
+    await run(attic, "mv", old="photos/b.jpg", new="best/")
+    await run(attic, "mv", old="photos/", new="albums/")
+    assert await tree(attic) == {"albums/2026/c.jpg": b"c", "best/a.jpg": b"a", "best/b.jpg": b"b"}
+
+
 # --- names ------------------------------------------------------------------------------------------------------------
 
 ODD = ["Ünï 日本 🎞.jpg", "100%.txt", "a'b\"c;--.txt", "-rf", "icon@2x.png", "what?#&.txt", "with  spaces ", "*", "\\x"]
