@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
+from decimal import Decimal
 from typing import Final, NamedTuple
 
 from ralnode.api.errors import UsageError
@@ -15,10 +16,12 @@ SETTINGS: Final = {name.partition("_")[0]: name for name in RANGES}
 """The fields of `Policy` by the words that users know: `keep` is `keep_seconds`."""
 _EXPECTED: Final = {
     **{word: f"a number from {RANGES[word][0]} to {RANGES[word][-1]}" for word in ("copies", "priority")},
-    "keep": "0, or a time such as 12h or 7d, in whole seconds and up to 100 years",
+    "keep": "0, or a time such as 12h, 7d, 2w or 1y, from a second to 100 years",
     "quota": "a size above 0 such as 200GB (to remove a quota, inherit it)",
     "sync": "yes or no",
 }
+_HOURS: Final = {"h": 1, "d": 24, "w": 7 * 24, "y": 365 * 24}
+_LONG_TIME: Final = re.compile(r"(?<![\d.])(\d{1,9}(?:\.\d{1,9})?) ?((?:hour|day|week|year)s?|w|y)(?![a-z])", re.ASCII)
 
 
 class SettingLine(NamedTuple):
@@ -44,10 +47,14 @@ def parse_setting(word: str, text: str) -> int | None:
 
 def _parse(word: str, text: str) -> float:
     if word == "keep":
-        return 0 if text == "0" else parse_duration(re.sub(r"days?\b", "d", text))
+        return 0 if text == "0" else parse_duration(_LONG_TIME.sub(_in_hours, text.lower()))
     if word == "sync":
         return ("no", "yes").index(text)
     return parse_size(text) if word == "quota" else int(text)
+
+
+def _in_hours(part: re.Match[str]) -> str:
+    return f"{Decimal(part[1]) * _HOURS[part[2][0]]}h"
 
 
 def format_setting(word: str, value: int | None) -> str:
