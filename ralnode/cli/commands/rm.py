@@ -86,7 +86,7 @@ def _empty_trash(ctx: typer.Context, paths: list[str], *, yes: bool) -> None:
 
 def _format_emptied(done: RemovedAnswer) -> Text:
     where = f" of {done.path}" if done.path else ""
-    return plain(f"the trash{where} is empty: {format_size(done.size_bytes)} are free again, times the copies")
+    return plain(f"the trash{where} is empty: {format_size(done.size_bytes)} freed, not counting copies")
 
 
 def _format(done: RemovedAnswer) -> Text:
