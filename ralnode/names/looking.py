@@ -225,13 +225,14 @@ class ReadTransaction:
         for versions in lives.values():
             ends = {row.ended for row in versions}
             births = {row.born for row in versions}
-            for row in versions:
+            for earlier, row in zip([None, *versions], versions, strict=False):
                 machine = self.table.machine_of(row.id.writer)
-                before = "" if row.born in ends else self._moved("r.ended = :time", row, row.born)
-                what = "changed" if row.born in ends else "renamed" if before else "added"
+                is_change = row.born in ends or bool(earlier and earlier.was_rewritten and earlier.ended < row.born)
+                before = "" if is_change else self._moved("r.ended = :time", row, row.born)
+                what = "changed" if is_change else "renamed" if before else "added"
                 found.append((row.born, Version(row, what, machine, before)))
                 became_rows = row.content.kind is Kind.DAG and row.ended in all_births
-                if row.ended != NEVER and row.ended not in births and not became_rows:
+                if row.ended != NEVER and row.ended not in births and not (became_rows or row.was_rewritten):
                     after = self._moved("r.born = :time", row, row.ended)
                     found.append((row.ended, Version(row, "renamed" if after else "deleted", "", after)))
         return [version for _, version in sorted(found, key=lambda each: each[0], reverse=True)[:limit]]

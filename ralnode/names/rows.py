@@ -145,6 +145,11 @@ class Row:
         return self.until - HOLD_MS if self.is_held else self.until
 
     @property
+    def was_rewritten(self) -> bool:
+        """Tell whether a gateway replaced this version. Its successor may have left the trash before it."""
+        return self.ended != NEVER and (self.is_intermediate or (self.until - self.ended) % 1000 == REWRITTEN_MS)
+
+    @property
     def is_intermediate(self) -> bool:
         return self.kept_until - self.ended == INTERMEDIATE_MS
 

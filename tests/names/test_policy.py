@@ -141,3 +141,19 @@ def test_a_setting_counts_only_under_the_top_level_name_of_its_path(pool, node, 
     node.put(row_path("docs", "keep_seconds"), Content(Kind.FOLDER), row_facts(named, 0))
     pool.meet()
     assert retention.overdue(pool.nodes[1].table, pool.now) == []
+
+
+@pytest.mark.parametrize("is_expired", [False, True])
+def test_the_log_reports_no_deletion_where_versions_have_left_the_trash(pool, node, is_expired):
+    for label in range(1, 6):
+        node.put("a/f", content(label))
+    node.release(list(node.rows().values()))
+    if is_expired:
+        pool.now += 2 * DAY_MS
+        node.expire(pool.now)
+    else:
+        node.evict([row for row in node.rows().values() if row.is_intermediate])
+    node.delete("a/f")
+    node.put("a/f", content(6))
+    log = [line.what for line in reversed(node.names.looking.history("a/f", 10))]
+    assert log == ["added", "changed", "changed", "deleted", "added"]
