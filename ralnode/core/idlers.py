@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from ralnode.api import Instant, NodeId, NodeInfo
+from ralnode.api import Instant, NodeId, NodeInfo, Report
 from ralnode.core.membership import Membership
 
 _NEVER: Final = float("inf")
@@ -34,7 +34,7 @@ class Idlers:
         which the plan in force gives blocks; none when there are no files."""
         empty = {info.id for info in infos if not info.copy_bytes and info.id != self._membership.me}
         dead = frozenset(filter(self._membership.has_died, empty))  # nothing is saved by waiting for their return
-        hopeless = {info.id for info in infos if 0 < info.report.missing_count <= info.report.nowhere_count}
+        hopeless = {info.id for info in infos if _has_nothing_to_fetch(info.report)}
         idle = {node for node in empty - hopeless if node in given and self._membership.is_live(node)}
         if self._waited_for.keys() - empty:  # many that fill from one node get their first blocks in turn
             self._waited_for.clear()
@@ -47,3 +47,8 @@ class Idlers:
         }
         waits = [at + self._patience_seconds for node, at in self._waited_for.items() if node not in self._left_out]
         return dead | frozenset(self._left_out), min([*waits, *self._left_out.values()], default=_NEVER)
+
+
+def _has_nothing_to_fetch(report: Report) -> bool:
+    """Tell whether a node has a share, and lacks only blocks that nobody has. Reports leave out those of the trash."""
+    return bool(report.planned_count or report.missing_count) and report.missing_count <= report.nowhere_count

@@ -85,3 +85,10 @@ def test_who_is_given_only_blocks_that_nobody_has_is_not_idle() -> None:
     infos = [NodeInfo(ANN, "ann", 1, report=Report(missing_count=2, nowhere_count=2))]
     for now in (0, 5, 10):
         assert not s.idlers.among(infos, {ANN}, Instant(now, 0))[0]
+
+
+def test_a_node_whose_whole_share_is_trash_that_nobody_has_stays_in_the_plan() -> None:
+    s = Setting()
+    infos = [NodeInfo(ANN, "n", 1, report=Report(planned_count=9)), NodeInfo(BOB, "n", 1)]
+    s.idlers.among(infos, {ANN, BOB}, Instant(0, 0))
+    assert s.idlers.among(infos, {ANN, BOB}, Instant(5, 0))[0] == {BOB}
