@@ -17,9 +17,11 @@ from ralnode.names import retention
 from ralnode.names.rows import Content, Kind
 from ralnode.names.trash import date_due
 from ralnode.names.writing import WriteBatch
+from ralnode.node.limits import ROOM_SECONDS
 from ralnode.node.namespace.db import NamespaceDb
 
 _LOOK_SECONDS: Final = 15.0
+_RELEASE_SECONDS: Final = 10.0
 
 
 class Trash:
@@ -64,6 +66,16 @@ class Trash:
             await self._keeper.tend(date)
         if await self._keeper.look(lambda looking: retention.overdue(looking.table, now.unix_ms)):
             await self._keeper.remove(lambda writing: writing.evict(retention.overdue(writing.table, now.unix_ms)))
+
+    async def wait_for_release(self, path: str) -> None:
+        """Look, and go on for some seconds while a version of this file is held and peers may be copying the next."""
+        deadline = self._clock().seconds + _RELEASE_SECONDS
+        await self.look()
+        while len(self._engine.live()) > 1 and self._clock().seconds < deadline:
+            if not await self._keeper.look(lambda names: any(row.is_held for row in names.versions_at(path))):
+                return
+            await asyncio.sleep(ROOM_SECONDS)
+            await self.look()
 
     async def release_holds(self) -> None:
         """Release the versions whose successors have as many copies as the members, online or not, allow."""

@@ -42,6 +42,8 @@ class Trash(Protocol):
 
     async def look(self) -> None: ...
 
+    async def wait_for_release(self, path: str) -> None: ...
+
     async def reclaimable_bytes(self, path: str = "") -> int: ...
 
     async def make_room(self, size_bytes: int, path: str = "") -> bool: ...
@@ -154,7 +156,7 @@ class Admission:
             try:
                 await self._trash.check_quotas(destination.path, new_bytes)
             except StorageFullError:
-                await self._trash.look()  # a hold may be due for release
+                await self._trash.wait_for_release(destination.path)
                 await self._trash.check_quotas(destination.path, new_bytes)
 
     async def check_copies(self, destination: Destination, new_bytes: int) -> None:

@@ -94,3 +94,13 @@ async def test_of_uploads_that_fill_a_node_together_only_as_many_are_refused_as_
         outcomes = await asyncio.gather(*writes, return_exceptions=True)
         assert outcomes.count(None) == 2
         assert sum(isinstance(outcome, StorageFullError) for outcome in outcomes) == 2
+
+
+async def test_a_rewrite_at_a_quota_waits_for_the_copies_that_end_a_hold(tmp_path):
+    home = Home(tmp_path)
+    async with home.node("ann") as ann, home.node("bob") as bob:
+        await until(lambda: know_each_other(ann, bob))
+        await ann.policies.set("db", {"quota_bytes": 5 * MB, "keep_seconds": 0}, makes_folder=True)
+        for _ in range(5):
+            await put(ann, "db/dump", 2, path="db/dump", size_bytes=2 * MB)
+        assert len(await ann.tree.versions("db/dump")) <= 2
