@@ -79,7 +79,7 @@ def test_a_token_for_gateways_is_valid_on_all_machines_until_it_is_removed(
     made = one.cli.ok("token", "add", "restic", "--scope", "write", "--folder", "backups/", "--json").json
     assert len(made["secret"]) == 32
     expected = {"name": "restic", "scopes": ["write"], "expires_unix_ms": 0, "folder": "backups"}
-    two.wait_for(lambda: expected in two.cli.ok("token", "--json").json["tokens"])
+    two.wait_for(lambda: any(expected.items() <= each.items() for each in two.cli.ok("token", "--json").json["tokens"]))
     assert made["secret"] not in two.cli.ok("token", "--json").out
     assert "never" in two.cli.ok("token").out
     assert one.cli("token", "add", "restic", "--scope", "metrics").code == 64

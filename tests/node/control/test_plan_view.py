@@ -11,6 +11,7 @@ from ralnode.api import RefusedError, UnavailableError
 from ralnode.node.commands.answers import ViewAnswer
 from ralnode.node.commands.jsonable import from_jsonable
 from ralnode.node.commands.registry import Origin, run
+from ralnode.node.settings.plugins import PluginSet
 
 if TYPE_CHECKING:
     from tests.node.control.conftest import ControlNode
@@ -35,6 +36,8 @@ async def test_the_status_page_may_not_ask_for_it(node: ControlNode) -> None:
 
 class Unplanned:
     """A node that has just started, as far as this command looks."""
+
+    plugins = PluginSet()
 
     class engine:  # noqa: N801
         made = None
