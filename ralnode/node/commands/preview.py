@@ -43,7 +43,7 @@ async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
     if now:  # also what is in the trash already
         rows = await node.namespace.look(partial(ReadTransaction.versions_below, path=path))
         if not rows:
-            raise await node.namespace.reader.unknown(path)
+            await node.namespace.stat(path)  # raises, unless it is an empty folder
         size_bytes = sum({row.content.root: row.content.size_bytes for row in rows}.values())
         line = f"Deletes {path} with all its versions ({format_size(size_bytes)}) from all machines, at once."
         return ChangePreview(path, (line,), ("This cannot be undone.",))

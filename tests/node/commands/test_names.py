@@ -357,3 +357,11 @@ async def test_a_file_moved_to_an_odd_name_is_stored_escaped(attic: Node, tmp_pa
     await add(attic, tmp_path / "film", 4)
     assert (await run(attic, "mv", old="film", new=name))["new"] != name
     assert await whole(attic, name) == (tmp_path / "film").read_bytes()
+
+
+async def test_an_empty_folder_can_be_deleted_for_good(attic: Node) -> None:
+    await attic.tree.mark_folder("bucket")
+    await dispatch(attic, "preview", {"action": "remove", "path": "bucket", "now": True}, None)
+    await dispatch(attic, "rm", {"path": "bucket", "now": True}, None)
+    with pytest.raises(NotFoundError):
+        await attic.tree.stat("bucket")
