@@ -104,3 +104,15 @@ async def test_a_rewrite_at_a_quota_waits_for_the_copies_that_end_a_hold(tmp_pat
         for _ in range(5):
             await put(ann, "db/dump", 2, path="db/dump", size_bytes=2 * MB)
         assert len(await ann.tree.versions("db/dump")) <= 2
+
+
+async def test_parts_that_together_exceed_a_quota_take_no_trash_from_other_folders(tmp_path):
+    async with Home(tmp_path).node("solo", "50 MB") as node:
+        await put(node, "old", 20)
+        await node.tree.delete("old")
+        await node.policies.set("db", {"quota_bytes": 20 * MB}, makes_folder=True)
+        part = {"is_part": True, "path": "db/dump", "size_bytes": 16 * MB}
+        await node.tree.stage(noise(16), **part)
+        with pytest.raises(StorageFullError, match="quota of db"):
+            await node.tree.stage(noise(16), **part, earlier_bytes=16 * MB)
+        assert node.engine.files.trash_bytes == 20 * MB

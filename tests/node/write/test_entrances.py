@@ -179,12 +179,10 @@ def test_a_quota_refuses(case, size_bytes):
 
 
 @pytest.mark.parametrize("case", ["s3_multipart"], indirect=True)
-def test_parts_count_together_at_a_quota_and_take_no_trash_from_other_folders(case, trash_is_old):
-    case.set(copies=3, quota_bytes=6 * MB)
-    case.make_trash(6 * MB)
+def test_parts_count_together_at_a_quota(case):
+    case.set(copies=2, quota_bytes=6 * MB)
     with pytest.raises(StorageFullError, match=f"does not fit the quota of {case.top}"):
-        case.write(14 * MB)
-    assert case.node.engine.files.trash_bytes == 6 * MB
+        case.write(10 * MB, halfway=lambda: pytest.fail("all parts were taken"))
     case.assert_unchanged()
 
 
