@@ -16,7 +16,6 @@ from typing import Any, Final
 import typer
 
 from ralnode.cli.lazy import load
-from ralnode.cli.text import clean
 from ralnode.cli.words import BY_NAME
 from ralnode.cliapi import COMMAND_GROUP, PLUGINS, CommandPlugin
 
@@ -102,4 +101,5 @@ def _command_name(command: Any) -> str:
 
 
 def warn(text: str) -> None:
+    clean = load("ralnode.cli.text", "clean")  # it imports the whole API, which `--help` must not wait for
     typer.echo(f"ralnode: {clean(text)}", err=True)
