@@ -177,7 +177,7 @@ class Actions:
         )  # fmt: skip
 
     def move(self, form: Form) -> Change:
-        path, new = _path(form), form.text("new").strip().strip("/")
+        path, new = _path(form), form.text("new").strip().lstrip("/")
         if not new:
             raise UsageError("the new name is empty. Nothing was changed")
         return Change(

@@ -72,11 +72,7 @@ async def undelete(node: Node, params: PathParams) -> BroughtBackAnswer:
 
 
 async def move(node: Node, params: MoveParams) -> MovedAnswer:
-    old, new = params.old.strip("/"), params.new.strip("/")
-    if params.new.endswith("/") and not await node.tree.is_folder(await node.namespace.reader.resolve(new)):
-        source = await node.namespace.reader.resolve(old)
-        if not await node.tree.is_folder(source):  # the slash asks for a folder, so a file must not take its name
-            new = f"{new}/{source.rpartition('/')[2]}"
+    old, new = params.old.strip("/"), params.new.lstrip("/")
     return await node.tree.rename(old, new, replaces=params.replaces, into_folder=True)
 
 

@@ -279,6 +279,9 @@ class NodeTree:
         if not old:
             raise UsageError("the pool itself cannot be moved; say which file or folder. Nothing was changed")
         await self._namespace.expander.above(old, must_exist=True)
+        wants_folder, new = new.endswith("/"), new.rstrip("/")
+        if wants_folder and not await self.is_folder(old):  # a file must not take the name of a missing folder
+            new, into_folder = joined(new, split(old)[1]), False
         is_respelled = new != old and await self._namespace.reader.resolve(new) == old
         new = await self._namespace.reader.resolve_new(new, replaces=not is_respelled)
         if into_folder and await self.is_folder(new):
