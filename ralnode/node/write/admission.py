@@ -205,10 +205,11 @@ class Admission:
         """Return the error with which every entrance refuses a write for lack of room."""
         copies = destination.policy.copies
         purpose = f" for {copies} copies of it" if self._has_peers() and copies > 1 else ""
+        link = "" if self._has_peers() else "share it from where it is (ralnode add --link), "
         return StorageFullError(
             f"there is no room for {destination.path or 'this upload'}: {format_size(missing_bytes)} are missing{purpose}. "
             f"Nothing was stored. {self._trash.advice()}You can add a machine or a disk, raise a capacity (ralnode "
-            "capacity), or delete other files for good (ralnode rm --now)"
+            f"capacity), {link}or delete other files for good (ralnode rm --now)"
         )
 
     def _lacking_here(self, size_bytes: int) -> int:

@@ -161,7 +161,9 @@ def test_the_oldest_trash_gives_way_and_no_more(case, trash_is_old):
     assert case.node.engine.files.trash_bytes // MB == 1
 
 
-def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_old):
+def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_old, monkeypatch):
+    # Parts are judged as they arrive, and the trash could help a small one: here the first is too large already.
+    monkeypatch.setattr("entrances._PART_BYTES", 21 * MB)
     case.set(copies=3)
     case.make_trash(MB)
     with pytest.raises(StorageFullError, match=r"no room for .* 3 copies.*trash holds 1.0 MB; `ralnode rm --trash`"):
