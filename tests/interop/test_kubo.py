@@ -196,7 +196,7 @@ def test_ipfs_pin_remote_to_our_node(kubo: Kubo, tmp_path: Path) -> None:
             assert files_of(tmp_path / "back") == files_of(folder)
             kubo(*remove)
             assert root not in kubo(*show)
-            assert not node.status()["entries"]
+            assert [(each["name"], each["file_count"]) for each in node.status()["entries"]] == [("pins", 0)]
             kubo("pin", "remote", "service", "rm", "nas")
 
 
