@@ -108,7 +108,7 @@ async def test_other_users_read_what_root_has_mounted_and_change_nothing(
 async def test_what_the_pool_refuses_is_named_and_goes_to_no_other_folder(
     mount: PoolMount, drive: Drive, folder: Path, tmp_path: Path
 ) -> None:
-    name = "no\u202ename"
+    name = "no" + "\u202e" * 30  # too long once it is escaped
     await asyncio.to_thread(start, mount, drive)
     await asyncio.to_thread((folder / name).write_bytes, b"hello")
     async with asyncio.timeout(40):

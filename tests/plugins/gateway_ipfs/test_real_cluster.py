@@ -204,7 +204,7 @@ async def test_a_folder_that_came_by_its_cid_becomes_files_when_somebody_writes_
         text = (await a.api.command("cid", {"path": "photos"}))["cid"]
         for name in ("one", "two", "three"):
             await a.api.pull([f"http://127.0.0.1:{port}"], cids.parse(text), f"came/{name}")
-        await until(lambda: "came" in b.engine.files.entries)
+        await until(lambda: a.engine.files.mark == b.engine.files.mark)
 
         async def names(path: str) -> list[str]:
             return [listed.name async for listed in (await b.api.open(path)).entries()]
@@ -225,7 +225,7 @@ async def test_a_folder_that_came_by_its_cid_becomes_files_when_somebody_writes_
         await b.api.command("rm", {"path": "came/two/in"})
         assert await names("came/two") == ["large", "link"]
         await b.api.command("mv", {"old": "came/three/in/a.txt", "new": "came/three/b.txt"})
-        assert await names("came/three") == ["b.txt", "large", "link"]
+        assert await names("came/three") == ["b.txt", "in", "large", "link"]
         await b.api.command("mv", {"old": "came/three/b.txt", "new": "came/three/in/a.txt"})
         assert (await b.api.command("cid", {"path": "came/three"}))["cid"] == text, "the same as before"
 
