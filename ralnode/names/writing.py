@@ -229,7 +229,7 @@ class WriteBatch:
         moved = [*([(new, top)] if top else []), *((new + path[len(old) :], row) for path, row in self.seen_below(old))]
         if not moved:
             raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
-        self.take_options_along(top.path if top else old, new)
+        self.take_options_along(old, new)
         self.unlink(old)  # what it holds stays held: the file is not deleted
         for path, row in moved:
             self.put(path, row.content, row.facts, keeps=True)
@@ -393,10 +393,20 @@ class WriteBatch:
             )
 
     def take_options_along(self, old: str, new: str) -> None:
-        """Give a new top-level name the copies and priority of the path that its files come from."""
+        """Give a new top-level name the copies and priority of the path that its files come from.
+
+        What is shown beside another file has that file's settings, and takes those along too.
+        """
+        if (top := self.table.shown_at(old)) is not None and top.path != old:
+            old = top.path
+            self._carry_settings(new, self.policies.along(old).get(old, {}))
         old, new = entry_of(old), entry_of(new)
         found = self.table.db.execute("SELECT copies, priority FROM entries WHERE name = ?", (old,)).fetchone()
-        if found and old != new and new not in self._emptied and not self.table.exists(new):
+        if (
+            found
+            and old != new
+            and not (new in self._emptied or self.table.live_count(new) or self.table.has_below(new))
+        ):
             self.set_options(new, found[0], found[1], "")
 
     # --- rows -------------------------------------------------------------------------------------------------------

@@ -79,7 +79,7 @@ def _open(writing: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]
     found = writing.table.shown_at(folder)
     if found is None or found.content.root != root:
         return  # somebody else has changed it meanwhile
-    writing.take_options_along(found.path, folder)
+    writing.take_options_along(folder, folder)
     writing.unlink(folder)
     with writing.restoring():
         for file in files:
