@@ -179,7 +179,9 @@ class Ingest:
 
         needed_bytes = totals.linked_bytes if is_linked else max(0, totals.stored_bytes - totals.here_bytes)
         size = WriteSize(totals.content_bytes, needed_bytes, present_bytes)
-        options = WriteOptions(reserves=True, is_resumable=True, notes=add.notes, beside=partial(self._link, add))
+        options = WriteOptions(
+            reserves=True, is_resumable=True, can_link=not is_linked, notes=add.notes, beside=partial(self._link, add)
+        )
         async with await self._writes.begin(add.options.place, size, options) as transaction:
             await self._store(add, jobs, transaction)
         async with transaction:  # the last checkpoints are saved by now

@@ -62,6 +62,7 @@ class Claim:
     content_bytes: int = 0
     """As announced, or as much as has come."""
     is_withdrawn: bool = False
+    can_link: bool = False
 
 
 class Admission:
@@ -198,14 +199,14 @@ class Admission:
             if time.monotonic() - began > _SETTLED_SECONDS or not (self._may_grow() or await self._is_freeing()):
                 if await self.fits_here(size_bytes):  # freed while the store was read
                     return
-                raise self.refusal(destination, lacking or self._lacking_here(size_bytes))
+                raise self.refusal(destination, lacking or self._lacking_here(size_bytes), can_link=claim.can_link)
             await asyncio.sleep(ROOM_SECONDS)
 
-    def refusal(self, destination: Destination, missing_bytes: int) -> StorageFullError:
+    def refusal(self, destination: Destination, missing_bytes: int, *, can_link: bool = False) -> StorageFullError:
         """Return the error with which every entrance refuses a write for lack of room."""
         copies = destination.policy.copies
         purpose = f" for {copies} copies of it" if self._has_peers() and copies > 1 else ""
-        link = "" if self._has_peers() else "share it from where it is (ralnode add --link), "
+        link = "share it from where it is (ralnode add --link), " if can_link and not self._has_peers() else ""
         return StorageFullError(
             f"there is no room for {destination.path or 'this upload'}: {format_size(missing_bytes)} are missing{purpose}. "
             f"Nothing was stored. {self._trash.advice()}You can add a machine or a disk, raise a capacity (ralnode "

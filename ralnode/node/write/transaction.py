@@ -78,6 +78,8 @@ class WriteOptions:
     """Reserve the whole size at once. Not for sizes that a remote program announces and may never send."""
     is_resumable: bool = False
     """After an interruption, keep the blocks for another attempt until their room is needed."""
+    can_link: bool = False
+    """The content is in local files, so a refusal may suggest `add --link`."""
     notes: Notes | None = None
     beside: Callable[[], Awaitable[None]] | None = None
     budget: Budget | None = None
@@ -96,7 +98,7 @@ class WriteTransaction:
         self._writes = writes
         self._options = options
         self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority)
-        self._claim = Claim(destination, self._spill)
+        self._claim = Claim(destination, self._spill, can_link=options.can_link)
         self._reservation: Reservation | None = None
         self._writer: GroupWriter | None = None
         self._keys = array("Q")
