@@ -28,6 +28,11 @@ def is_same_origin(one: str, other: str) -> bool:
     return bool(one) and _nameless(one) == _nameless(other)
 
 
+def is_other_machine(origin: str, node: NodeInfo) -> bool:
+    """Tell whether an origin names a machine, and not this one."""
+    return bool(re.match(r"[0-9a-f]{12} ", origin)) and not origin.startswith(node.id.hex()[:12])
+
+
 def _nameless(origin: str) -> str:
     """Without the name in its `machine_mark`: a machine may get another one."""
     return re.sub(r"^([0-9a-f]{12}) .*?:/", r"\1:/", origin)

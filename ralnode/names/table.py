@@ -221,6 +221,14 @@ class Table:
         found = self.db.execute(_SHOWN_AT, split(path)).fetchone()
         return self.row(found) if found else None
 
+    def shown_path(self, row: Row) -> str:
+        """Return the path under which people see a live row: not its own if it stands beside another."""
+        parent, name = split(row.path)
+        query = f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.parent = ? AND r.name = ? AND r.shown IS NOT NULL"
+        shown = [(each, self.row(columns)) for each, *columns in self.db.execute(query, (parent, name))]
+        twins = (each for each, other in shown if (other.sameness, other.is_beside) == (row.sameness, row.is_beside))
+        return joined(parent, next(twins, name))
+
     def kind_at(self, path: str) -> Kind | None:
         """Of what `shown_at` finds."""
         found = self.db.execute("SELECT kind FROM rows WHERE parent = ? AND shown = ?", split(path)).fetchone()

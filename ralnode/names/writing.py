@@ -236,11 +236,11 @@ class WriteBatch:
         is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)
         for path, settings in self.policies.within(old).items():
             if self.table.exists(target := new + path[len(old) :]):
-                self._carry_settings(target, settings)
+                self.carry_settings(target, settings)
             if is_folder:  # editors move a file away and write it anew; and `keep` still guards the versions here
                 self._write_settings(path, dict.fromkeys(sorted(settings.keys() - {"keep_seconds"})))
 
-    def _carry_settings(self, target: str, settings: PolicyChange) -> None:
+    def carry_settings(self, target: str, settings: PolicyChange) -> None:
         """Give a moved path its settings, except a `keep` that would cut short the trash that is already there."""
         keep_seconds = settings.get("keep_seconds")
         if keep_seconds is not None and retention.would_shorten(self.table, target, keep_seconds):
@@ -399,7 +399,7 @@ class WriteBatch:
         """
         if (top := self.table.shown_at(old)) is not None and top.path != old:
             old = top.path
-            self._carry_settings(new, self.policies.along(old).get(old, {}))
+            self.carry_settings(new, self.policies.along(old).get(old, {}))
         old, new = entry_of(old), entry_of(new)
         found = self.table.db.execute("SELECT copies, priority FROM entries WHERE name = ?", (old,)).fetchone()
         if (

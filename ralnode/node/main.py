@@ -17,7 +17,6 @@ from urllib.parse import urlsplit
 
 from ralnode.api import RalnodeError
 from ralnode.api.limits import STOP_SECONDS
-from ralnode.node.add.watch import Seeder
 from ralnode.node.api import new_node
 from ralnode.node.control.app import control_app
 from ralnode.node.control.fd_receiver import FdReceiver
@@ -27,6 +26,8 @@ from ralnode.node.process import logs
 from ralnode.node.process.memory import freeze_gc, keep_buffers
 from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import PluginSet
+from ralnode.node.watch.folder import FolderWatcher
+from ralnode.node.watch.model import WatchedFolder
 
 try:
     from uvloop import new_event_loop
@@ -114,7 +115,11 @@ async def _main(
         await stack.enter_async_context(serve_control(app, socket_path))
         await stack.enter_async_context(receiver)
         if (folder := config.node.sources_dir or node.data.sources()) is not None:
-            node.seeder = await stack.enter_async_context(Seeder(folder, node))
+            watched = WatchedFolder("sources", folder, includes_hidden=False, follows_top_links=True, has_seeds=True)
+            node.watchers.append(FolderWatcher(watched, node))
+            task = asyncio.create_task(node.watchers[0].run())
+            stack.push_async_callback(asyncio.wait, [task])
+            stack.callback(task.cancel)
         if on_ready is not None and is_first:
             await on_ready(node)
         is_first = False

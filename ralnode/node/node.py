@@ -19,7 +19,6 @@ from typing import Any, TypeVar, cast
 from ralnode.api import (
     READERS_SENTENCES,
     Address,
-    BlockKey,
     ClusterStatus,
     Context,
     Discovery,
@@ -50,7 +49,6 @@ from ralnode.compat.node.memo import Memo
 from ralnode.core.border import Border
 from ralnode.core.engine import Engine
 from ralnode.core.events import (
-    BlocksGone,
     FeatureActivated,
     NodeChanged,
     NodeForgotten,
@@ -60,13 +58,13 @@ from ralnode.core.events import (
 )
 from ralnode.core.features import PATH_POLICY
 from ralnode.core.fields import INT_MAX
-from ralnode.dag.cid import short_keys
 from ralnode.names.adding import Outcome
 from ralnode.names.policy import Policies
 from ralnode.names.store import Names, move_aside
 from ralnode.names.table import DamagedError
 from ralnode.names.writing import WriteRules
 from ralnode.node import limits
+from ralnode.node.add.file_index import FileIndex
 from ralnode.node.add.ingest import Ingest
 from ralnode.node.add.model import Added
 from ralnode.node.add.publishing import publish
@@ -74,7 +72,6 @@ from ralnode.node.add.pull import Puller
 from ralnode.node.add.resume import forget_old
 from ralnode.node.add.staging import Staging
 from ralnode.node.add.unchanged import UnchangedFiles
-from ralnode.node.add.watch import Seeder
 from ralnode.node.blocks.border import GuardedTransport
 from ralnode.node.blocks.capacity import fitting, room_bytes
 from ralnode.node.blocks.check import VerifyJob
@@ -128,6 +125,7 @@ from ralnode.node.tree.policies import PathPolicies
 from ralnode.node.tree.trash import Trash
 from ralnode.node.upgrade.format1 import Format1Upgrade
 from ralnode.node.upgrade.readd import make_way
+from ralnode.node.watch.folder import FolderWatcher
 from ralnode.node.write.destination import Destinations
 from ralnode.node.write.transaction import WritePath
 
@@ -178,6 +176,7 @@ class Node:
     staging: Staging
     program_keys: ProgramKeys
     ingest: Ingest
+    file_index: FileIndex
     puller: Puller
     finder: BlockFinder
     verify_job: VerifyJob
@@ -203,8 +202,7 @@ class Node:
         """Set from the first reason to stop on."""
         self.reopens = False
         """It stops only to be opened again at once, by another `Node`."""
-        self.seeder: Seeder | None = None
-        """Of the folder that it watches."""
+        self.watchers: list[FolderWatcher] = []
         self.inbox, self.border, self.gc_guard = Inbox(), Border(), GcGuard()
         self.udp = UdpEndpoint(self.inbox)
         self._environ = environ
@@ -333,6 +331,7 @@ class Node:
                 "the list of files was lost on this machine. It comes back from the others as soon as one is online; until then nothing is "
                 "deleted here. If there is no other machine, restore a backup: ralnode restore FILE",
             )
+        stack.callback(self.file_index.close)
         stack.callback(self.ingest.close)
         stack.callback(self.staging.close)
         closing("the verification", self.verify_job.close, limits.TASKS_STOP_SECONDS)
@@ -486,6 +485,7 @@ class Node:
             guard=self.gc_guard, trash=self.trash,
             destinations=Destinations(self.keeper, self.config.node.copies, self._check_write),
         )  # fmt: skip
+        self.file_index = FileIndex(self.data.path)
         before = partial(UnchangedFiles, self.keeper, self.namespace.copies.whole)
         self.ingest = Ingest(self.writes, before)
         self.puller = Puller(self.writes, [each.service for each in self.gateways])
@@ -530,9 +530,7 @@ class Node:
 
     def status(self) -> ClusterStatus:
         status = self.engine.status(clock(), self.rates.per_node)
-        warning = "; ".join(
-            filter(None, (each.warning() for each in (self.seeder, self.services, self.plugins) if each))
-        )
+        warning = "; ".join(filter(None, (each.warning() for each in (self.services, self.plugins) if each)))
         advice = "" if status.health in (Health.HEALTHY, Health.FULL) else self._format1.advice(self.engine.ever_met())
         return replace(
             status,
@@ -607,10 +605,6 @@ class Node:
     async def _check_write(self, path: str, asked: PolicyChange) -> None:
         self.check_clock()
         await self.policies.prepare(path, asked)
-
-    async def lost(self, keys: Sequence[BlockKey]) -> None:
-        """Tells the engine that these are not here any more."""
-        await self.inbox.put(BlocksGone(short_keys(keys)))
 
     # --- changes to this node ---------------------------------------------------------------------------------------
 

@@ -21,7 +21,7 @@ else:
     Cli = Any
 
 HEAVY = ["numpy", "cryptography", "starlette", "uvicorn", "rich", "aiosqlite", "sqlite3", "zeroconf", "jinja2", "asyncio",
-         "multiformats", "pluggy", "watchfiles", "ralnode.api", "ralnode.node", "http.client"]  # fmt: skip
+         "multiformats", "pluggy", "inotify_simple", "ralnode.api", "ralnode.node", "http.client"]  # fmt: skip
 
 
 def test_help_lists_every_word_with_its_summary(cli: Cli) -> None:

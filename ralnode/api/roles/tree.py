@@ -28,6 +28,8 @@ class Facts:
     etag: str = ""
     """Without quotes. Empty: made from the content."""
     meta: Mapping[str, str] = field(default_factory=dict)
+    mode: int | None = None
+    """Permission bits, up to 0o777. None: nobody said."""
 
 
 NO_FACTS: Final = Facts()

@@ -123,8 +123,8 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
         typer.echo(json.dumps(table))
     else:
         typer.echo(f"{clean(me.name)} is running and shares {format_size(me.capacity_bytes)}")
-        if node.seeder is not None:
-            typer.echo(f"watching {clean(str(node.seeder.folder))}")
+        for watcher in node.watchers:
+            typer.echo(f"watching {clean(str(watcher.folder.path))}")
         if me.page_url and not link:
             typer.echo(f"status page: {clean(me.page_url)}")
         if (readers := node.readers()) != "members":
@@ -139,7 +139,7 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
             typer.echo("to add a machine, run there: ralnode join CODE (ralnode invite prints the code)")
         if is_watched:
             typer.echo("\nIt stops with this terminal. To run it as a service: ralnode install --help")
-        if is_watched and node.seeder is None:
+        if is_watched and not node.watchers:
             typer.echo("To keep a folder safe, start it with: --sources ~/Pictures")
     sys.stdout.flush()
 

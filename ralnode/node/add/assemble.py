@@ -86,6 +86,7 @@ class Assembly:
         self._profile = profile
         self._per_checkpoint = leaves_per_checkpoint(profile)
         self._file: _OpenFile | None = None
+        self._failed: Item | None = None
 
     def take(self, parts: Sequence[Part]) -> Output:
         output = Output()
@@ -103,7 +104,9 @@ class Assembly:
     def _take(self, part: Part, output: Output) -> None:
         item = part.item
         output.content_bytes += part.content_bytes
-        if item.kind != FILE:
+        if part.has_failed or item is self._failed:
+            self._file, self._failed = None, item
+        elif item.kind != FILE:
             output.made.append(Made(item))
         elif part.same is not None:
             output.reused_bytes += part.content_bytes

@@ -50,6 +50,7 @@ class Part:
     same: Content | None = None
     """See `Made.same`."""
     is_resumed: bool = False
+    has_failed: bool = False
 
     @property
     def content_bytes(self) -> int:
@@ -61,14 +62,26 @@ class Part:
 class Hasher:
     """`link`: nothing is kept of the content, leaves are remembered as slices of their file."""
 
-    def __init__(self, profile: Profile, *, link: bool) -> None:
+    def __init__(self, profile: Profile, *, link: bool, failed: dict[Item, LocalError] | None = None) -> None:
+        """`failed` collects the files that cannot be read whole; without it, the first one raises."""
+        self._failed = failed
         self._profile = profile
         self._link = link
 
     def run(self, work: Sequence[Span | Part]) -> list[Part]:
         """In the same order; parts that are known already stay as they are. Raises LocalError when a file cannot be read
         or has changed since it was found."""
-        return [self._part(each) if isinstance(each, Span) else each for each in work]
+        return [self._attempt(each) if isinstance(each, Span) else each for each in work]
+
+    def _attempt(self, span: Span) -> Part:
+        try:
+            if not (self._failed and span.item in self._failed):
+                return self._part(span)
+        except LocalError as error:
+            if self._failed is None:
+                raise
+            self._failed[span.item] = error
+        return Part(span.item, span.is_last, has_failed=True)
 
     def _part(self, span: Span) -> Part:
         part = Part(span.item, span.is_last)
@@ -155,7 +168,7 @@ class _Opened:
     def _is_same(self) -> bool:
         found, path = os.fstat(self.descriptor), self._item.local_path
         if not path:
-            return stamp_of(found)._replace(inode=0) == self._item.stamp
+            return stamp_of(found)._replace(inode=0, ctime_ns=0) == self._item.stamp
         try:
             has_name = self._lent is None or os.path.samestat(found, os.stat(path))  # noqa: PTH116 - a path is bytes here
         except OSError:
@@ -163,7 +176,11 @@ class _Opened:
         return has_name and stamp_of(found) == self._item.stamp
 
 
-def changed(item: Item) -> LocalError:
-    return LocalError(
+class FileChangedError(LocalError):
+    """A file was written to, replaced or removed while it was read."""
+
+
+def changed(item: Item) -> FileChangedError:
+    return FileChangedError(
         f"{item.display_name} changed while it was being read. Nothing was added. Try again when no program writes to it."
     )

@@ -23,7 +23,7 @@ from ralnode.api import LocalError, UsageError
 from ralnode.api.limits import COPIES_MAX, NAME_BYTES_MAX
 from ralnode.dag.errors import MissingBlockError
 from ralnode.dag.profile import V1_2025, Profile
-from ralnode.node.add.assemble import Assembly, LinkedRun, Output
+from ralnode.node.add.assemble import CHECKPOINT_BYTES, Assembly, LinkedRun, Output
 from ralnode.node.add.hash import Hasher, Part, Span
 from ralnode.node.add.link import link_runs
 from ralnode.node.add.model import FILE, Added, AddOptions, Item, Made, Progress, Report, UploadEntry, UploadFile
@@ -64,6 +64,7 @@ class _Add:
     runs: list[LinkedRun] = field(default_factory=list)
     """Hashed, not linked yet."""
     made: list[Made] = field(default_factory=list)
+    failed: dict[Item, LocalError] = field(default_factory=dict)
 
     def count(self, output: Output, transaction: WriteTransaction) -> None:
         """Record output that has become durable. What may leave this machine gets no checkpoint."""
@@ -104,17 +105,20 @@ class Ingest:
         anything is stored."""
         _check(options)
         top = await asyncio.to_thread(resolve, path)
-        totals = await self._in_thread(partial(measure, top, options.profile, hidden=options.hidden))
-        options = replace(options, name=options.name or _name_of(path, top))
+        items = await self._in_thread(lambda: list(scan(top, hidden=options.hidden)))
+        return await self.add_items(items, replace(options, name=options.name or _name_of(path, top)), report)
+
+    async def add_items(self, items: Sequence[Item], options: AddOptions, report: Report = _silent) -> Added:
+        """Store entries of this machine's disks, in any order. Raises as `add_path`."""
+        totals = await self._in_thread(partial(measure, items, options.profile))
         for reuse in (True, False):
             add = self._begin(options, totals, report)
-            known = add.checkpoints if reuse else None
-            jobs = local_jobs(scan(top, hidden=options.hidden), options.profile, known, self._hashing(options))
-            added = await self._run(add, jobs, partial(_files, top, options))
+            jobs = local_jobs(iter(items), options.profile, add.checkpoints if reuse else None, self._hashing(add))
+            added = await self._run(add, jobs, partial(_files, items))
             if added is not None:
                 return added
-            await add.checkpoints.forget(_files(top, options))  # what an earlier add left has gone from the store
-        raise LocalError(f"cannot add {path}: some of its blocks were deleted while it was added. Try again.")
+            await add.checkpoints.forget(_files(items))  # what an earlier add left has gone from the store
+        raise LocalError(f"cannot add {options.name}: some of its blocks were deleted while it was added. Try again.")
 
     async def add_tree(
         self,
@@ -132,7 +136,7 @@ class Ingest:
         _check(options)
         add = self._begin(replace(options, name=name), announced, report)
         make = proven_jobs if options.link else uploaded_jobs
-        added = await self._run(add, make(entries, options.profile, add.checkpoints, self._hashing(options)))
+        added = await self._run(add, make(entries, options.profile, add.checkpoints, self._hashing(add)))
         if added is None:
             await add.checkpoints.forget_used()
             raise LocalError(
@@ -158,7 +162,13 @@ class Ingest:
     # --- one add, step by step --------------------------------------------------------------------------------------
 
     def _begin(self, options: AddOptions, totals: Totals, report: Report) -> _Add:
-        checkpoints = Checkpoints(self._storage, options.profile, self._before(options), link=options.link)
+        checkpoints = Checkpoints(
+            self._storage,
+            options.profile,
+            self._before(options),
+            link=options.link,
+            bytes_min=0 if options.notes_small_files else CHECKPOINT_BYTES,
+        )
         return _Add(options, totals, checkpoints, report, Progress())
 
     def _before(self, options: AddOptions) -> UnchangedFiles | None:
@@ -190,8 +200,9 @@ class Ingest:
             await transaction.abort()
         return added
 
-    def _hashing(self, options: AddOptions) -> Hash:
-        hasher = Hasher(options.profile, link=options.link)
+    def _hashing(self, add: _Add) -> Hash:
+        options = add.options
+        hasher = Hasher(options.profile, link=options.link, failed=add.failed if options.skips_failed else None)
 
         def begin(work: Sequence[Span | Part]) -> Awaitable[list[Part]]:
             return self._in_thread(partial(hasher.run, work))
@@ -215,12 +226,16 @@ class Ingest:
 
     async def _link(self, add: _Add) -> None:
         runs, add.runs = add.runs, []
-        await link_runs(self._storage, runs)
+        add.failed.update(await link_runs(self._storage, runs))
+        if add.failed and not add.options.skips_failed:
+            raise next(iter(add.failed.values()))
 
     async def _whole(self, add: _Add, transaction: WriteTransaction) -> Added | None:
         """None when a block has gone that an earlier add had left."""
         files: list[Made] = []
         for made in add.made:
+            if add.failed and made.item in add.failed:
+                continue
             if made.built is not None and made.dag is None:  # finished by an earlier add
                 try:
                     made = replace(made, dag=await self._writes.index.walk(made.built.cid))
@@ -235,7 +250,7 @@ class Ingest:
         elif not await all_held(self._storage, await asyncio.to_thread(all_keys, dags)):
             return None
         await add.checkpoints.published()
-        return Added(files, options.place, add.reused_bytes, options.link, transaction)
+        return Added(files, options.place, add.reused_bytes, options.link, transaction, add.failed)
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
@@ -248,8 +263,8 @@ def uploaded_totals(content_bytes: int, entry_count: int, profile: Profile = V1_
     return Totals(content_bytes, stored, linked, here_bytes)
 
 
-def _files(top: Path, options: AddOptions) -> list[Item]:
-    return [item for item in scan(top, hidden=options.hidden) if item.kind == FILE]
+def _files(items: Sequence[Item]) -> list[Item]:
+    return [item for item in items if item.kind == FILE]
 
 
 def _check(options: AddOptions) -> None:

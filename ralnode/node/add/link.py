@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from ralnode.api import Storage, StorageError
+from ralnode.api import LocalError, Storage, StorageError
 from ralnode.node.add.assemble import LinkedRun
 from ralnode.node.add.hash import changed
+from ralnode.node.add.model import Item
 from ralnode.node.add.tree import stamp_of
 from ralnode.node.blocks.writer import all_of
 
@@ -18,8 +19,8 @@ _LINKS_AHEAD: Final = 32
 """Small files are linked one by one; the store groups what waits."""
 
 
-async def link_runs(storage: Storage, runs: Sequence[LinkedRun]) -> None:
-    """The store takes the files as they are now, so they must still be those that were hashed. Raises LocalError."""
+async def link_runs(storage: Storage, runs: Sequence[LinkedRun]) -> dict[Item, LocalError]:
+    """Link leaves into their files, and return the files that have changed since they were hashed."""
     waiting = iter(runs)
 
     async def work() -> None:
@@ -27,20 +28,17 @@ async def link_runs(storage: Storage, runs: Sequence[LinkedRun]) -> None:
             try:
                 await storage.link(Path(os.fsdecode(run.item.local_path)), run.slices)
             except StorageError:
-                await asyncio.to_thread(_check, [run])  # the better reason, if it is that
-                raise
+                if await asyncio.to_thread(_is_unchanged, run.item):
+                    raise
 
     if not runs:
-        return
+        return {}
     await all_of(*(work() for _ in range(min(_LINKS_AHEAD, len(runs)))))
-    await asyncio.to_thread(_check, runs)
+    return await asyncio.to_thread(lambda: {run.item: changed(run.item) for run in runs if not _is_unchanged(run.item)})
 
 
-def _check(runs: Sequence[LinkedRun]) -> None:
-    for run in runs:
-        try:
-            found = stamp_of(Path(os.fsdecode(run.item.local_path)).stat())
-        except OSError:
-            raise changed(run.item) from None
-        if found != run.item.stamp:
-            raise changed(run.item)
+def _is_unchanged(item: Item) -> bool:
+    try:
+        return stamp_of(Path(os.fsdecode(item.local_path)).stat()) == item.stamp
+    except OSError:
+        return False

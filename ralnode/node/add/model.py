@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from threading import Lock
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from ralnode.api import Facts
+from ralnode.api import Facts, LocalError
 from ralnode.api.filenames import escape_name, escape_target
 from ralnode.api.policy import PolicyChange
 from ralnode.dag.build import Built
@@ -43,6 +43,10 @@ class AddOptions:
     """Where it lies, as `attic:/home/ann/photos`: what was added from there before gets new versions."""
     replaces: bool = False
     mirrors: bool = False
+    skips_failed: bool = False
+    """Go on without files that cannot be read or that change meanwhile: see `Added.failed`."""
+    notes_small_files: bool = True
+    """Leave a checkpoint for every file, not only for those that take long to read again."""
     asked: PolicyChange = field(default_factory=dict)
     """Settings that the user has given with this write."""
 
@@ -64,6 +68,8 @@ class Stamp(NamedTuple):
     size_bytes: int
     mtime_ns: int
     inode: int = 0
+    ctime_ns: int = 0
+    """No program can set it back. 0 if a client has not sent it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,10 +88,12 @@ class Item:
     target: bytes = b""
     """Of a symlink."""
     is_executable: bool = False
+    mode: int | None = None
+    """Permission bits."""
 
     @property
     def facts(self) -> Facts:
-        return Facts(self.stamp.mtime_ns // 1_000_000, self.is_executable, escape_target(self.target))
+        return Facts(self.stamp.mtime_ns // 1_000_000, self.is_executable, escape_target(self.target), mode=self.mode)
 
     @property
     def pool_path(self) -> str:
@@ -194,6 +202,8 @@ class Added:
     is_linked: bool = False
     transaction: WriteTransaction | None = None
     """Holds the blocks until they are published."""
+    failed: Mapping[Item, LocalError] = field(default_factory=dict)
+    """Files that could not be read whole, and are not among `files`."""
 
     @property
     def size_bytes(self) -> int:

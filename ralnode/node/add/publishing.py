@@ -31,14 +31,15 @@ def new_files(files: Sequence[Made]) -> list[NewFile]:
     """Folders only where nothing is in them: the others are there by what they hold."""
     filled = {made.item.path[:depth] for made in files for depth in range(len(made.item.path))}
     return [
-        _new_file(made)
+        new_file(made, made.item.pool_path)
         for made in files
         if made.built or made.same or made.item.kind != DIRECTORY or made.item.path not in filled
     ]
 
 
-def _new_file(made: Made) -> NewFile:
-    path, facts = made.item.pool_path, encode_facts(made.item.facts)
+def new_file(made: Made, path: str) -> NewFile:
+    """Describe a stored item as its row will. Raises RefusedError for content that is inlined in its CID."""
+    facts = encode_facts(made.item.facts)
     if made.same is not None:
         return NewFile(path, made.same, facts, is_known=True)
     if made.built is None or made.dag is None:

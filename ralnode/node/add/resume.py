@@ -47,7 +47,17 @@ class Finished:
 class Checkpoints:
     """Of adds with one profile, kept or linked. Remembers the documents of the folder it was asked about last."""
 
-    def __init__(self, storage: Storage, profile: Profile, before: UnchangedFiles | None = None, *, link: bool) -> None:
+    def __init__(
+        self,
+        storage: Storage,
+        profile: Profile,
+        before: UnchangedFiles | None = None,
+        *,
+        link: bool,
+        bytes_min: int = 0,
+    ) -> None:
+        """Files below `bytes_min` get no checkpoint."""
+        self._bytes_min = bytes_min
         self.before = before
         self._storage = storage
         self._profile = profile
@@ -60,7 +70,7 @@ class Checkpoints:
 
     async def finished(self, item: Item) -> Built | None:
         """What this very file became, if it was added to the end."""
-        if not item.origin:
+        if not self._is_noted(item):
             return None
         name = self._file_name(item.origin)
         folder = name[: len(FILE_PREFIX) + _HASH_BYTES]
@@ -134,12 +144,15 @@ class Checkpoints:
                 if id(checkpoint.item) not in whole:
                     self._add_checkpoint(checkpoint, documents)
             for item, built in output.finished:
-                if item.origin:
+                if self._is_noted(item):
                     documents[self._file_name(item.origin)] = dagcbor.encode([_VERSION, *item.stamp, *built])
             if not self._link:
                 items = [item for item, _ in output.finished] + output.known
-                self._noted.update(self._file_name(item.origin) for item in items if item.origin)
+                self._noted.update(self._file_name(item.origin) for item in items if self._is_noted(item))
         return documents
+
+    def _is_noted(self, item: Item) -> bool:
+        return bool(item.origin) and item.stamp.size_bytes >= self._bytes_min
 
     def _add_checkpoint(self, checkpoint: Checkpoint, documents: dict[bytes, bytes | None]) -> None:
         item = checkpoint.item
@@ -214,8 +227,8 @@ def decode_part(document: bytes) -> list[Leaf]:
 def decode_finished(document: bytes) -> Finished | None:
     """None for a document that is spoilt or of another version."""
     try:
-        version, size, mtime, inode, cid, tsize, content = dagcbor.decode(document)
-        found = Finished(Stamp(size, mtime, inode), Built(cid, tsize, content))
+        version, size, mtime, inode, ctime, cid, tsize, content = dagcbor.decode(document)
+        found = Finished(Stamp(size, mtime, inode, ctime), Built(cid, tsize, content))
     except (ValueError, TypeError):
         return None
     return found if version == _VERSION else None

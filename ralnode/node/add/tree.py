@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -53,10 +53,10 @@ def text_of(name: str) -> str:
     return os.fsencode(name).decode("utf-8", "replace")
 
 
-def measure(top: Path, profile: Profile, *, hidden: bool) -> Totals:
-    """What adding `top` would come to. Raises as `scan`."""
+def measure(items: Iterable[Item], profile: Profile) -> Totals:
+    """Add up what storing these items would take."""
     content = stored = linked = 0
-    for item in scan(top, hidden=hidden):
+    for item in items:
         size = item.stamp.size_bytes
         content += size
         stored += ENTRY_BYTES + (profile.stored_bytes(size) if item.kind == FILE else 0)
@@ -70,7 +70,7 @@ def scan(top: Path, *, hidden: bool, leave_out: Callable[[str], None] = lambda _
     neither file, directory nor symlink."""
     name = os.fsencode(top)
     try:
-        first = _item(name, (), top.stat())
+        first = local_item(name, (), top.stat())
     except OSError as error:
         raise LocalError(f"cannot read {top}: {_reason(error)}") from error
     yield first
@@ -97,24 +97,25 @@ def _entries(folder: bytes, path: tuple[bytes, ...], hidden: bool, leave_out: Ca
                 leave_out(escape_path(b"/".join((*path, name))))
                 continue
             place = folder + b"/" + name
-            yield _item(place, (*path, name), os.lstat(place))
+            yield local_item(place, (*path, name), os.lstat(place))
     except OSError as error:
         raise LocalError(f"cannot read {os.fsdecode(folder)}: {_reason(error)}") from error
 
 
-def _item(place: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:
-    origin = os.fsdecode(place)
+def local_item(place: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:
+    """Describe an entry on disk. Raises UsageError for a pipe, socket or device, and OSError."""
+    origin, mode = os.fsdecode(place), found.st_mode & 0o777
     if stat.S_ISREG(found.st_mode):
-        return Item(path, FILE, stamp_of(found), origin, place, is_executable=bool(found.st_mode & 0o100))
+        return Item(path, FILE, stamp_of(found), origin, place, is_executable=bool(mode & 0o100), mode=mode)
     if stat.S_ISDIR(found.st_mode):
-        return Item(path, DIRECTORY, Stamp(0, found.st_mtime_ns, found.st_ino), origin, place)
+        return Item(path, DIRECTORY, Stamp(0, found.st_mtime_ns, found.st_ino), origin, place, mode=mode)
     if stat.S_ISLNK(found.st_mode):
         return Item(path, SYMLINK, Stamp(0, found.st_mtime_ns, found.st_ino), origin, place, os.readlink(place))  # noqa: PTH115 - bytes
     raise UsageError(f"cannot add {origin}: it is neither a file, a folder nor a symbolic link. Nothing was added.")
 
 
 def stamp_of(found: os.stat_result) -> Stamp:
-    return Stamp(found.st_size, found.st_mtime_ns, found.st_ino)
+    return Stamp(found.st_size, found.st_mtime_ns, found.st_ino, found.st_ctime_ns)
 
 
 def _reason(error: BaseException) -> str:

@@ -23,11 +23,12 @@ from ralnode.names.rows import NEVER
 from ralnode.names.store import Names
 from ralnode.names.table import FILE
 from ralnode.names.writing import WriteBatch
-from ralnode.node.add import seed_index
 from ralnode.node.add.tree import text_of
 from ralnode.node.identity.data_dir import DataDir
 from ralnode.node.upgrade.catalogue import PREFIXES, OldCatalogue, read_catalogue
 from ralnode.node.upgrade.rows import as_news, path_for
+from ralnode.node.upgrade.seeds import PREFIX as SEED_PREFIX
+from ralnode.node.upgrade.seeds import Seeded, origin_of
 
 _MEMBER: Final = b"node/format1-member/"
 """With a node's id: its name. Records of format 1 cannot be converted, since only their authors can sign them."""
@@ -65,8 +66,8 @@ class Format1Upgrade:
     async def run(self, names: Names, identity: Identity, me: NodeInfo, watched: Path | None) -> None:
         """Convert the files, the peers' addresses and the watched folder's state. Raises LocalError."""
         catalogue = await asyncio.to_thread(read_catalogue, self._documents, identity)
-        seeds, entries = _convert_seeds(await self._storage.load_state(seed_index.PREFIX), catalogue)
-        origins = {root: seed_index.origin_of(me, watched, name) for root, name in entries.items() if watched}
+        seeds, entries = _convert_seeds(await self._storage.load_state(SEED_PREFIX), catalogue)
+        origins = {root: origin_of(me, watched, name) for root, name in entries.items() if watched}
         news = await asyncio.to_thread(as_news, catalogue, me, origins, names.seen())
         await asyncio.to_thread(names.merge, news, NEVER)  # this machine's clock may not be set yet
         if catalogue.damaged_roots:
@@ -123,12 +124,12 @@ def _convert_seeds(
     entries: dict[Root, str] = {}
     for key, document in documents.items():
         with suppress(ValueError, TypeError, KeyError):  # already converted, or damaged: the watcher copes with both
-            old, name = json.loads(document), os.fsdecode(key.removeprefix(seed_index.PREFIX))
+            old, name = json.loads(document), os.fsdecode(key.removeprefix(SEED_PREFIX))
             root, path = bytes.fromhex(old["root"]), path_for(text_of(name))
             record = catalogue.sources.get(root)
             # Equal contents had one name between them. The others are added again, as is what may have been lost.
             is_done = record.is_removed or path_for(record.name) == path if record else bool(catalogue.known)
-            converted[key] = seed_index.Seeded(old["signature"], path).encode() if is_done else None
+            converted[key] = Seeded(old["signature"], path).encode() if is_done else None
             if is_done:
                 entries[root] = name
     return converted, entries

@@ -14,9 +14,11 @@ from made_dags import Made, MemorySource, folder_of
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.core import engine
 from ralnode.core.blocktable import COPY
+from ralnode.core.events import BlocksGone
 from ralnode.core.files import HIDDEN
 from ralnode.dag import cid, pb, unixfs
 from ralnode.dag.build import Built
+from ralnode.dag.cid import short_keys
 from ralnode.dag.profile import V1_2025
 from ralnode.dag.tree import TreeBuilder
 from ralnode.names.adding import machine_mark
@@ -128,7 +130,7 @@ async def lose(node: Node, path: str) -> None:
     (row,) = await node.keeper.look(lambda looking: [row for _, row in looking.below(path)])
     keys = await node.storage.find(node.engine.table.leaves_of(row.content.root))
     await node.storage.delete(keys)
-    await node.lost(keys)
+    await node.inbox.put(BlocksGone(short_keys(keys)))
 
 
 def old(path: Path, data: bytes) -> Path:

@@ -1,0 +1,143 @@
+"""`FolderWatcher`: the loop of one watched folder. Nothing that a folder can hold, and no fault of its disk, ends it."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import asdict, replace
+from functools import partial
+from typing import Final
+
+from ralnode.api import RalnodeError
+from ralnode.api.filenames import escape_path
+from ralnode.api.workers import Workers
+from ralnode.node.process.logs import logger
+from ralnode.node.upgrade.seeds import Untouched, load_seeds, renamed_tops
+from ralnode.node.watch.backlog import RETRY_SECONDS
+from ralnode.node.watch.model import FolderState, LeftOut, Reason, SavedState, WatchedFolder
+from ralnode.node.watch.publisher import Host, Publisher, is_empty
+from ralnode.node.watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, Disk, MissingError, Session, disk_at
+
+_HUNG_SECONDS: Final = 60.0
+
+
+class FolderWatcher:
+    """`run` until it is cancelled. `is_new`: the user has only just asked for this folder, so all of it is wanted."""
+
+    def __init__(self, folder: WatchedFolder, node: Host, *, is_new: bool = False, clock: Clock | None = None) -> None:
+        self.folder = folder
+        self._node = node
+        self._is_new = is_new
+        self._clock = clock or Clock()
+        self._thread = Workers("watch")
+        self._woken = asyncio.Event()
+        self._session: Session | None = None
+        self._failure = FolderState()
+        self._asked_at: float | None = None
+        self._told: set[str] = set()
+
+    def state(self) -> FolderState:
+        """Return the counts as of the last step. Cheap."""
+        state = self._session.state if self._session else self._failure
+        if self._asked_at is not None and self._clock.seconds() - self._asked_at > _HUNG_SECONDS:
+            return replace(state, problem=f"the disk of the watched folder {self.folder.path} does not answer")
+        return state
+
+    def left_out(self) -> list[LeftOut]:
+        """List what is not in the pool, problems first, then by path."""
+        found = [*self._session.backlog.left_out(), *self._session.never_copied] if self._session else []
+        return sorted(found, key=lambda each: (not each.reason.is_problem, each.path))
+
+    async def run(self) -> None:
+        try:
+            while True:
+                self._woken.clear()
+                if (seconds := await self.step()) > 0:
+                    await asyncio.sleep(GATHER_SECONDS)
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(seconds - GATHER_SECONDS):
+                            await self._woken.wait()
+        finally:
+            self.close()
+
+    def close(self) -> None:
+        self._end_session()
+        self._thread.stop()
+
+    async def step(self) -> float:
+        """Do what is due, and return the seconds until more is."""
+        try:
+            seconds = await self._step()
+        except Exception as error:
+            self._end_session()
+            if not isinstance(error, RalnodeError):
+                logger("watch").debug("where it failed", exc_info=error)
+            problem = (
+                str(error)
+                if isinstance(error, RalnodeError)
+                else f"a bug in ralnode stops the watching of {self.folder.path}: {error!r}"
+            )
+            self._failure = FolderState(is_scanning=False, problem=problem, is_missing=isinstance(error, MissingError))
+            seconds = MOUNT_SECONDS if self._failure.is_missing else RETRY_SECONDS
+        self._log_news()
+        return seconds
+
+    async def _step(self) -> float:
+        if self._session is not None:
+            await self._session.record_gone()
+        self._asked_at = self._clock.seconds()
+        try:
+            disk = await self._thread.run(partial(disk_at, self.folder))
+        finally:
+            self._asked_at = None
+        if self._session is None or self._session.disk != disk or self._session.feed.has_gap:
+            publisher = await self._load(disk)
+            self._end_session()
+            self._session = Session(publisher, disk, self._clock, self._woken.set)
+        return await self._session.step()
+
+    async def _load(self, disk: Disk) -> Publisher:
+        """Read what is known of the folder. Raises MissingError for an empty mount point."""
+        folder, index, run = self.folder, self._node.file_index, self._thread.run
+        saved = SavedState(**(await run(partial(index.state, folder.index_key)) or {"is_adopting": not self._is_new}))
+        seeds = await load_seeds(self._node.storage) if folder.has_seeds and saved.is_adopting else {}
+        if (
+            (saved.identity or seeds)
+            and saved.identity != disk.identity
+            and await run(partial(is_empty, folder.local(b"")))
+        ):
+            raise MissingError(f"the watched folder {folder.path} is empty: is its disk mounted? What was stored stays")
+        untouched = await Untouched.find(seeds, folder.path, self._node.namespace, self._thread)
+        saved.top_names |= {} if folder.to else renamed_tops(seeds)
+        await run(
+            partial(
+                index.forget_unseen, folder.index_key, await self._node.namespace.look(lambda names: names.table.seen())
+            )
+        )
+        await run(partial(index.update, folder.index_key, state=asdict(saved)))
+        self._is_new = False
+        return Publisher(folder, saved, untouched, self._node, self._thread)
+
+    def _end_session(self) -> None:
+        if self._session is not None:
+            self._session.feed.close()
+        self._session, self._failure = None, FolderState()
+
+    def _log_news(self) -> None:
+        """Warn once of each kind of trouble, and again only after it has ended."""
+        state = self.state()
+        polling = (
+            state.polling_reason
+            and f"cannot watch {self.folder.path}, scanning it from time to time instead: {state.polling_reason}"
+        )
+        troubles = {
+            *filter(None, (state.problem, polling)),
+            *(reason for reason in state.left_out if reason.is_problem),
+        }
+        for trouble in sorted(troubles - self._told):
+            if isinstance(trouble, Reason):
+                first = next(each for each in self.left_out() if each.reason is trouble)
+                more = f" and {state.left_out[trouble] - 1:,} more" if state.left_out[trouble] > 1 else ""
+                trouble = f"left out of {self.folder.path}: {escape_path(first.path)}{more} ({first.detail})"
+            self._node.say("warning", trouble)
+        self._told = self._told | troubles if state.is_scanning else troubles

@@ -1,0 +1,102 @@
+"""`Originals`: until its copies are made, a watched file is the only home of its blocks.
+
+This finds the files that left the disk too early, and those on the disk that can give the pool back what it has lost.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Held, NotFoundError, Root
+from ralnode.api.workers import Workers
+from ralnode.core.blocktable import ABSENT, LINKED
+from ralnode.names.looking import ReadTransaction
+from ralnode.names.rows import NEVER
+from ralnode.node.add.file_index import IndexEntry, Presence
+from ralnode.node.add.model import FILE
+from ralnode.node.watch.model import LeftOut, Reason, WatchedFolder
+from ralnode.node.watch.publisher import Host
+
+_PAGE_ENTRIES: Final = 4096
+
+
+@dataclass(frozen=True, slots=True)
+class Originals:
+    folder: WatchedFolder
+    node: Host
+    disk: Workers
+    _dropped: set[Root] = field(default_factory=set)
+    """Contents whose references have just gone, which the engine may not know yet."""
+
+    async def confirm_gone(self) -> list[LeftOut]:
+        """Return the files that have left the disk and are not whole in the pool. The others are not asked about again."""
+        index, key = self.node.file_index, self.folder.index_key
+        entries, lost = await self.disk.run(partial(index.unconfirmed, key)), list[LeftOut]()
+        for start in range(0, len(entries), _PAGE_ENTRIES):
+            page = entries[start : start + _PAGE_ENTRIES]
+            stale = {root for root in self._with_blocks(page, LINKED) if await self._drop_references(root)}
+            self._dropped.update(stale)
+            paths = await self._incomplete(stale | self._with_blocks(page, ABSENT))
+            lost += [_never_copied(each, paths[each.digest]) for each in page if each.digest in paths]
+            if safe := [each._replace(presence=Presence.GONE) for each in page if each.digest not in paths]:
+                await self.disk.run(partial(index.update, key, safe))
+        return lost
+
+    async def invalidate_incomplete(self) -> list[bytes]:
+        """Have the files read again of which no machine that is online has every block. Return their paths."""
+        index, key, after, found = self.node.file_index, self.folder.index_key, b"", list[bytes]()
+        while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
+            suspects = self._with_blocks(page, ABSENT) | self._dropped.intersection(each.digest for each in page)
+            after, roots = page[-1].path, await self._incomplete(suspects)
+            if stale := [
+                each._replace(stamp=each.stamp._replace(ctime_ns=-1)) for each in page if each.digest in roots
+            ]:
+                await self.disk.run(partial(index.update, key, stale))
+                found += [each.path for each in stale]
+        self._dropped.clear()
+        return found
+
+    def _with_blocks(self, entries: Sequence[IndexEntry], state: int) -> set[Root]:
+        """Return the contents that have a block in this state here. Those whose blocks are unknown count as absent."""
+        table, roots = self.node.engine.table, {each.digest for each in entries if each.kind == FILE}
+        listed = [root for root in roots if root in table]
+        found = roots.difference(listed) if state == ABSENT else set()
+        if listed:
+            leaves = [table.leaves_of(root) for root in listed]
+            owners = np.repeat(np.arange(len(listed)), [len(keys) for keys in leaves])
+            found.update(listed[at] for at in np.unique(owners[table.held_of(np.concatenate(leaves)) == state]))
+        return found
+
+    async def _incomplete(self, roots: set[Root]) -> dict[Root, str]:
+        """Return the contents that a file of the pool has and that lack a block, each with the path of such a file."""
+        lacking = roots - await self.node.namespace.copies.whole(roots)
+        return await self.node.namespace.look(partial(_live_paths, lacking)) if lacking else {}
+
+    async def _drop_references(self, root: Root) -> bool:
+        """Read a referenced block, by which the store notices that its file has gone. Return whether it has."""
+        storage, source = self.node.storage, self.node.engine.files.get(root)
+        with suppress(NotFoundError):
+            keys = list(await self.node.dag.leaf_keys(source)) if source else []
+            linked = [key for key, held in zip(keys, await storage.held(keys), strict=True) if held is Held.LINKED]
+            return not linked or None in await storage.get_many([linked[0], linked[-1]])
+        return True
+
+
+def _live_paths(roots: Iterable[Root], names: ReadTransaction) -> dict[Root, str]:
+    where = f"r.root = :root AND r.root != x'' AND r.ended = {NEVER} LIMIT 1"
+    return {root: names.table.shown_path(row) for root in roots for row in list(names.table.rows(where, root=root))}
+
+
+def _never_copied(entry: IndexEntry, pool_path: str) -> LeftOut:
+    detail = (
+        "it was deleted before it was copied, unless a machine that is offline has it. Put it back, or clear this with: "
+        f"ralnode rm -- {shlex.quote(pool_path)}"
+    )
+    return LeftOut(entry.path, Reason.NEVER_COPIED, detail)
