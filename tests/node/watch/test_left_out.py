@@ -132,17 +132,16 @@ async def test_an_empty_mount_point_is_a_missing_disk_and_an_emptied_folder_is_n
 
 async def test_a_file_that_is_deleted_before_its_first_copy_is_named_until_it_is_removed(tmp_path):
     async with watch_lab(tmp_path, "10 MB") as lab:
-        await lab.store({"film": random.Random(1).randbytes(12_000_000), "small": b"1"})
+        await lab.store({"film": random.Random(1).randbytes(12_000_000)})
         shutil.copy(lab.path / "film", lab.path / "twin")
         await lab.settle()
         (lab.path / "film").unlink()
         await lab.settle()
         await lab.wait(301)
         await lab.settle()
-        assert (len(await lab.pool()), lab.left_out()) == (3, {}), "its twin has the blocks"
+        assert (len(await lab.pool()), lab.left_out()) == (2, {}), "its twin has the blocks"
         await lab.remove_in_pool("film")
         (lab.path / "twin").unlink()
-        (lab.path / "small").unlink()
         await lab.settle()
         (lost,) = lab.watcher.left_out()
         assert "deleted before it was copied" in lost.detail and lost.detail.endswith("ralnode rm -- twin")
