@@ -7,6 +7,7 @@ hold no slash; nothing is followed, nothing is overwritten.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import secrets
 import shutil
@@ -21,21 +22,32 @@ from ralnode.node.control.frames import Entry, Frame, Tag
 PART_SUFFIX: Final = ".ralnode-part"
 _CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_NO_MODES: Final = (errno.EPERM, errno.EACCES, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)
+"""How FAT, SMB and FUSE mounts refuse a chmod."""
 
 
-def unpack(frames: Iterable[Frame], target: Path, advanced: Callable[[int], None], *, force: bool = False) -> Entry:
+def unpack(
+    frames: Iterable[Frame],
+    target: Path,
+    advanced: Callable[[int], None],
+    *,
+    force: bool = False,
+    mode_refused: Callable[[str], None] = lambda _path: None,
+) -> Entry:
     """Writes what the frames describe as `target`; `advanced(bytes)` for every piece written. Returns the top entry.
 
     Raises UsageError when `target` exists (with `force` a file or link is replaced by a file or link), LocalError when
-    the disk fails. Whatever goes wrong, nothing is left behind.
+    the disk fails. Whatever goes wrong, nothing is left behind. `mode_refused(path)` is called for each entry whose
+    permissions the file system does not keep.
     """
     check_target(target, force=force)
     part = target.parent / f".{target.name[:60]}.{secrets.token_hex(4)}{PART_SUFFIX}"
     try:
-        with Unpacker(part, advanced) as unpacker:
+        with Unpacker(part, advanced, mode_refused) as unpacker:
             for frame in frames:
                 unpacker.take(frame)
-        top = unpacker.whole()
+            top = unpacker.whole()
+            unpacker.leave_folders()
         check_target(target, force=force and top.kind != "directory")
         part.rename(target)
     except OSError as error:
@@ -58,8 +70,10 @@ def check_target(target: Path, *, force: bool) -> None:
 class Unpacker:
     """Takes frames in order; keeps one open folder per level and at most one open file."""
 
-    def __init__(self, part: Path, advanced: Callable[[int], None]) -> None:
+    def __init__(self, part: Path, advanced: Callable[[int], None], mode_refused: Callable[[str], None]) -> None:
         self._part = part
+        self._mode_refused = mode_refused
+        self._folder_modes: dict[str, int | None] = {}
         self._advanced = advanced
         self._top: Entry | None = None
         self._folders: list[tuple[str, int]] = []
@@ -86,6 +100,11 @@ class Unpacker:
             raise PeerError("the node closed the connection too early. Nothing was written. Try again")
         return self._top
 
+    def leave_folders(self) -> None:
+        """Finish the folders that are still open."""
+        while len(self._folders) > 1:
+            self._leave_folder()
+
     def take(self, frame: Frame) -> None:
         """Raises PeerError for a stream that makes no sense, UsageError for names that are not plain."""
         if frame.tag == Tag.ENTRY:
@@ -106,12 +125,15 @@ class Unpacker:
         parent, name = self._place(entry.path)
         self._top = self._top or entry
         if entry.kind == "directory":
-            os.mkdir(name, 0o777, dir_fd=parent)
+            os.mkdir(name, 0o777 if entry.mode is None else 0o700, dir_fd=parent)
+            self._folder_modes[entry.path] = entry.mode
             self._folders.append((entry.path, os.open(name, _FOLDER, dir_fd=parent)))
         elif entry.kind == "symlink":
             os.symlink(entry.target, name, dir_fd=parent)
         else:
-            self._file = os.open(name, _CREATE, 0o777 if entry.is_executable else 0o666, dir_fd=parent)
+            usual = 0o777 if entry.is_executable else 0o666
+            self._file = os.open(name, _CREATE, usual if entry.mode is None else entry.mode & 0o777, dir_fd=parent)
+            self._set_mode(self._file, entry.path, entry.mode)
             self._mtime_ns = entry.mtime_ns
 
     def _place(self, path: str) -> tuple[int, str]:
@@ -120,10 +142,27 @@ class Unpacker:
             return self._folders[0][1], self._part.name
         parent, _, name = path.rpartition("/")
         while len(self._folders) > 2 and self._folders[-1][0] != parent:
-            os.close(self._folders.pop()[1])
+            self._leave_folder()
         if len(self._folders) < 2 or self._folders[-1][0] != parent:
             raise PeerError(f"the node sent a malformed stream: {path!r} is in no folder that is open")
         return self._folders[-1][1], name
+
+    def _leave_folder(self) -> None:
+        """Close the innermost folder. It gets its mode only now, since that may forbid writing."""
+        path, folder = self._folders[-1]
+        self._set_mode(folder, path, self._folder_modes.pop(path))
+        os.close(self._folders.pop()[1])
+
+    def _set_mode(self, descriptor: int, path: str, mode: int | None) -> None:
+        if mode is None:
+            return
+        try:
+            os.fchmod(descriptor, mode & 0o777)
+        except OSError as error:
+            if error.errno not in _NO_MODES:
+                raise
+        if (os.fstat(descriptor).st_mode ^ mode) & 0o777:
+            self._mode_refused(path)
 
     def _write(self, data: bytes) -> None:
         assert self._file is not None
@@ -137,4 +176,14 @@ def _remove(part: Path) -> None:
     with contextlib.suppress(OSError):
         part.unlink()
         return
+    _make_writable(part)
+    for parent, names, _ in os.walk(part):
+        for name in names:
+            _make_writable(Path(parent, name))
     shutil.rmtree(part, ignore_errors=True)
+
+
+def _make_writable(folder: Path) -> None:
+    with contextlib.suppress(OSError):
+        if not folder.is_symlink():
+            folder.chmod(0o700)

@@ -18,7 +18,6 @@ from ralnode.dag.errors import DagError
 ENTRIES_MAX: Final = 1_000_000
 """Of one folder: their names are held while it is written."""
 _RECORD_BYTES: Final = 512
-_MODES: Final = {tarfile.DIRTYPE: 0o755, tarfile.REGTYPE: 0o644, tarfile.SYMTYPE: 0o777}
 
 
 class _Child(NamedTuple):
@@ -43,14 +42,12 @@ async def write_tar(top: Reading, name: str) -> AsyncGenerator[bytes, None]:
             if len(open_folders) >= DAG_DEPTH_MAX:
                 raise DagError(f"the folder is more than {DAG_DEPTH_MAX} levels deep")
             children = await _children(found, path, name)
-            yield _head(path, tarfile.DIRTYPE)
+            yield _head(path, tarfile.DIRTYPE, mode=_mode(found))
             open_folders.append((found, iter(children.items())))
         elif found.kind == "symlink":
-            yield _head(path, tarfile.SYMTYPE, target=found.target, mtime_ms=found.mtime_ms)
+            yield _head(path, tarfile.SYMTYPE, target=found.target, mtime_ms=found.mtime_ms, mode=0o777)
         else:
-            yield _head(
-                path, tarfile.REGTYPE, found.size_bytes, mtime_ms=found.mtime_ms, is_executable=found.is_executable
-            )
+            yield _head(path, tarfile.REGTYPE, found.size_bytes, mtime_ms=found.mtime_ms, mode=_mode(found))
             async for piece in found.read():
                 yield piece
             yield bytes(-found.size_bytes % _RECORD_BYTES)
@@ -81,10 +78,14 @@ async def _children(folder: Reading, path: str, top: str) -> dict[str, _Child]:
     return found
 
 
-def _head(
-    name: str, kind: bytes, size_bytes: int = 0, target: str = "", mtime_ms: int = 0, *, is_executable: bool = False
-) -> bytes:
+def _mode(found: Reading) -> int:
+    stored: int | None = getattr(found, "mode", None)
+    usual = 0o755 if found.kind == "directory" or found.is_executable else 0o644
+    return usual if stored is None else stored
+
+
+def _head(name: str, kind: bytes, size_bytes: int = 0, target: str = "", mtime_ms: int = 0, *, mode: int) -> bytes:
     info = tarfile.TarInfo(name)
     info.type, info.size, info.linkname, info.mtime = kind, size_bytes, target, max(0, mtime_ms // 1000)
-    info.mode = 0o755 if is_executable else _MODES[kind]
+    info.mode = mode
     return info.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")

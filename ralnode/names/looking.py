@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Final
 
 from ralnode.core.files import HIDDEN
-from ralnode.names.folders import is_implied, is_vacant
+from ralnode.names.folders import IMPLIED, is_implied, is_vacant
 from ralnode.names.rows import NEVER, Kind, Row, entry_of, folders_above, joined, split
 from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table
 
@@ -173,7 +173,7 @@ class ReadTransaction:
             if row.content.root or row.content.kind is not Kind.FILE:
                 found[row.path] = row
         filled = {split(each)[0] for each in found}
-        return [row for each, row in sorted(found.items()) if not (each in filled and is_implied(row))]
+        return [row for each, row in sorted(found.items()) if not (each in filled and row.facts == IMPLIED)]
 
     def deleted_last(self, path: str) -> list[Row]:
         """What was deleted last at and below a path, and is not there now. File managers delete a folder file by file: whatever went within a

@@ -76,11 +76,13 @@ def clamp_time(unix_ms: int) -> int:
     return min(max(unix_ms, -62_135_596_800_000), 253_402_300_799_000)
 
 
-def encode_facts(facts: Facts) -> bytes:
-    """Raises ValueError when it is too much."""
+def encode_facts(facts: Facts, *, is_folder: bool = False) -> bytes:
+    """Encode facts for a row, leaving out the usual mode (644 or 755). Raises ValueError if they are too large."""
     mtime_ms, meta = clamp_time(facts.mtime_ms), [[name, value] for name, value in sorted(facts.meta.items())]
     values = [mtime_ms, facts.is_executable, facts.target, facts.content_type, facts.etag, meta]
-    if not any(values[1:]):
+    if facts.mode is not None and facts.mode & 0o777 != (0o755 if is_folder or facts.is_executable else 0o644):
+        values.append(facts.mode & 0o777)
+    elif not any(values[1:]):
         return dagcbor.encode([mtime_ms]) if mtime_ms else b""
     data = dagcbor.encode(values)
     if len(data) > FACTS_BYTES_MAX:
@@ -109,6 +111,8 @@ def _facts_of(values: list[Any]) -> Facts:
             _plain(name, "a name"): _plain(value, "a value")
             for name, value in (fields.array(pair, "a pair", 2) for pair in fields.array(meta, "the pairs"))
         },
+        # 636bb0d accepts anything here, and all releases must accept the same rows.
+        values[6] & 0o777 if len(values) > 6 and type(values[6]) is int else None,
     )
 
 

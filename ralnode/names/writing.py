@@ -14,6 +14,7 @@ from ralnode.names import folders, policy, retention, spelling
 from ralnode.names.clashing import resolve_one
 from ralnode.names.lineage import expanded_folders, rows_before_moves, twins_of
 from ralnode.names.looking import ReadTransaction
+from ralnode.names.modes import inherit_mode, keep_private, with_folder_mode
 from ralnode.names.policy import Policies
 from ralnode.names.row_writer import BLANK, RowWriter
 from ralnode.names.rows import (
@@ -117,8 +118,15 @@ class WriteBatch:
         self.put(
             path,
             Content(Kind.FOLDER),
-            folders.folder_facts(self.clock, is_marked=True) if is_marked else folders.IMPLIED,
+            inherit_mode(folders.folder_facts(self.clock, is_marked=True) if is_marked else folders.IMPLIED, row),
         )
+
+    def set_folder_mode(self, path: str, mode: int | None) -> None:
+        """Record the mode of a folder, without changing whether it is implied or marked. Raises what `put` raises."""
+        row = self.table.shown_at(path)
+        before = row.facts if row else folders.IMPLIED
+        if (row is None or row.content.kind is Kind.FOLDER) and (facts := with_folder_mode(before, mode)) != before:
+            self.put(path, Content(Kind.FOLDER), facts, keeps=True)
 
     def put_new(self, path: str, content: Content, facts: bytes = b"") -> None:
         """Where nothing is, and no folder above is a file: the caller knows that. Raises QuotaError."""
@@ -310,8 +318,9 @@ class WriteBatch:
         for path, row in rows:
             if row.content.kind is Kind.DAG and self.table.has_below(path):
                 self.delete(path)  # it has become rows since
+            facts = keep_private(row.facts, row.content.kind, self.table.shown_at(path))
             with self.restoring():
-                self.put(path, row.content, row.facts, keeps=True)
+                self.put(path, row.content, facts, keeps=True)
 
     # --- options ----------------------------------------------------------------------------------------------------
 

@@ -27,7 +27,7 @@ class Listed(NamedTuple):
 
 
 class Reading(Protocol):
-    """An open file, directory or symlink of the cluster."""
+    """An open file, directory or symlink of the cluster. It may also have an attribute `mode`, as in `Facts`."""
 
     name: str
     cid: bytes

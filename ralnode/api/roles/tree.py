@@ -29,7 +29,7 @@ class Facts:
     """Without quotes. Empty: made from the content."""
     meta: Mapping[str, str] = field(default_factory=dict)
     mode: int | None = None
-    """Permission bits, up to 0o777. None: nobody said."""
+    """Permission bits, up to 0o777. None: the usual 644 or 755; in a write, those of the file that is replaced."""
 
 
 NO_FACTS: Final = Facts()

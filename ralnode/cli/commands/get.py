@@ -17,7 +17,7 @@ from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.progress import Meter
-from ralnode.cli.text import clean
+from ralnode.cli.text import clean, count
 from ralnode.cli.unpacking import check_target, unpack
 from ralnode.node.commands.jsonable import from_jsonable
 
@@ -30,6 +30,8 @@ class Got:
     kind: str
     cid: str
     size_bytes: int
+    modes_refused_count: int = 0
+    """Files and folders whose permissions the target file system did not keep."""
 
 
 def command(
@@ -43,7 +45,7 @@ def command(
     """Fetch a file or folder from the cluster.
 
     Works on every machine, whichever of them has the file. Everything is checked against its hash. If it fails, nothing is
-    left behind.
+    left behind. Files and folders get the permissions that they were added with.
 
     \b
     Examples:
@@ -57,15 +59,18 @@ def command(
     target = _target(reference, top, output)
     check_target(target, force=force)
     written = 0
+    refused: list[str] = []
     with Meter(ctx, target.name, top.size_bytes if top.kind == "file" else None) as meter:
 
-        def advanced(count: int) -> None:
+        def advanced(size_bytes: int) -> None:
             nonlocal written
-            written += count
-            meter.advance(count)
+            written += size_bytes
+            meter.advance(size_bytes)
 
-        entry = unpack(client.frames("/v1/read", {"ref": reference}), target, advanced, force=force)
-    show(ctx, Got(str(target), entry.kind, entry.cid, written), _format)
+        entry = unpack(
+            client.frames("/v1/read", {"ref": reference}), target, advanced, force=force, mode_refused=refused.append
+        )
+    show(ctx, Got(str(target), entry.kind, entry.cid, written, len(refused)), _format)
 
 
 def _target(reference: str, top: ListingLine, output: Path | None) -> Path:
@@ -79,4 +84,8 @@ def _target(reference: str, top: ListingLine, output: Path | None) -> Path:
 
 
 def _format(got: Got) -> Text:
-    return Text(f"{clean(got.path)}  {format_size(got.size_bytes)}")
+    text = Text(f"{clean(got.path)}  {format_size(got.size_bytes)}")
+    if got.modes_refused_count:
+        what = count(got.modes_refused_count, "file or folder", "files and folders")
+        text.append(f"\nThis file system did not keep the permissions of {what}.", "yellow")
+    return text

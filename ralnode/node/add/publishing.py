@@ -12,7 +12,9 @@ from ralnode.dag.build import Built
 from ralnode.dag.node import FsNode
 from ralnode.dag.walk import Dag
 from ralnode.names.adding import NewFile, Outcome, add
+from ralnode.names.modes import inherit_mode, with_folder_mode
 from ralnode.names.rows import Content, Kind, encode_facts
+from ralnode.names.writing import WriteBatch
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, Item, Made, Stamp
 from ralnode.node.write.commit import content_of
 from ralnode.node.write.transaction import WritePath
@@ -43,8 +45,9 @@ def new_file(made: Made, path: str) -> NewFile:
     if made.same is not None:
         return NewFile(path, made.same, facts, is_known=True)
     if made.built is None or made.dag is None:
-        is_link = made.item.kind == SYMLINK
-        return NewFile(path, Content(Kind.LINK if is_link else Kind.FOLDER), facts if is_link else b"")
+        if made.item.kind == SYMLINK:
+            return NewFile(path, Content(Kind.LINK), facts)
+        return NewFile(path, Content(Kind.FOLDER), with_folder_mode(b"", made.item.mode))
     dag, built = made.dag, made.built
     if not cids.is_hash(built.cid):
         raise RefusedError(
@@ -67,4 +70,31 @@ async def publish(
         named = [(await asyncio.to_thread(new_files, added.files), added.place) for added in adds]
     dags = [(made.built.cid, made.dag) for added in adds for made in added.files if made.built and made.dag]
     contents = ((f"{place.path}/{file.path}".rstrip("/"), file.content) for files, place in named for file in files)
-    return await transaction.commit(dags, contents, lambda batch: [add(batch, *each) for each in named])
+
+    def write(batch: WriteBatch) -> list[Outcome]:
+        outcomes = [
+            add(batch, _inherit_mode(batch, added, files), place)
+            for added, (files, place) in zip(adds, named, strict=True)
+        ]
+        for added, outcome in zip(adds, outcomes, strict=True):
+            _set_folder_modes(batch, outcome.path, added.files)
+        return outcomes
+
+    return await transaction.commit(dags, contents, write)
+
+
+def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list[NewFile]:
+    """Give a single upload without a mode, as from the page or a pipe, that of the file that it replaces."""
+    if len(added.files) != 1 or (item := added.files[0].item).kind != FILE or item.mode is not None:
+        return files
+    batch.check_name(added.place.path)
+    before = batch.table.shown_at(added.place.path)
+    if before is None or before.content.kind is not Kind.FILE:
+        return files
+    return [replace(file, facts=inherit_mode(file.facts, before)) for file in files]
+
+
+def _set_folder_modes(batch: WriteBatch, top: str, files: Sequence[Made]) -> None:
+    for item in (made.item for made in files if made.item.kind == DIRECTORY and made.item.mode is not None):
+        if batch.table.exists(path := f"{top}/{item.pool_path}".rstrip("/")):
+            batch.set_folder_mode(path, item.mode)

@@ -18,6 +18,7 @@ from ralnode.dag.listing import list_directory
 from ralnode.dag.path import Resolved, resolve
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.names.looking import DirEntry, ReadTransaction
+from ralnode.names.modes import mode_of
 from ralnode.names.rows import Kind, Row, decode_facts, folders_above, split
 from ralnode.node.blocks.copies import Copies
 from ralnode.node.blocks.fallbacks import Fallbacks
@@ -137,7 +138,7 @@ class Reader:
         if row.content.kind is Kind.LINK:
             return LinkReading(seen, facts)
         found = await self.dag(row.content.root, "", seen.path, file=seen.path)
-        found.name = seen.name
+        found.name, found.mode = seen.name, facts.mode
         if row.facts:  # else what the file says itself
             found.mtime_ms, found.is_executable = facts.mtime_ms, facts.is_executable
         return found
@@ -230,6 +231,7 @@ class FolderReading:
 
     def __init__(self, reader: Reader, tree: Present | Past, seen: DirEntry) -> None:
         self.name = seen.name
+        self.mode = mode_of(seen.row)
         self._reader = reader
         self._tree = tree
         self._path = seen.path
@@ -283,6 +285,7 @@ class DagReading:
         self.target = node.data.decode("utf-8", "surrogateescape") if node.kind == NodeKind.SYMLINK else ""
         self.mtime_ms = node.mtime_ms
         self.is_executable = node.is_executable
+        self.mode: int | None = None
         self._found = found
         self._get = get
         self._ahead = ahead

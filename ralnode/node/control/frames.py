@@ -62,6 +62,8 @@ class Entry:
     """Of what is added: where the DATA that follow begin."""
     token: str = ""
     """Of what is added: under which the file itself was handed over (see fd_receiver.py); no DATA follow then."""
+    mode: int | None = None
+    """Permission bits."""
 
     def encode(self) -> Frame:
         return Frame(Tag.ENTRY, json.dumps(asdict(self), ensure_ascii=True).encode())
@@ -142,6 +144,7 @@ def _check(entry: Entry) -> None:
     if (
         not all(isinstance(text, str) for text in texts)
         or not all(type(number) is int for number in numbers)
+        or not (entry.mode is None or type(entry.mode) is int)
         or (type(entry.is_executable) is not bool)
     ):
         raise UsageError("malformed entry in the stream: a field has the wrong type")

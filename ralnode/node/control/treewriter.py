@@ -90,7 +90,7 @@ def entry_of(found: Reading, path: str) -> Entry:
     size = found.size_bytes if found.kind == "file" else 0
     return Entry(
         path, found.kind, size, found.target if found.kind == "symlink" else "", found.mtime_ms * 1_000_000,
-        found.is_executable, cid.to_text(found.cid) if found.cid else "",
+        found.is_executable, cid.to_text(found.cid) if found.cid else "", mode=getattr(found, "mode", None),
     )  # fmt: skip
 
 

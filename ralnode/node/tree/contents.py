@@ -21,7 +21,8 @@ from ralnode.api import (
 )
 from ralnode.core.engine import Engine
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.rows import Content
+from ralnode.names.modes import inherit_mode
+from ralnode.names.rows import Content, Kind, decode_facts
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add.staging import Staging
 from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
@@ -97,8 +98,13 @@ class _NewFile(NamedTuple):
     def write(self, content: Content, writing: WriteBatch) -> Item:
         """Raises BadNameError, ChangedError and OccupiedError before it changes anything."""
         path = self.path
+        writing.check_name(path)
         if self.only_if != ANY:
-            writing.check_name(path)
             check_condition(item_at(ReadTransaction(writing.table), path), path, self.only_if)
-        row = writing.put(path, content, self.encoded_facts, is_separate=True)
-        return Item(path, False, content.size_bytes, self.facts, content.root, version_of(row))
+        facts, data = self.facts, self.encoded_facts
+        if facts.mode is None and (before := writing.table.shown_at(path)) and before.content.kind is Kind.FILE:
+            data = inherit_mode(data, before)
+        if facts.mode is not None or data != self.encoded_facts:
+            facts = decode_facts(data)
+        row = writing.put(path, content, data, is_separate=True)
+        return Item(path, False, content.size_bytes, facts, content.root, version_of(row))

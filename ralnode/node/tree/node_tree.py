@@ -32,6 +32,7 @@ from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
 from ralnode.names import folders
 from ralnode.names.looking import ReadTransaction
+from ralnode.names.modes import inherit_mode, keep_private
 from ralnode.names.rows import Content, Kind, decode_facts, encode_facts, joined, split
 from ralnode.names.writing import WriteBatch
 from ralnode.node.tree.access import NamespaceAccess
@@ -183,6 +184,8 @@ class NodeTree:
                 if item.is_folder
                 else encode_facts(given)
             )
+            if item.is_folder or facts.mode is None:
+                changed = inherit_mode(changed, row)
             writing.put(path, row.content if row is not None else _FOLDER, changed)
             return require_item(writing, path)
 
@@ -199,8 +202,8 @@ class NodeTree:
                 writing.put(path, _FOLDER, data)
             elif not there.is_folder:
                 raise OccupiedError(f"{path} is a file. Nothing was changed")
-            elif folders.is_implied(writing.table.shown_at(path)):
-                writing.put(path, _FOLDER, data)
+            elif folders.is_implied(row := writing.table.shown_at(path)):
+                writing.put(path, _FOLDER, inherit_mode(data, row))
             return require_item(writing, path)
 
         return await self._namespace.change(work)
@@ -252,7 +255,10 @@ class NodeTree:
             )
             if row is None:
                 raise NotFoundError(f"this version of {source.path} is not kept any more. Nothing was changed")
-            writing.put(new, row.content, row.facts if data is None else data)
+            copied = row.facts if data is None else data
+            if facts is None or facts.mode is None:
+                copied = keep_private(inherit_mode(copied, row), Kind.FILE, writing.table.shown_at(new))
+            writing.put(new, row.content, copied)
             is_there = writing.table.shown_at(source.path) == row
             return require_item(writing, new), b"" if is_there else row.content.root
 
@@ -268,7 +274,10 @@ class NodeTree:
 
         def work(writing: WriteBatch) -> Item:
             _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
+            replaced = writing.table.shown_at(new)
             writing.move(old, new)
+            if replaced and (row := writing.table.shown_at(new)):  # editors save by moving a new file over the old one
+                writing.put(new, row.content, keep_private(row.facts, row.content.kind, replaced), keeps=True)
             return require_item(writing, new)
 
         async with self._contents.syncing(new):

@@ -90,7 +90,10 @@ class Reconciler:
             )
         if needs_row:
             self._clear_way(f"{file.path}/")
-            self._batch.put(file.path, file.content, file.facts, keeps=True)
+            if local.is_empty_folder and not self._table.exists(file.path):
+                self._batch.put(file.path, file.content, file.facts, keeps=True)
+            else:
+                self._batch.set_folder_mode(file.path, decode_facts(file.facts).mode)
         return NO_VERSION
 
     def _was_removed(self, path: str) -> bool:
