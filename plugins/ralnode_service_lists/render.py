@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from ralnode.api.paths import path_argument
 from ralnode.api.quantities import format_duration
-from ralnode.cliapi.terminal import clean, count, grid, plain, quoted
+from ralnode.cliapi.terminal import clean, count, grid, plain
 from ralnode_service_lists.model import RETRY_SECONDS, ListsAnswer, ListStatus
 
 
@@ -54,5 +55,9 @@ def followed(status: ListStatus) -> Text:
 
 
 def unfollowed(was: ListStatus) -> Text:
-    stay = f" Its files stay in {clean(was.to)}; to remove them: ralnode rm {quoted(was.to)}" if was.here_count else ""
+    stay = (
+        f" Its files stay in {clean(was.to)}; to remove them: ralnode rm {path_argument(clean(was.to))}"
+        if was.here_count
+        else ""
+    )
     return Text(f"no longer following {clean(was.where)}.{stay}")

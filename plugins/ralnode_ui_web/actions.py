@@ -136,18 +136,19 @@ class Actions:
         )  # fmt: skip
 
     def undelete(self, form: Form) -> Change:
-        """What was deleted last; with `@` and a time behind the path what was there then."""
-        path = _path(form)
-        line = "It comes back where it was. A file that is there now is kept as an earlier version."
+        """Restore what was deleted last, or what was there at `time`, which may also follow the path after `@`."""
+        path, choice = _path(form), form.text("trash_later", "no")
+        if choice not in ("yes", "no"):
+            raise UsageError(f"trash_later = {choice[:40]!r}: must be yes or no. Nothing was changed")
+        if form.texts("time"):
+            path += f"@{form.text('time').strip()}"
+        lines = ["It comes back where it was. A file that is there now is kept as an earlier version."]
+        if trash_later := choice == "yes":
+            lines.append("Files and folders that came later are moved to the trash.")
         return Change(
-            "undelete",
-            f"Bring back {path}?",
-            "Bring back",
-            lambda tree: tree.restore(path),
-            {},
-            (("path", path),),
-            lines=(line,),
-        )
+            "undelete", f"Bring back {path}?", "Bring back", lambda tree: tree.restore(path, trash_later=trash_later), {},
+            (("path", path), ("trash_later", choice)), lines=tuple(lines),
+        )  # fmt: skip
 
     def empty(self, form: Form) -> Change:
         path = _path(form) if form.texts("path") else ""
@@ -290,7 +291,7 @@ _DONE: Final[Mapping[str, Callable[[Mapping[str, Any]], str]]] = {
     ),
     "empty": lambda answer: "emptied the trash" + (answer["path"] and f" of {answer['path']}"),
     "set": lambda answer: f"changed the settings of {answer['path']}",
-    "undelete": lambda answer: f"brought back {answer['path']}",
+    "undelete": lambda answer: ". ".join((f"brought back {answer['path']}", *answer["notes"])),
     "move": lambda answer: (
         f"renamed {answer['old']} to {answer['new']}" + (answer["warning"] and f". {answer['warning']}")
     ),

@@ -1,5 +1,6 @@
 """Which paths the pool accepts."""
 
+import shlex
 from typing import Final
 
 from ralnode.api.limits import FILE_NAME_BYTES_MAX, FORBIDDEN_IN_NAMES
@@ -25,3 +26,8 @@ def check_path(path: str) -> str:
     if not path.isprintable() and (found := FORBIDDEN_IN_NAMES.search(path)):
         raise ValueError(f"the name has the character U+{ord(found[0]):04X}, which is not allowed")
     return path
+
+
+def path_argument(path: str) -> str:
+    """Quote a path as the last argument of a suggested command, after `--` if it looks like an option."""
+    return ("-- " if path.startswith("-") else "") + shlex.quote(path)

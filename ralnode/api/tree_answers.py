@@ -109,9 +109,23 @@ class RemovedAnswer:
 
 @dataclass(frozen=True, slots=True)
 class BroughtBackAnswer:
+    """The result of a restore. Each list of paths has only the first few of its count."""
+
     path: str
     file_count: int
     size_bytes: int
+    later_count: int = 0
+    """Files that came after the given time, and stay."""
+    later_paths: tuple[str, ...] = ()
+    trashed_count: int = 0
+    trashed_paths: tuple[str, ...] = ()
+    lost_count: int = 0
+    """Files whose version of that time is known to be gone."""
+    lost_paths: tuple[str, ...] = ()
+    may_be_incomplete: bool = False
+    """The time is further back than versions are kept."""
+    notes: tuple[str, ...] = ()
+    """The same in sentences."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
+from ralnode.api.paths import path_argument
 
 
 def clean(text: str) -> str:
@@ -15,6 +16,11 @@ def clean(text: str) -> str:
 def quoted(text: str) -> str:
     """A name as it can be typed into a shell."""
     return shlex.quote(clean(text))
+
+
+def argument(path: str) -> str:
+    """Format a path as the last argument of a suggested command."""
+    return path_argument(clean(path))
 
 
 def count(number: int, one: str, many: str = "") -> str:

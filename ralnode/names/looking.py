@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from heapq import merge
 from itertools import islice
 from typing import Final
 
 from ralnode.core.files import HIDDEN
 from ralnode.names.folders import IMPLIED, is_implied, is_vacant
-from ralnode.names.rows import NEVER, Kind, Row, entry_of, folders_above, joined, split
+from ralnode.names.rows import NEVER, Kind, Row, entry_of, folders_above, is_within, joined, shown, split
 from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table
 
 _TOGETHER_MS: Final = 60_000
@@ -73,9 +73,9 @@ class ReadTransaction:
             f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.shown IS NOT NULL AND {BELOW if folder else EVERYWHERE}",
             {"path": folder},
         )
-        for shown, *row in found:
+        for name, *row in found:
             if folder or not row[2].startswith(HIDDEN):
-                yield joined(row[2], shown), self.table.row(row)
+                yield joined(row[2], name), self.table.row(row)
 
     def origin(self, path: str) -> str:
         """From where the entry that this is in was added."""
@@ -165,15 +165,38 @@ class ReadTransaction:
     # --- time -------------------------------------------------------------------------------------------------------
 
     def at(self, path: str, time_ms: int) -> Sequence[Row]:
-        """What was at and below a path then: of each name the newest, in the order of paths."""
+        """List what was at and below a path then, in the order of paths. Conflict copies have the path that people saw."""
         parent, name = split(path)
         where = f"r.born <= :time AND r.ended > :time AND ((r.parent = :parent AND r.name = :name) OR {BELOW if path else EVERYWHERE})"
-        found: dict[str, Row] = {}
-        for row in self.table.rows(f"{where} ORDER BY r.born", time=time_ms, parent=parent, name=name, path=path):
-            if row.content.root or row.content.kind is not Kind.FILE:
-                found[row.path] = row
-        filled = {split(each)[0] for each in found}
-        return [row for each, row in sorted(found.items()) if not (each in filled and row.facts == IMPLIED)]
+        by_path: dict[str, list[Row]] = {}
+        for row in self.table.rows(where, time=time_ms, parent=parent, name=name, path=path):
+            if row.content.root or row.content.kind in (Kind.LINK, Kind.FOLDER):
+                was_plain = row.is_beside and (row.path == path or not self._was_beside(row, time_ms))
+                by_path.setdefault(row.path, []).append(replace(row, is_beside=False) if was_plain else row)
+        filled = {folder for each in by_path for folder in folders_above(each)}
+        taken = filled | by_path.keys()
+        found = [row for each, rows in by_path.items() for row in self._as_shown(rows, taken, is_folder=each in filled)]
+        kept = (row for row in found if is_within(row.path, path) and not (row.path in filled and row.facts == IMPLIED))
+        return sorted(kept, key=lambda row: row.path)
+
+    def _was_beside(self, row: Row, time_ms: int) -> bool:
+        """Tell whether a row already had `is_beside` at a time: no row of its path was deleted later."""
+        parent, name = split(row.path)
+        where = "r.parent = :parent AND r.name = :name AND r.ended > :time AND r.ended < :ended LIMIT 1"
+        return not list(self.table.rows(where, parent=parent, name=name, time=time_ms, ended=row.ended))
+
+    def _as_shown(self, rows: list[Row], taken: set[str], *, is_folder: bool) -> list[Row]:
+        """Give the concurrent rows of one path the paths under which they are shown."""
+        if len(rows) == 1 and not (is_folder or rows[0].is_beside):
+            return rows
+        parent = split(rows[0].path)[0]
+        names = shown(
+            rows,
+            is_folder=is_folder,
+            machine_of=self.table.machine_of,
+            is_taken=lambda name: joined(parent, name) in taken,
+        )
+        return [replace(twins[0], path=joined(parent, name)) for name, twins in names.items()]
 
     def deleted_last(self, path: str) -> list[Row]:
         """What was deleted last at and below a path, and is not there now. File managers delete a folder file by file: whatever went within a

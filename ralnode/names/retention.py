@@ -13,11 +13,11 @@ Holds and rule 3 are encoded in `until` (rows.py), which all releases merge by t
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from ralnode.api import Root
+from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
 from ralnode.names.policy import Policies
@@ -163,14 +163,14 @@ def room_in_quotas(table: Table, policies: Policies, path: str, content: Content
             raise QuotaError(
                 f"{path} ({format_size(content.size_bytes)}) does not fit the quota of {folder}: {format_size(used_bytes)} "
                 f"of {format_size(quota_bytes)} are used. Nothing was changed. {trash_advice(trash_bytes, folder)}"
-                f"To raise the quota: ralnode set {shlex.quote(folder)} --quota SIZE"
+                f"To raise the quota: ralnode set --quota SIZE {path_argument(folder)}"
             )
     return found
 
 
 def trash_advice(trash_bytes: int, folder: str = "") -> str:
     """Return the sentence for a refusal that says how large the trash is and what empties it; empty without trash."""
-    command = f"ralnode rm --trash {shlex.quote(folder)}" if folder else "ralnode rm --trash"
+    command = f"ralnode rm --trash {path_argument(folder)}" if folder else "ralnode rm --trash"
     return f"The trash holds {format_size(trash_bytes)}; `{command}` frees it. " if trash_bytes else ""
 
 

@@ -7,6 +7,7 @@ import os
 import signal
 import subprocess
 from collections.abc import Callable
+from datetime import UTC, datetime
 from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Any
@@ -491,3 +492,19 @@ def test_join_leaves_the_first_process_of_a_container_alone(new_node: Callable[.
     finally:
         two.process.kill()  # and with it the node
         two.process.wait()
+
+
+def test_the_hint_of_undelete_restores_a_folder_exactly(here: Cli, tmp_path: Path) -> None:
+    (tmp_path / "-was" / "empty").mkdir(parents=True)
+    (tmp_path / "-was" / "key").write_text("a private key")
+    (tmp_path / "-was" / "key").chmod(0o600)
+    here.ok("add", "./-was")
+    then = datetime.now(UTC).isoformat()
+    here.ok("mv", "--", "-was/key", "-was/key.locked")
+    said = here.ok("undelete", "--", f"-was@{then}").out
+    assert "1 later file left in place: -was/key.locked" in said
+    done = json.loads(here.ok("--json", *said.rpartition("ralnode ")[2].split()).out)
+    assert done["trashed_paths"] == ["-was/key.locked"]
+    assert "without files" in here.ok("log", "--", "-was/empty").out
+    here.ok("get", "-o", "got", "--", "-was")
+    assert (tmp_path / "got" / "key").stat().st_mode & 0o777 == 0o600

@@ -159,8 +159,8 @@ class RecordingTree(ToldTree):
         await self.delete(path)
         return RemovedAnswer(path, 1, 1)
 
-    async def restore(self, path: str) -> BroughtBackAnswer:
-        self.node.told.append(Told("undelete", {"path": path}, None))
+    async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
+        self.node.told.append(Told("undelete", {"path": path} | ({"trash_later": True} if trash_later else {}), None))
         return BroughtBackAnswer(path, 1, 1)
 
     async def empty_trash(self, path: str) -> RemovedAnswer:

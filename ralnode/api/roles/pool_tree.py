@@ -53,8 +53,11 @@ class PoolTree(Tree, Protocol):
         """List what was deleted in a folder and can be restored, latest first."""
         ...
 
-    async def restore(self, path: str) -> BroughtBackAnswer:
-        """Bring back what was last deleted at a path, or with `PATH@TIME` what was there then."""
+    async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
+        """Bring back what was last deleted at a path, or with `PATH@TIME` what was there then.
+
+        `trash_later` needs a time, and moves what came after it to the trash, unless that may be all that is left of a file.
+        """
         ...
 
     async def empty_trash(self, path: str) -> RemovedAnswer:

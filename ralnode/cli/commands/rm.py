@@ -15,7 +15,7 @@ from ralnode.api.tree_answers import RemovedAnswer, TrashAnswer
 from ralnode.cli.asking import confirm
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
-from ralnode.cli.text import clean, count, quoted
+from ralnode.cli.text import argument, clean, count
 from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import ChangePreview
 
@@ -94,5 +94,5 @@ def _format(done: RemovedAnswer) -> Text:
     if done.is_for_good:
         return plain(f"deleted {what} for good")
     kept = "" if done.keep_seconds == (KEEP_SECONDS,) else f" {undo_sentence(done.keep_seconds)}"
-    undo = f" To bring it back: ralnode undelete {quoted(done.path)}" if any(done.keep_seconds) else ""
+    undo = f" To bring it back: ralnode undelete {argument(done.path)}" if any(done.keep_seconds) else ""
     return plain(f"removed {what}.{kept}{undo}")

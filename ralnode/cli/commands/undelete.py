@@ -2,43 +2,56 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated
 
 import typer
+from rich.text import Text
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import BroughtBackAnswer
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
-from ralnode.cli.text import count
+from ralnode.cli.text import argument, count
 
 
 def command(
     ctx: typer.Context,
     paths: Annotated[list[str], typer.Argument(metavar="NAME[/PATH][@TIME]…", help="What to bring back.")],
+    trash_later: Annotated[
+        bool, typer.Option("--trash-later", help="Move files and folders that came after TIME to the trash.")
+    ] = False,
 ) -> None:
     """Bring back deleted files and folders, or an older version.
 
-    With a time, what was there then becomes the newest version; what is there now is kept as an older one.
+    With a time, what was there then becomes the newest version; what is there now is kept as an older one. Files that came
+    later are counted and stay, unless you give --trash-later.
 
     \b
     Examples:
       ralnode undelete holiday
       ralnode undelete notes.odt@yesterday
+      ralnode undelete docs@7d --trash-later     exactly as it was a week ago
       ralnode ls --deleted                       what there is
     """
     client = node_client(ctx)
+    options = {"trash_later": True} if trash_later else {}  # earlier releases refuse the key
     failures: list[RalnodeError] = []
     for path in paths:
         try:
-            answer = client.ask(BroughtBackAnswer, "undelete", {"path": path})
+            answer = client.ask(BroughtBackAnswer, "undelete", {"path": path, **options})
         except (NotFoundError, RefusedError) as error:  # the others come back all the same
             failures.append(error)
             continue
-        show(
-            ctx, answer,
-            lambda done: plain(f"{done.path} is back ({count(done.file_count, 'file')}, {format_size(done.size_bytes)})"),
-        )  # fmt: skip
+        show(ctx, answer, partial(_format, reference=path, trash_later=trash_later))
     if failures:
         raise type(failures[0])("\n".join(map(str, failures)))
+
+
+def _format(done: BroughtBackAnswer, reference: str, *, trash_later: bool) -> Text:
+    how = "partly back" if done.lost_count else "back"
+    lines = [f"{done.path} is {how} ({count(done.file_count, 'file')}, {format_size(done.size_bytes)})", *done.notes]
+    if done.later_count and not trash_later:
+        lines.append(f"To move later files to the trash: ralnode undelete --trash-later {argument(reference)}")
+    return Text("\n").join(map(plain, lines))

@@ -15,7 +15,7 @@ from ralnode.api.quantities import format_duration, format_size
 from ralnode.api.tree_answers import FileAnswer, LogAnswer, TrashAnswer
 from ralnode.cli.output import grid, plain
 from ralnode.cli.render import health, policy
-from ralnode.cli.text import clean, count, quoted
+from ralnode.cli.text import argument, clean, count
 from ralnode.node.commands.answers import ListingAnswer
 
 _SHADES: Final = " ▁▂▃▄▅▅▆▇█"
@@ -82,6 +82,8 @@ def one(answer: FileAnswer) -> RenderableType:
 
 
 def log(answer: LogAnswer) -> RenderableType:
+    if not answer.versions:
+        return plain(f"{answer.path} is a folder without files or old versions", "dim")
     made = grid("WHEN", "WHAT", "NAME", "SIZE", "ON", right=("SIZE",))
     for line in answer.versions[:_CHANGES_SHOWN]:
         is_gone = not line.machine
@@ -93,15 +95,15 @@ def log(answer: LogAnswer) -> RenderableType:
     left = len(answer.versions) - _CHANGES_SHOWN
     if left > 0:
         made.add_row(f"and {left:,} earlier")
-    name = quoted(answer.path)
+    name = argument(answer.path)
     older = next((line for line in answer.versions if line.ended_unix_ms), answer.versions[0])
     is_brief = older.born_unix_ms // 1000 == older.ended_unix_ms // 1000  # NAME@SECOND means the end of that second
     then = when(older.born_unix_ms, "milliseconds" if is_brief else "seconds").replace(" ", "T")
-    hint = f"To save what was there at a time: ralnode get {name}@{then} -o old\nTo bring it back: ralnode undelete {name}@{then}"
+    hint = f"To save what was there at a time: ralnode get -o old {name}@{then}\nTo bring it back: ralnode undelete {name}@{then}"
     if any(line.is_held for line in answer.versions[:_CHANGES_SHOWN]):
         hint += "\nA held version stays, however old, until a later one has its copies."
     if former := next((line.other for line in answer.versions if line.other and line.machine), ""):
-        hint += f"\nVersions from before a renaming are under the old name: ralnode log {quoted(former)}"
+        hint += f"\nVersions from before a renaming are under the old name: ralnode log {argument(former)}"
     return Group(made, Text(), Text(hint, style="dim"))
 
 
@@ -116,7 +118,7 @@ def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
             clean(line.path) + ("/" if line.is_folder else ""), f"{line.file_count:,}" if line.is_folder else "",
             format_size(line.size_bytes), when(line.deleted_unix_ms), left,
         )  # fmt: skip
-    folder = f" {quoted(answer.path)}" if answer.path and answer.folder_bytes is not None else ""
+    folder = f" {argument(answer.path)}" if answer.path and answer.folder_bytes is not None else ""
     size = format_size(answer.size_bytes if answer.folder_bytes is None else answer.folder_bytes)
     total = (
         f"Deleted files and old versions take {size}.\nTo bring one back: ralnode undelete NAME\n"

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 from functools import partial
 
 from ralnode.api import Root, UnavailableError
+from ralnode.api.paths import path_argument
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Row
 from ralnode.node.blocks.copies import Copies
@@ -41,7 +41,7 @@ class Fallbacks:
             return ""
         born = datetime.fromtimestamp(row.born / 1000, UTC)
         reference = f"{row.path}@{born.isoformat(timespec='milliseconds').replace('+00:00', 'Z')}"
-        return f"The last whole version is from {born:%Y-%m-%d %H:%M} UTC: ralnode get {shlex.quote(reference)}"
+        return f"The last whole version is from {born:%Y-%m-%d %H:%M} UTC: ralnode get {path_argument(reference)}"
 
     async def warning(self, path: str, root: Root) -> str:
         """Warn if this version is not whole and an earlier one is; else return nothing."""

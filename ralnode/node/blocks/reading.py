@@ -10,6 +10,7 @@ from typing import Final
 from ralnode.api import Facts, Instant, Listed, NotFoundError, Reading, Root, Source, UnavailableError, UsageError
 from ralnode.api.filenames import escape_typed, unescape_name
 from ralnode.api.limits import MIB
+from ralnode.api.paths import path_argument
 from ralnode.core.engine import Engine
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import Get, drive, read_file, stream
@@ -104,7 +105,9 @@ class Reader:
         time_ms = parse_time(when, self._clock().unix_ms)
         rows = await self._keeper.look(lambda looking: looking.at(path, time_ms))
         if not rows:
-            raise NotFoundError(f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path}")
+            raise NotFoundError(
+                f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path_argument(path)}"
+            )
         past = Past(rows)
         return await self.opened(past, past.stat(path))
 

@@ -24,6 +24,7 @@ from ralnode.node.commands.params import (
     PathParams,
     RemoveParams,
     SetParams,
+    UndeleteParams,
 )
 from ralnode.node.node import Node
 
@@ -67,8 +68,8 @@ async def empty_trash(node: Node, params: EmptyTrashParams) -> RemovedAnswer:
     return await node.tree.empty_trash((params.path or "").strip("/"))
 
 
-async def undelete(node: Node, params: PathParams) -> BroughtBackAnswer:
-    return await node.tree.restore(params.path.strip("/"))
+async def undelete(node: Node, params: UndeleteParams) -> BroughtBackAnswer:
+    return await node.tree.restore(params.path.strip("/"), trash_later=params.trash_later)
 
 
 async def move(node: Node, params: MoveParams) -> MovedAnswer:

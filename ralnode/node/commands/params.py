@@ -49,6 +49,13 @@ class RemoveParams:
 
 
 @dataclass(frozen=True, slots=True)
+class UndeleteParams:
+    path: str = ""
+    trash_later: bool = False
+    """With PATH@TIME: move what came later to the trash."""
+
+
+@dataclass(frozen=True, slots=True)
 class EmptyTrashParams:
     path: str | None = None
     """Left out: the whole trash. Earlier releases refuse the key, so they never empty more than was asked."""

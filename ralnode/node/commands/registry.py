@@ -44,6 +44,7 @@ from ralnode.node.commands.params import (
     ShareParams,
     StopParams,
     TokenParams,
+    UndeleteParams,
     VerifyParams,
     WhyParams,
 )
@@ -102,7 +103,7 @@ _TABLE: Final = (
     Command("empty_trash", names.empty_trash, EmptyTrashParams, from_page=True),
     Command("set", names.set_policy, SetParams, from_page=True),
     Command("preview_set", names.preview_policy, SetParams, from_page=True),
-    Command("undelete", names.undelete, PathParams, from_page=True),
+    Command("undelete", names.undelete, UndeleteParams, from_page=True),
     Command("mv", names.move, MoveParams, from_page=True),
     Command("capacity", leaving.capacity, CapacityParams, from_page=True),
     Command("drain", leaving.drain, DrainParams, from_page=True),

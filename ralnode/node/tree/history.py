@@ -4,17 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Final
 
 from ralnode.api import Instant, RefusedError, UsageError
+from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
 from ralnode.dag import cid
 from ralnode.names import retention
 from ralnode.names.looking import ReadTransaction, Version
 from ralnode.names.policy import Policies
+from ralnode.names.restoring import Restored, restore_as_of, restore_deleted
 from ralnode.names.rows import DAY_MS, NEVER, Kind, Row
 from ralnode.names.writing import WriteBatch
 from ralnode.node.namespace.times import parse_time
 from ralnode.node.tree.access import NamespaceAccess
+
+_NAMED_MAX: Final = 5
+"""Paths that the answer of a restore gives as examples of each count."""
 
 
 class History:
@@ -31,7 +37,8 @@ class History:
             policies = Policies(looking.table)
             return tuple(_version(each, policies) for each in looking.history(path, limit))
 
-        if not (versions := await self._namespace.look(read)):
+        versions = await self._namespace.look(read)
+        if not versions and not await self._namespace.look(lambda looking: looking.table.exists(path)):
             raise await self._namespace.reader.unknown(path)
         return LogAnswer(path, versions)
 
@@ -64,28 +71,49 @@ class History:
         kept = (0,) if for_good else await self._namespace.look(partial(keep_times, path=path, rows=rows))
         return RemovedAnswer(path, len(paths), sum(sizes.values()), for_good, kept)
 
-    async def restore(self, path: str) -> BroughtBackAnswer:
-        path = await self._namespace.reader.resolve(path, with_trash=True)
+    async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
+        path, time_ms = await self._split_time(path)
         _check_given(path)
-        rows: Sequence[Row] = await self._namespace.look(partial(ReadTransaction.deleted_last, path=path))
-        if not rows and "@" in path and await self._namespace.look(partial(ReadTransaction.stat, path=path)) is None:
-            path, _, when = path.rpartition("@")
-            path = await self._namespace.reader.resolve(path, with_trash=True)
-            rows = await self._namespace.look(
-                partial(ReadTransaction.at, path=path, time_ms=parse_time(when, self._now().unix_ms))
+        if time_ms is None and trash_later:
+            raise UsageError(
+                "to move later files to the trash, give a time, as in photos@yesterday. Nothing was changed"
             )
-        if not rows:
-            is_there = await self._namespace.look(partial(ReadTransaction.stat, path=path)) is not None
-            raise RefusedError(
-                f"nothing was deleted in {path!r}. Its versions: ralnode log {path}; to bring one back: ralnode undelete {path}@TIME"
-                if is_there
-                else f"nothing that was called {path!r} is in the trash. What is there: ralnode ls --deleted"
-            )
+        if not await self._namespace.look(
+            lambda looking: bool(looking.deleted_last(path) if time_ms is None else looking.at(path, time_ms))
+        ):
+            raise await self._nothing_to_restore(path, time_ms)
         await self._namespace.prepare(path)
-        await self._namespace.change(lambda writing: writing.bring_back([(row.path, row) for row in rows]))
-        await self._namespace.copies.confirm([row.content.root for row in rows if row.content.root])
-        files = [row for row in rows if row.content.kind is not Kind.FOLDER]
-        return BroughtBackAnswer(path, len(files), sum(row.content.size_bytes for row in files))
+        done = await self._namespace.change(
+            partial(restore_deleted, path=path)
+            if time_ms is None
+            else partial(restore_as_of, path=path, time_ms=time_ms, trash_later=trash_later)
+        )
+        if not done.rows:
+            raise await self._nothing_to_restore(path, time_ms)
+        await self._namespace.copies.confirm([row.content.root for row in done.rows if row.content.root])
+        return _restore_answer(path, done, trash_later=trash_later)
+
+    async def _split_time(self, reference: str) -> tuple[str, int | None]:
+        """Split `PATH@TIME`, unless the whole is the name of something."""
+        path = await self._namespace.reader.resolve(reference, with_trash=True)
+        if "@" not in path or await self._namespace.look(lambda names: names.stat(path) or names.deleted_last(path)):
+            return path, None
+        name, _, when = path.rpartition("@")
+        time_ms = parse_time(when, self._now().unix_ms)
+        return await self._namespace.reader.resolve(name.rstrip("/"), with_trash=True), time_ms
+
+    async def _nothing_to_restore(self, path: str, time_ms: int | None) -> RefusedError:
+        name = path_argument(path)
+        if time_ms is not None:
+            return RefusedError(
+                f"nothing is kept of {path!r} from that time: it was not there, or its versions have left the trash. "
+                f"Nothing was changed. Its versions: ralnode log {name}"
+            )
+        return RefusedError(
+            f"nothing was deleted in {path!r}. Its versions: ralnode log {name}; to bring one back: ralnode undelete {name}@TIME"
+            if await self._namespace.look(partial(ReadTransaction.stat, path=path))
+            else f"nothing that was called {path!r} is in the trash. What is there: ralnode ls --deleted"
+        )
 
     async def empty_trash(self, path: str) -> RemovedAnswer:
         path = await self._namespace.reader.resolve(path, with_trash=True)
@@ -105,6 +133,38 @@ def keep_times(looking: ReadTransaction, path: str, rows: Sequence[Row]) -> tupl
     """Return the different values of `keep` of the files among these rows; without files, that of the path."""
     policies, paths = Policies(looking.table), [row.path for row in rows if row.content.kind is not Kind.FOLDER]
     return tuple(sorted({policies.at(each).keep_seconds for each in paths or [path]}))
+
+
+def _restore_answer(path: str, done: Restored, *, trash_later: bool) -> BroughtBackAnswer:
+    files = [row for row in done.rows if row.content.kind is not Kind.FOLDER]
+    reason = ", as possibly all that is left of older ones" if trash_later else ""
+    groups = (
+        (done.trashed, "{} later {} moved to the trash"),
+        (done.later, "{} later {} left in place" + reason),
+        (done.lost, "{} {} not restored, since the version of that time is no longer kept"),
+    )
+    notes = [
+        f"{words.format(f'{len(paths):,}', 'file' if len(paths) == 1 else 'files')}: "
+        + ", ".join(paths[:_NAMED_MAX])
+        + (f" and {len(paths) - _NAMED_MAX:,} more" if len(paths) > _NAMED_MAX else "")
+        for paths, words in groups
+        if paths
+    ]
+    if done.may_be_incomplete:
+        notes.append("That time is further back than versions are kept: files changed or deleted since may be missing")
+    return BroughtBackAnswer(
+        path,
+        len(files),
+        sum(row.content.size_bytes for row in files),
+        later_count=len(done.later),
+        later_paths=tuple(done.later[:_NAMED_MAX]),
+        trashed_count=len(done.trashed),
+        trashed_paths=tuple(done.trashed[:_NAMED_MAX]),
+        lost_count=len(done.lost),
+        lost_paths=tuple(done.lost[:_NAMED_MAX]),
+        may_be_incomplete=done.may_be_incomplete,
+        notes=tuple(notes),
+    )
 
 
 def _check_given(path: str) -> None:

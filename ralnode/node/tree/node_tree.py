@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
@@ -27,6 +26,7 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api.limits import MIB
+from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
@@ -327,7 +327,7 @@ def _fewer_copies(path: str, before: dict[str, int], after: dict[str, int]) -> s
     had, has = max(before[name] for name in fewer), min(after[name] for name in fewer)
     return (
         f"{len(fewer):,} {'file now gets' if len(fewer) == 1 else 'files now get'} {has} {'copy' if has == 1 else 'copies'} "
-        f"instead of {had}. To keep {had}: ralnode set {shlex.quote(path)} --copies {had}"
+        f"instead of {had}. To keep {had}: ralnode set --copies {had} {path_argument(path)}"
     )
 
 

@@ -151,7 +151,7 @@ async def test_moving_says_when_files_get_fewer_copies(attic, cli):
     await put(attic, "safe/in/one", "safe/in/own", "other/x")
     await cli("set safe --copies 3")
     await cli("set safe/in/own --copies 4")
-    assert "1 file now gets 2 copies instead of 3. To keep 3: ralnode set other/in --copies 3" in await cli(
+    assert "1 file now gets 2 copies instead of 3. To keep 3: ralnode set --copies 3 other/in" in await cli(
         "mv safe/in other"
     )
     assert await cli("mv other renamed") == "other is now renamed"

@@ -105,3 +105,9 @@ def test_a_file_system_without_modes_gets_the_files(tmp_path, monkeypatch):
     unpack(FRAMES, tmp_path / "out", lambda _: None, mode_refused=refused.append)
     assert (tmp_path / "out/ro/key").read_bytes() == b"x"
     assert refused == ["ro", ""]
+
+
+async def test_undelete_brings_back_the_modes_of_folders(node):
+    await node.tree.remove("d")
+    await node.tree.restore("d")
+    assert await modes(node) == {name: mode for name, mode in MODES.items() if name != "d/empty"}
