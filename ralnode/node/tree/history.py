@@ -96,7 +96,9 @@ class History:
     async def _split_time(self, reference: str) -> tuple[str, int | None]:
         """Split `PATH@TIME`, unless the whole is the name of something."""
         path = await self._namespace.reader.resolve(reference, with_trash=True)
-        if "@" not in path or await self._namespace.look(lambda names: names.stat(path) or names.deleted_last(path)):
+        if "@" not in path or await self._namespace.look(
+            lambda names: bool(names.stat(path) or names.deleted_last(path))
+        ):
             return path, None
         name, _, when = path.rpartition("@")
         time_ms = parse_time(when, self._now().unix_ms)

@@ -8,6 +8,7 @@ import random
 import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -16,7 +17,7 @@ import pytest
 from markupsafe import escape
 from page_client import Client, signed_in
 
-from ralnode.api import Content
+from ralnode.api import Content, Facts
 from ralnode.node.api import new_node
 from ralnode.node.commands.mutations import join_code
 from ralnode.node.node import Node
@@ -372,3 +373,18 @@ async def test_draining_outlives_a_restart(tmp_path: Path) -> None:
             await until(lambda: cellar.engine.me.draining)
         async with running(tmp_path, "cellar", code) as cellar:
             assert cellar.engine.me.draining
+
+
+async def test_the_page_restores_a_folder_and_keeps_a_replaced_file_private(tmp_path: Path) -> None:
+    async with running(tmp_path, "attic") as attic:
+        client = await page_of(attic)
+        await send(client, "folder=d&name=key", b"old")
+        await attic.tree.set_facts("d/key", Facts(mode=0o600))
+        then = datetime.fromtimestamp((await attic.tree.history("d")).versions[0].born_unix_ms / 1000, UTC)
+        await send(client, "folder=d&name=key&replace=yes", b"new")
+        assert (await attic.tree.stat("d/key")).facts.mode == 0o600
+        await send(client, "folder=d&name=later", b"later")
+        await press(client, "undelete", path="d", time=then.isoformat(), trash_later="yes")
+        page = (await client.get("/files/d")).text
+        assert "1 later file moved to the trash: d/later" in page and 'name="trash_later"' in page
+        assert (await client.get(address("content", "d/key"))).body == b"old"
