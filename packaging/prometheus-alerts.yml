@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: "{{ $value | humanize1024 }}B left to copy, and no progress for 30 minutes"
           description: "Share more space (`ralnode capacity`), or switch on machines that are offline."
+      - alert: RalnodeNeedsAttention
+        expr: max by (node, kind) (ralnode_node_problems{kind!~"scanning|waiting"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} reports a problem: {{ $labels.kind }} ({{ $value }})"
+          description: "`ralnode doctor` says what to do. `ralnode watch left-out` lists the watched files that are not stored."
       - alert: RalnodeBlocksLost
         expr: increase(ralnode_lost_blocks_total[1h]) > 0
         labels: {severity: warning}

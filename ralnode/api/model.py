@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeAlias
 import numpy as np
 import numpy.typing as npt
 
+from ralnode.api.problems import Problem
 from ralnode.compat.api import restore
 
 NodeId: TypeAlias = bytes
@@ -207,6 +208,7 @@ class NodeInfo:
     """When it last met another machine that runs with a copy of its key; 0 if it has not since its start."""
     gateway_port: int = 0
     """Where its addresses serve IPFS tools over plain HTTP; 0 if they do not, or for that machine alone."""
+    problems: tuple[Problem, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

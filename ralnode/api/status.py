@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Final, Literal, TypeAlias
 
 from ralnode.api.model import Liveness
+from ralnode.api.problems import Problem
 from ralnode.compat.api import restore
 
 Readers: TypeAlias = Literal["members", "lan"]
@@ -43,6 +44,7 @@ class Health(StrEnum):
     CHECKING = "checking"
     """Not known yet: a node that has just started counts what it has."""
     AT_RISK = "at risk"
+    """A node has a problem that needs its owner: a wrong clock, or watched files that are not stored."""
     UNAVAILABLE = "data unavailable"
 
 
@@ -101,6 +103,18 @@ class NodeStatus:
     """Of the blocks that the plan gives it."""
     warning: str = ""
     """What its owner should mend, as this node sees it: `its clock is 2 h behind`."""
+    problems: tuple[Problem, ...] = ()
+    """As it last reported them. Those of this node that need help also end its `warning`."""
+
+    @property
+    def problem_warning(self) -> str:
+        """Describe the problems that need somebody's help."""
+        return "; ".join(each.text or each.summary for each in self.problems if not each.is_transient)
+
+    @property
+    def other_warning(self) -> str:
+        """Return `warning` without what `problems` says too."""
+        return self.warning.removesuffix(self.problem_warning).removesuffix("; ")
 
     @property
     def free_bytes(self) -> int:
@@ -225,6 +239,13 @@ class ClusterStatus:
     """Names of the machines without whose answer it is not known how many copies there are."""
     readers: str = "members"
     """In force on this node; see `Readers`."""
+    health_without_problems: Health | None = None
+    """What `health` would be if no node reported a problem; None when none does."""
+
+    @property
+    def stored_health(self) -> Health:
+        """Return the health of what is in the pool already."""
+        return self.health_without_problems or self.health
 
 
 restore(__name__)

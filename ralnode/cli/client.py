@@ -11,6 +11,7 @@ import json
 import socket
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from contextlib import closing
+from copy import copy
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from pathlib import Path
 from threading import Thread
@@ -67,6 +68,12 @@ class NodeClient:
         with closing(self._open(COMMAND_SECONDS_MAX)) as connection:
             response = _ask(connection, "POST", target, body)
             return _json(_whole(response))
+
+    def for_node(self, node: str) -> NodeClient:
+        """Return a client whose commands go through the same socket to the node with this name or id."""
+        client = copy(self)
+        client._node = node
+        return client
 
     def ask(self, answer: type[T], name: str, params: Mapping[str, Any] | None = None) -> T:
         """As `command`, as the dataclass that it was on the node."""

@@ -42,6 +42,7 @@ from ralnode.api import (
     VersionHeard,
     limits,
 )
+from ralnode.api.problems import Problem
 from ralnode.api.quantities import format_duration
 from ralnode.core import dagcbor, questions
 from ralnode.core import events as ev
@@ -64,6 +65,8 @@ from ralnode.core.peerclocks import PeerClocks
 from ralnode.core.placement import Placement
 from ralnode.core.planchanges import Moves, PlanChanges
 from ralnode.core.planning import Made, Planning
+from ralnode.core.problem_status import with_problems
+from ralnode.core.problems import bounded, merge
 from ralnode.core.reports import DISK_FULL, FULL, Copies, Reports
 from ralnode.core.room import Room
 from ralnode.core.rounds import Rounds
@@ -344,14 +347,22 @@ class Engine:
             return None
         return sum(self._clocks.is_compared([node], now) and not self._clocks.ahead_ms(node, now) for node in others)
 
-    def status(self, now: Instant, rates: Mapping[NodeId, tuple[float, float]] | None = None) -> ClusterStatus:
+    def status(
+        self,
+        now: Instant,
+        rates: Mapping[NodeId, tuple[float, float]] | None = None,
+        problems: tuple[Problem, ...] | None = None,
+    ) -> ClusterStatus:
+        """Make the status. `problems` are this node's at this moment; its record follows them with a delay."""
+        own = self.me.problems if problems is None else problems
+        infos = [replace(info, problems=own) if info.id == self.me.id else info for info in self._all_nodes()]
         is_urgent = self._planning.is_urgent()
         facts = Facts(
             me=self.me.id,
             group=self.options.group,
             version=self.options.version,
             now=now,
-            nodes=[self._node_facts(info, now, is_urgent=is_urgent) for info in self._all_nodes()],
+            nodes=[self._node_facts(info, now, is_urgent=is_urgent) for info in infos],
             unlisted=self._files.entries_with(self._listing | self._interiors.wanted()),
             holders=self._planning.holders,
             digest=self._planning.digest,
@@ -367,7 +378,7 @@ class Engine:
             is_settling=now.seconds < self._settled_at,
             alarm=self._alarm(now),
         )
-        status = self._status.make(facts)
+        status = with_problems(self._status.make(facts))
         if names := sorted(map(self._name, self._turned_away)):
             advice = f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline."
             return replace(status, sentence=f"{status.sentence} {advice}")
@@ -491,6 +502,7 @@ class Engine:
         self._settled_at = now.seconds + _SETTLING_SECONDS
         self._rounds.start(now.seconds)
         former = self._catalogue.node_info(self.me.id)
+        self.me = replace(self.me, problems=former.problems if former else ())  # a restart mends nothing
         self._look_for_copies(former.addresses if former else (), now)
         self._publish_node(now)
         self._planning.again(now)
@@ -1055,6 +1067,11 @@ class Engine:
         self._say(now, "info", f"the pool now uses the feature {event.feature!r}: older releases can no longer join")
         return self._catalogue_changed(Merged(self._catalogue.activate(event.feature, now), own_changed=True), now)
 
+    def _problems_changed(self, event: ev.ProblemsChanged, now: Instant) -> list[Effect]:
+        self.me = replace(self.me, problems=bounded(merge(event.problems)))
+        self._publish_node(now)
+        return []
+
     def _publish_node(self, now: Instant) -> None:
         self.me = self._described()
         self._announcing.record_done()
@@ -1178,6 +1195,7 @@ _HANDLERS: Final[dict[type, Callable[[Engine, Any, Instant], list[Effect]]]] = {
     ev.PlanComputed: Engine._plan_computed,
     ev.UsageMeasured: Engine._usage_measured,
     ev.NodeChanged: Engine._node_changed,
+    ev.ProblemsChanged: Engine._problems_changed,
     ev.NodeForgotten: Engine._node_forgotten,
     ev.ReadersChosen: Engine._readers_chosen,
     ev.FeatureActivated: Engine._feature_activated,

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
 from ralnode.api.model import Address, Entry, Keys, NodeId, Peer, Plan, Root, Source, Usage, View
+from ralnode.api.problems import Problem
 from ralnode.api.roles import SendDatagram
 from ralnode.api.status import Readers
 from ralnode.core.blocktable import NO_KEYS, NO_TOTALS, Leaves, States, Totals
@@ -239,6 +240,13 @@ class NodeChanged:
 
 
 @dataclass(frozen=True, slots=True)
+class ProblemsChanged:
+    """This node's record should list these problems from now on."""
+
+    problems: tuple[Problem, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class NodeForgotten:
     """A user says that this dead node does not come back."""
 
@@ -288,6 +296,7 @@ Event: TypeAlias = (
     | PlanComputed
     | UsageMeasured
     | NodeChanged
+    | ProblemsChanged
     | NodeForgotten
     | ReadersChosen
     | FeatureActivated

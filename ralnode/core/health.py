@@ -6,6 +6,7 @@ from the plan, which says who has what.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Final
@@ -150,7 +151,8 @@ class StatusMaker:
         ]
         health = Health.CHECKING if unanswered and health in (Health.HEALTHY, Health.FULL) else health
         deficit_bytes = facts.copies.missing_bytes + facts.copies.unplaced_bytes
-        nodes = tuple(self._node(facts, node) for node in facts.nodes)
+        addresses = shown_addresses([node.info for node in facts.nodes])
+        nodes = tuple(self._node(facts, node, addresses[node.info.id]) for node in facts.nodes)
         seconds_left = _seconds_left(facts.copies.missing_bytes, nodes, sum(facts.rates.get(facts.me, ())))
         outlook = self._outlook(facts, away, health, entries, seconds_left)
         told = sentence(outlook, awaited=awaited, unanswered=unanswered)
@@ -289,9 +291,10 @@ class StatusMaker:
             offline=[info.name for info in gone],
         )
 
-    def _node(self, facts: Facts, node: NodeFacts) -> NodeStatus:
+    def _node(self, facts: Facts, node: NodeFacts, address: str) -> NodeStatus:
         info, is_me, report = node.info, node.info.id == facts.me, node.info.report
         rates = facts.rates.get(info.id, (0.0, 0.0))
+        has_left = node.liveness is Liveness.LEFT or (node.liveness is Liveness.DEAD and info.activity == DRAINED)
         return NodeStatus(
             id=facts.node_text(info.id),
             name=info.name,
@@ -308,7 +311,7 @@ class StatusMaker:
             missing_bytes=report.missing_bytes,
             zone=info.zone,
             version=info.version,
-            address=str(info.addresses[0]) if info.addresses else "",
+            address=address,
             page_url=info.page_url,
             last_seen_seconds=0.0 if is_me else node.last_seen_seconds,
             repair_in_seconds=node.repair_in_seconds if info.id in facts.holders else None,
@@ -322,7 +325,17 @@ class StatusMaker:
             planner=info.planner,
             read_only_reason=facts.usage.read_only_reason if is_me else "",
             warning=node.warning,
+            problems=() if has_left else info.problems,
         )
+
+
+def shown_addresses(infos: Sequence[NodeInfo]) -> dict[NodeId, str]:
+    """Pick for each node its first address that the fewest others have too: host-only networks repeat on every machine."""
+    claims = Counter(host for info in infos for host in {each.host for each in info.addresses})
+    return {
+        info.id: str(min(info.addresses, key=lambda each: claims[each.host])) if info.addresses else ""
+        for info in infos
+    }
 
 
 def _awaited(facts: Facts) -> list[str]:

@@ -8,13 +8,13 @@ is ever encoded again.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
 from ralnode.api.limits import ABSENCE_DAYS_MAX, CLOCK_AHEAD_MS_MAX, NAME_BYTES_MAX, RECORD_BYTES_MAX
 from ralnode.api.model import Address, NodeId, NodeInfo, Report
 from ralnode.api.roles import Identity
-from ralnode.core import dagcbor, fields
+from ralnode.core import dagcbor, fields, problems
 from ralnode.core.clock import CLOCK_MAX, unix_ms_of
 from ralnode.core.features import FEATURE_BYTES_MAX, FEATURES_MAX, NO_FEATURES, Features
 
@@ -80,9 +80,13 @@ class RecordRefusedError(ValueError):
 
 
 def sign(identity: Identity, number: int, record: Record) -> Signed:
-    """This node's record. Raises ValueError if a field is out of bounds; nothing is signed then."""
+    """Sign this node's record, with its problems cut to fit. Raises ValueError if a field is out of bounds; nothing is signed then."""
     author = identity.id
-    payload = dagcbor.encode([VERSION, author, number, record.clock, *_pack(record)])
+    for shorter in problems.shortenings(record.info.problems):
+        record = replace(record, info=replace(record.info, problems=shorter))
+        payload = dagcbor.encode([VERSION, author, number, record.clock, *_pack(record)])
+        if len(dagcbor.encode([payload, bytes(SIGNATURE_BYTES)])) <= RECORD_BYTES_MAX:
+            break
     signed = _open_payload(payload, b"")
     if signed.record != record:
         raise ValueError(f"this cannot be put into a record: {signed.flaw or 'it does not survive encoding'}")
@@ -167,6 +171,7 @@ def _pack(record: Record) -> list[Any]:
         [[node, clock] for node, clock in record.forgotten],
         list(record.sharing),
         [sorted(names) for names in record.features],
+        problems.pack(info.problems),
     ]  # fmt: skip
 
 
@@ -200,6 +205,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         cache_bytes=fields.integer(cache, "the bytes of cache"),
         replaces=fields.binary(replaces, "the node replaced", NODE_ID_BYTES),
         report=_read_report(report),
+        problems=problems.unpack(items[23]) if items[23:] else (),
     )
     return Record(
         info,

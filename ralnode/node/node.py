@@ -103,6 +103,7 @@ from ralnode.node.metrics.table import sample
 from ralnode.node.namespace.db import NamespaceDb
 from ralnode.node.namespace.folders import Folders
 from ralnode.node.namespace.sync import NamespaceSync
+from ralnode.node.problems import ProblemReporter
 from ralnode.node.process.background import BackgroundService
 from ralnode.node.process.logs import logger
 from ralnode.node.process.memory import HeapTrimmer
@@ -126,6 +127,7 @@ from ralnode.node.tree.trash import Trash
 from ralnode.node.upgrade.format1 import Format1Upgrade
 from ralnode.node.upgrade.readd import make_way
 from ralnode.node.watch.folder import FolderWatcher
+from ralnode.node.watch.problems import WatchProblems
 from ralnode.node.write.destination import Destinations
 from ralnode.node.write.transaction import WritePath
 
@@ -204,6 +206,7 @@ class Node:
         """It stops only to be opened again at once, by another `Node`."""
         self.watchers: list[FolderWatcher] = []
         self.inbox, self.border, self.gc_guard = Inbox(), Border(), GcGuard()
+        self.problems = ProblemReporter(WatchProblems(lambda: self.watchers))
         self.udp = UdpEndpoint(self.inbox)
         self._environ = environ
         self._extras = extras
@@ -347,6 +350,9 @@ class Node:
         await self.tell_gateways()
         if self._extras is not None:
             await self._extras(stack)
+        reporting = Tasks(self.fail)  # ends before the watchers do, so that their last state stands
+        closing("the report of problems", reporting.close, limits.TASKS_STOP_SECONDS)
+        reporting.spawn("problems", self.problems.run(self.engine, self.inbox))
 
     def _hinted(self, hint: Hint) -> None:
         self.inbox.offer(PeerHinted(hint.address, hint.origin))
@@ -529,13 +535,19 @@ class Node:
     # --- questions --------------------------------------------------------------------------------------------------
 
     def status(self) -> ClusterStatus:
-        status = self.engine.status(clock(), self.rates.per_node)
+        status = self.engine.status(clock(), self.rates.per_node, self.problems.current())
         warning = "; ".join(filter(None, (each.warning() for each in (self.services, self.plugins) if each)))
-        advice = "" if status.health in (Health.HEALTHY, Health.FULL) else self._format1.advice(self.engine.ever_met())
+        me = next(node for node in status.nodes if node.is_me)
+        warning = "; ".join(filter(None, (me.warning or warning, me.problem_warning)))
+        advice = (
+            ""
+            if status.stored_health in (Health.HEALTHY, Health.FULL)
+            else self._format1.advice(self.engine.ever_met())
+        )
         return replace(
             status,
             sentence=f"{status.sentence} {advice}".rstrip(),
-            nodes=tuple(replace(n, warning=n.warning or warning) if n.is_me else n for n in status.nodes),
+            nodes=tuple(replace(n, warning=warning) if n.is_me else n for n in status.nodes),
             gateways=self.open_gateways(),
             check=self.verify_job.state.status,
             readers=self.readers(),

@@ -14,7 +14,7 @@ from rich.text import Text
 from ralnode.api import ClusterStatus, ConfigError, PluginError, RalnodeError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import load_config, node_client
-from ralnode.cli.doctor import announcements, clock, disk, peers, ports, service, software
+from ralnode.cli.doctor import announcements, clock, disk, peers, ports, problems, service, software
 from ralnode.cli.doctor.finding import Diagnosis, Finding, Level, Target, bad, ok, warning
 from ralnode.cli.output import grid, show
 from ralnode.cli.text import clean, count
@@ -24,7 +24,7 @@ from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugin_find import Where
 from ralnode.node.settings.plugins import load as load_plugins
 
-PARTS: Final = (software, disk, service, ports, peers, announcements, clock)
+PARTS: Final = (software, disk, service, ports, peers, announcements, clock, problems)
 """In the order of the report. Each has `look(target)`."""
 
 _LOOKS = {Level.OK: ("✓", "green"), Level.WARNING: ("!", "yellow"), Level.BAD: ("✗", "bold red")}

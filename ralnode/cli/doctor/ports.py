@@ -11,9 +11,11 @@ from ralnode.cli.doctor.finding import Finding, Target, bad, ok, warning
 def look(target: Target) -> Iterator[Finding]:
     if target.status is not None:  # it has them; what its gateways lack is in its warning
         for me in target.status.nodes:
-            if me.is_me and me.warning:
+            if me.is_me and me.other_warning:
                 yield warning(
-                    "this machine", me.warning, "mend that; if a port is in use, `ss -lntp` shows by which program"
+                    "this machine",
+                    me.other_warning,
+                    "mend that; if a port is in use, `ss -lntp` shows by which program",
                 )
         return
     node = target.config.node

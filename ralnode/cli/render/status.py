@@ -27,7 +27,10 @@ def whole(status: ClusterStatus) -> RenderableType:
     parts: list[RenderableType] = [health.sentence(status)]
     parts += [line for line in busy if line.plain != status.sentence]
     parts += [
-        Text(f"{clean(node.name)}: {clean(node.warning)}", style="yellow") for node in status.nodes if node.warning
+        Text(f"{clean(node.name)}: {clean(text)}", style="yellow")
+        for node in status.nodes
+        for text in (node.other_warning, node.problem_warning)
+        if text
     ]
     parts += [Text(), nodes.table(status.nodes), Text()]
     if needy:

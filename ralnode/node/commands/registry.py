@@ -23,6 +23,7 @@ from ralnode.node.commands import leaving, names, planning
 from ralnode.node.commands import mutations as changing
 from ralnode.node.commands import queries as showing
 from ralnode.node.commands.jsonable import to_jsonable
+from ralnode.node.commands.left_out import LeftOutParams, left_out
 from ralnode.node.commands.lookup import find_node
 from ralnode.node.commands.params import (
     CapacityParams,
@@ -94,6 +95,7 @@ _TABLE: Final = (
     Command("cid", names.cid_of, PathParams, from_page=True),
     Command("log", names.log, PathParams, from_page=True),
     Command("trash", names.trash, PathParams, from_page=True),
+    Command("left_out", left_out, LeftOutParams, from_page=True),
     Command("plugins", showing.plugins, from_page=True),
     Command("config", showing.config),
     Command("plan", planning.plan, from_page=True),

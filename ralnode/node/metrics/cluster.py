@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness, Metric, NodeStatus, Usage
+from ralnode.api.problems import KINDS
 from ralnode.node.blocks.check import VerifyState
 from ralnode.node.metrics.table import NODES_MAX, sample
 from ralnode.node.process.supervise import ServiceState
@@ -19,8 +20,11 @@ KINDS_MAX: Final = 64
 
 def from_status(status: ClusterStatus) -> Iterator[Metric]:
     """The pool as this node sees it."""
+    # Released alert rules read "at risk" as a wrong clock, so reported problems get a state of their own.
+    is_reported = status.health is Health.AT_RISK and status.stored_health is not Health.AT_RISK
     for health in Health:
-        yield sample("ralnode_health", float(status.health is health), state=health.value)
+        yield sample("ralnode_health", float(status.health is health and not is_reported), state=health.value)
+    yield sample("ralnode_health", float(is_reported), state="needs attention")
     by_health = Counter(entry.health for entry in status.entries)
     for health in Health:
         yield sample("ralnode_files", by_health[health], health=health.value)
@@ -47,6 +51,11 @@ def from_nodes(nodes: Sequence[NodeStatus]) -> Iterator[Metric]:
             ("ralnode_node_missing_bytes", node.missing_bytes),
         ):
             yield sample(name, value, node=node.name, id=node.id)
+        counts = Counter(dict.fromkeys(KINDS, 0))
+        for problem in node.problems:  # a peer's own words never become labels
+            counts[problem.kind if problem.kind in KINDS else "other"] += problem.count
+        for kind, count in counts.items():
+            yield sample("ralnode_node_problems", count, node=node.name, id=node.id, kind=kind)
 
 
 def from_usage(usage: Usage) -> Iterator[Metric]:

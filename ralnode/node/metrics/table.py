@@ -35,6 +35,7 @@ TABLE: Final[Mapping[str, tuple[Spec, ...]]] = {
     ),
     f"Each node, up to {NODES_MAX}": (
         Spec("ralnode_node_up", "gauge", "1 if the node is online", ("node", "id")),
+        Spec("ralnode_node_problems", "gauge", "Files or folders with each kind of problem, as the node last reported; `scanning` and `waiting` end by themselves", ("node", "id", "kind")),
         Spec("ralnode_node_last_seen_seconds", "gauge", "Time since the last sign of life; 0 for this node", ("node", "id")),
         Spec("ralnode_node_capacity_bytes", "gauge", "Capacity", ("node", "id")),
         Spec("ralnode_node_copy_bytes", "gauge", "Copies that it keeps for the pool", ("node", "id")),

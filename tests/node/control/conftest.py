@@ -322,6 +322,7 @@ class ControlNode:
         return ()
 
     def __init__(self, name: str, wire: Wire, make_machine: MakeMachine, key: str = "") -> None:
+        self.watchers = []
         self.wire = wire
         self.machine = make_machine(key or name)
         self.keeper = self.machine.keeper

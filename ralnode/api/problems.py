@@ -1,0 +1,54 @@
+"""Problems: what a node reports of itself that keeps the whole pool from being called healthy."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+WATCH_MISSING: Final = "watched disk missing"
+WATCH_FAILED: Final = "watcher failed"
+NEVER_COPIED: Final = "never copied"
+LEFT_OUT: Final = "left out"
+SCANNING: Final = "scanning"
+WAITING: Final = "waiting"
+WATCH_KINDS: Final = (WATCH_MISSING, WATCH_FAILED, NEVER_COPIED, LEFT_OUT, SCANNING, WAITING)
+
+_LIST: Final = "`ralnode watch left-out`"
+_WORDS: Final = {
+    WATCH_MISSING: ("watched folder is missing", "watched folders are missing", "mount its disk, or stop watching it with `ralnode watch remove`"),
+    WATCH_FAILED: ("folder cannot be watched", "folders cannot be watched", "check its disk, and that the node's user may read it"),
+    NEVER_COPIED: ("watched file was deleted before it was copied", "watched files were deleted before they were copied", f"put each file back, or remove it from the pool; {_LIST} shows how"),
+    LEFT_OUT: ("watched item is not stored", "watched items are not stored", f"{_LIST} says why; fix that, or exclude each in a .ralignore file"),
+    SCANNING: ("watched folder is being scanned", "watched folders are being scanned", "keep that machine on until it is done"),
+    WAITING: ("watched file waits to be stored", "watched files wait to be stored", "keep that machine on until it is done"),
+}  # fmt: skip
+"""For each kind: singular, plural and advice."""
+KINDS: Final = tuple(_WORDS)
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """One kind of trouble on one node. Later releases add kinds, so `kind` may be any text."""
+
+    kind: str
+    count: int = 1
+    text: str = ""
+    """An example or the cause. It is cut short, or empty, when the node's record has no room."""
+    is_lower_bound: bool = False
+    """There are at least `count`."""
+    is_transient: bool = False
+    """It ends without anybody's help while the node runs."""
+
+    @property
+    def summary(self) -> str:
+        """Return the count in words: `at least 3 watched files wait to be stored`."""
+        one, many, _ = self._words()
+        return f"{'at least ' * self.is_lower_bound}{self.count:,} {one if self.count == 1 else many}"
+
+    @property
+    def advice(self) -> str:
+        return self._words()[2]
+
+    def _words(self) -> tuple[str, str, str]:
+        unknown = (f"problem ({self.kind})", f"problems ({self.kind})", "run `ralnode doctor` on that machine")
+        return _WORDS.get(self.kind, unknown)
