@@ -32,6 +32,7 @@ from ralnode_ui_web.replies import NO_STORE, Replies, Trouble, trouble_of
 from ralnode_ui_web.signing import Signing
 from ralnode_ui_web.uploading import Uploading
 from ralnode_ui_web.visitors import Authenticator
+from ralnode_ui_web.watched import WatchedFolders
 
 _LOG: Final = logging.getLogger("ralnode.ui web")
 
@@ -59,6 +60,7 @@ class Site:
             Changing(node, self._replies),
             Contents(node),
             Files(node, self._looking, self._replies, options.files_shown),
+            WatchedFolders(node, self._replies),
             Facts(node),
             OldRoutes(node),
         )

@@ -36,7 +36,7 @@ def copies(status: ClusterStatus, history: History) -> Copies:
     )
     return Copies(
         sentence=_sentence(status),
-        is_well=status.health in WELL,
+        is_well=status.stored_health in WELL,
         queues=tuple(
             Queue(node.name, missing(node), percent(node.planned_count - node.missing_count, node.planned_count))
             for node in lacking
@@ -54,11 +54,11 @@ def left_bytes(status: ClusterStatus) -> int:
 def _sentence(status: ClusterStatus) -> str:
     if status.awaited:
         return f"Not known yet: waiting for {listed(list(status.awaited))}."
-    if status.health is Health.CHECKING:
+    if status.stored_health is Health.CHECKING:
         return "Not known yet: this machine is checking its files."
     if left := left_bytes(status):
         time_left = f", about {format_duration(status.seconds_left)} left" if status.seconds_left is not None else ""
         return f"{format_size(left)} to copy{time_left}."
-    if status.health in WELL:
+    if status.stored_health in WELL:
         return "Every file has all its copies." if status.entries else "There is nothing to copy yet."
     return "Nothing is being copied at the moment. The top of this page says why."

@@ -119,7 +119,7 @@ def _absence(node: NodeStatus, status: ClusterStatus) -> str:
     if node.away_until_ms > status.unix_ms:
         ago += f", due back in {format_duration((node.away_until_ms - status.unix_ms) / 1000)}"
     if node.repair_in_seconds is None:
-        return f"{ago}; all files have enough copies without it" if status.health in WELL else ago
+        return f"{ago}; all files have enough copies without it" if status.stored_health in WELL else ago
     if node.repair_in_seconds > 0:
         return f"{ago}; other machines start replacing its copies in {format_duration(node.repair_in_seconds)}"
     return f"{ago}; other machines are replacing its copies"

@@ -8,6 +8,7 @@ from typing import Final
 from urllib.parse import quote
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
+from ralnode.api.problems import WATCH_KINDS
 from ralnode.api.quantities import format_duration, format_size
 from ralnode_ui_web.copies import left_bytes
 from ralnode_ui_web.nodecards import DRAINED, UP, WELL
@@ -71,9 +72,9 @@ def _away(status: ClusterStatus) -> Iterator[Repair]:
             text += "After that, other machines start replacing its copies."
         elif left is not None:
             text = "Other machines are replacing its copies. You can switch it on again at any time."
-        elif status.health in WELL:
+        elif status.stored_health in WELL:
             text = "All files have enough copies without it. You can switch it on again at any time."
-        elif status.health is Health.CHECKING:
+        elif status.stored_health is Health.CHECKING:
             text = "It is not known yet whether its copies are needed."
         else:
             level, text = "warning", "Switch it on: nothing can be copied until another machine is online."
@@ -147,13 +148,22 @@ def _read_only(status: ClusterStatus) -> Iterator[Repair]:
 
 def _warned(status: ClusterStatus) -> Iterator[Repair]:
     for node in status.nodes:
-        if node.warning:
+        if node.other_warning:
             yield Repair(
                 "error",
                 f"{node.name} needs attention",
-                sentence(node.warning),
+                sentence(node.other_warning),
                 command="ralnode doctor",
             )
+
+
+def _reported(status: ClusterStatus) -> Iterator[Repair]:
+    for node in status.nodes:
+        for problem in node.problems:
+            if not problem.is_transient:
+                text = f"{problem.text}. {sentence(problem.advice)}".removeprefix(". ")
+                link = "/watched" if problem.kind in WATCH_KINDS else ""
+                yield Repair("error", f"On {node.name}, {problem.summary}", text, link, "Show watched folders")
 
 
 def _alone(status: ClusterStatus) -> Iterator[Repair]:
@@ -205,6 +215,7 @@ _FINDERS: Final[tuple[Callable[[ClusterStatus], Iterator[Repair]], ...]] = (
     _unreadable,
     _read_only,
     _warned,
+    _reported,
     _away,
     _drained,
     _room,

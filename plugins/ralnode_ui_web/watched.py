@@ -1,0 +1,53 @@
+"""The page of watched folders: each machine's folders, their state, and what they leave out."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, Final
+
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from ralnode.api import Liveness, NodeApi, NodeStatus, NotFoundError, RalnodeError
+from ralnode.api.left_out import explain_failure
+from ralnode_ui_web.replies import Replies
+
+_FILES_SHOWN: Final = 200
+_ANSWER_SECONDS: Final = 5.0
+
+
+class WatchedFolders:
+    def __init__(self, node: NodeApi, replies: Replies) -> None:
+        self._node = node
+        self._replies = replies
+
+    def routes(self) -> list[Route]:
+        return [Route("/watched", self.show)]
+
+    async def show(self, request: Request) -> Response:
+        query = request.query_params
+        members = (node for node in self._node.status().nodes if node.liveness is not Liveness.LEFT)
+        nodes = [node for node in members if query.get("node", node.id) == node.id]
+        if not nodes:
+            raise NotFoundError("this machine is not part of your cluster any more")
+        params = {"all": query.get("all") == "yes", "start": query.get("start", ""), "limit": _FILES_SHOWN}
+        if params["all"] and not request.state.who.may_change:
+            raise HTTPException(403, "Only an admin may see the names of excluded and hidden files.")
+        answers = await asyncio.gather(*(self._ask(node, params) for node in nodes))
+        machines = [(node, *answer) for node, answer in zip(nodes, answers, strict=True)]
+        return self._replies.page(request, "watched.html", machines=machines, shows_all=params["all"], tab="machines")
+
+    async def _ask(self, node: NodeStatus, params: Mapping[str, Any]) -> tuple[Mapping[str, Any], str]:
+        """Return a machine's `LeftOutPage`, or why there is none."""
+        if node.liveness is Liveness.DEAD:
+            return {}, "it is offline"
+        try:
+            async with asyncio.timeout(_ANSWER_SECONDS):
+                return await self._node.command("left_out", params, node.id), ""
+        except TimeoutError:
+            return {}, "it does not answer"
+        except RalnodeError as error:
+            return {}, explain_failure(error)
