@@ -2,26 +2,25 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection
-from decimal import Decimal
 from typing import Final, NamedTuple
 
 from ralnode.api.errors import UsageError
 from ralnode.api.policy import RANGES, PolicyChange
-from ralnode.api.quantities import format_size, parse_duration, parse_size
+from ralnode.api.quantities import AmbiguousError, format_size, parse_duration, parse_size
 from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview, QuotaUse
+from ralnode.api.typed_text import tidy
 
 SETTINGS: Final = {name.partition("_")[0]: name for name in RANGES}
 """The fields of `Policy` by the words that users know: `keep` is `keep_seconds`."""
 _EXPECTED: Final = {
     **{word: f"a number from {RANGES[word][0]} to {RANGES[word][-1]}" for word in ("copies", "priority")},
     "keep": "0, or a time such as 12h, 7d, 2w or 1y, from a second to 100 years",
-    "quota": "a size above 0 such as 200GB (to remove a quota, inherit it)",
+    "quota": "a size above 0 such as 200GB, or none",
     "sync": "yes or no",
 }
-_HOURS: Final = {"h": 1, "d": 24, "w": 7 * 24, "y": 365 * 24}
-_LONG_TIME: Final = re.compile(r"(?<![\d.])(\d{1,9}(?:\.\d{1,9})?) ?((?:hour|day|week|year)s?|w|y)(?![a-z])", re.ASCII)
+_NO_QUOTA: Final = ("none", "no", "off", "unlimited")
+_TRUTH: Final = {"no": 0, "false": 0, "off": 0, "yes": 1, "true": 1, "on": 1}
 
 
 class SettingLine(NamedTuple):
@@ -33,11 +32,14 @@ class SettingLine(NamedTuple):
 
 
 def parse_setting(word: str, text: str) -> int | None:
-    """Return the value that a text means; None for `inherit`. Raises UsageError."""
-    if text == "inherit":
+    """Return the value that a text means; None for `inherit` and for no quota. Raises UsageError."""
+    typed = tidy(text).lower()
+    if typed == "inherit" or (word == "quota" and typed in _NO_QUOTA):
         return None
     try:
-        value = _parse(word, text)
+        value = _parse(word, typed)
+    except AmbiguousError as error:
+        raise UsageError(f"{word}: {error}. Nothing was changed") from None
     except ValueError:
         value = None
     if value is None or value != int(value) or int(value) not in RANGES[SETTINGS[word]]:
@@ -45,16 +47,12 @@ def parse_setting(word: str, text: str) -> int | None:
     return int(value)
 
 
-def _parse(word: str, text: str) -> float:
+def _parse(word: str, text: str) -> float | None:
     if word == "keep":
-        return 0 if text == "0" else parse_duration(_LONG_TIME.sub(_in_hours, text.lower()))
+        return 0 if text == "0" else parse_duration(text, may_be_months=True)
     if word == "sync":
-        return ("no", "yes").index(text)
+        return _TRUTH.get(text)
     return parse_size(text) if word == "quota" else int(text)
-
-
-def _in_hours(part: re.Match[str]) -> str:
-    return f"{Decimal(part[1]) * _HOURS[part[2][0]]}h"
 
 
 def format_setting(word: str, value: int | None) -> str:

@@ -45,7 +45,7 @@ def test_sizes_are_read_with_decimal_and_binary_units(text: str, size_bytes: int
 
 
 @pytest.mark.parametrize(
-    "text", ["", "500", "GB", "-1 GB", "5 G", "1e3 B", "1,5 TB", "1 GB 2 MB", "５ GB", "9" * 50 + " GB"]
+    "text", ["", "500", "GB", "-1 GB", "5 Gbit", "1e3 B", "1,5,0 TB", "1 GB 2 MB", "５ GB", "9" * 50 + " GB"]
 )
 def test_what_is_no_size_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="is not a size"):
@@ -63,7 +63,7 @@ def test_durations_are_read_in_one_or_several_parts(text: str, seconds: float) -
     assert parse_duration(text) == pytest.approx(seconds)
 
 
-@pytest.mark.parametrize("text", ["", "10", "10 m", "min", "-5s", "5s!", "1h30"])
+@pytest.mark.parametrize("text", ["", "10", "10 x", "min", "-5s", "5s!", "1h30"])
 def test_what_is_no_duration_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="is not a duration"):
         parse_duration(text)

@@ -30,7 +30,7 @@ def command(
         str | None, typer.Option(metavar="TIME", help="Keep deleted files and old versions this long: 7d, 12h or 0.")
     ] = None,
     quota: Annotated[
-        str | None, typer.Option(metavar="SIZE", help="Limit its files and trash, without copies: 200GB.")
+        str | None, typer.Option(metavar="SIZE", help="Limit its files and trash, without copies: 200GB or none.")
     ] = None,
     sync: Annotated[
         bool | None, typer.Option("--sync/--no-sync", help="Answer a write only once it has all its copies.")
