@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from functools import partial
 
@@ -19,6 +20,8 @@ from ralnode.node.namespace.db import NamespaceDb
 
 async def resolve_path(db: NamespaceDb, get: Get, path: str, *, with_trash: bool = False) -> str:
     """Return a path as it is stored, by the rule of `spelling.resolve`. Raises UnavailableError."""
+    if path.startswith("./"):  # as a shell completes it; `./` alone must not come to mean the whole pool
+        path = re.sub(r"^(\./+)+", "", path) or path
     if spelling.has_one_spelling(path):
         return path
     path, root, rest = await db.look(partial(_resolve_in_table, path=path, with_trash=with_trash))

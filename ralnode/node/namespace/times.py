@@ -1,37 +1,103 @@
-"""Times as people write them after an `@`: `yesterday`, `2026-12-01`, `2026-12-01T14:30`, `3h`, `2d`; as programs do, to the millisecond."""
+"""Times after an `@`, as people write them and as ralnode prints them: `yesterday 18:00`, `2026-12-01`, `2 hours ago`."""
 
 from __future__ import annotations
 
 import re
-from datetime import datetime, timedelta
+from contextlib import suppress
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from typing import Final
 
 from ralnode.api import NotFoundError
+from ralnode.api.quantities import parse_duration
+from ralnode.api.typed_text import tidy
 
-_AGO: Final = re.compile(r"(\d{1,6})\s*(m|min|h|d|days?)(\s+ago)?")
-_MS: Final = {"m": 60_000, "h": 3_600_000, "d": 86_400_000}
-
-_UNITS: Final = {
-    len("2026-12-01"): timedelta(days=1, milliseconds=-1),
-    len("2026-12-01 14:30"): timedelta(minutes=1, milliseconds=-1),
-    len("2026-12-01 14:30:05"): timedelta(seconds=1, milliseconds=-1),
-}
+_TEXT_MAX: Final = 80
+_MONTHS: Final = (
+    "january", "february", "march", "april", "may", "june", "july", "august", "september", "october", "november", "december",
+)  # fmt: skip
+_WEEKDAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_IN_FILE_NAME: Final = re.compile(r"\d{4}-\d\d-\d\d \d\d\.\d\d")
+"""How the names of conflict copies spell a time. It is UTC there, since all machines must agree on the name."""
+_DAY_AND_CLOCK: Final = re.compile(
+    r"(?:(?P<day>.+?)(?:,? (?:at )?|(?<=\d)[t_]))?(?P<hour>\d\d?)"
+    r"(?:(?(day)[:.]|:)(?P<minute>\d\d)(?:[:.](?P<second>\d\d))?|(?= ?[ap]m))"
+    r" ?(?P<half>[ap]m)?"
+)
+_FRACTION_WITHOUT_SECONDS: Final = re.compile(r"(?<!\d\d:\d\d:\d\d)(?<!\d{6})[.,]")
 
 
 def parse_time(text: str, now_ms: int) -> int:
-    """Unix milliseconds. A day means its end, by this machine's time zone, and so do a minute and a second. Raises NotFoundError: what
-    stands before the `@` is then no name either."""
-    word = text.strip().lower()
-    if word == "yesterday":
-        today = datetime.fromtimestamp(now_ms / 1000).replace(hour=0, minute=0, second=0, microsecond=0)
-        return int(today.timestamp() * 1000) - 1
-    if found := _AGO.fullmatch(word):
-        return max(0, now_ms - int(found[1]) * _MS[found[2][0]])
-    try:
-        time = datetime.fromisoformat(text.strip())
-        time += _UNITS.get(max(len(text.strip()), len("2026-12-01")), timedelta())
-        return round(time.timestamp() * 1000)
-    except (ValueError, OverflowError):
-        raise NotFoundError(
-            f"{text[:80]!r} is neither part of a name nor a time. Times are yesterday, 2026-12-01, 2026-12-01T14:30, 3h or 2d"
-        ) from None
+    """Return Unix milliseconds. A day, a minute or a second means its end, by this machine's time zone.
+
+    Raises NotFoundError, since the text was not part of a name either.
+    """
+    words = tidy(text).lower()
+    if len(words) <= _TEXT_MAX:
+        for read in (_time_ago, _calendar_time, _iso_time):
+            with suppress(ValueError, OverflowError, OSError):
+                return read(words, now_ms)
+    raise NotFoundError(
+        f"{text[:_TEXT_MAX]!r} is neither part of a name nor a time. Times are yesterday, 14:30, 2026-12-01, "
+        "2026-12-01T14:30, 3h or 2d"
+    )
+
+
+def _time_ago(words: str, now_ms: int) -> int:
+    if words in ("now", "just now"):
+        return now_ms
+    duration = re.sub(r"^(an?|one|last) ", "1 ", words.removesuffix(" ago"))
+    return max(0, now_ms - round(parse_duration(duration) * 1000))
+
+
+def _calendar_time(words: str, now_ms: int) -> int:
+    rest = re.sub(r" ?(utc|gmt)$", "", words)
+    zone = UTC if rest != words or _IN_FILE_NAME.fullmatch(words) else None
+    now = datetime.fromtimestamp(now_ms / 1000, zone)
+    found = _DAY_AND_CLOCK.fullmatch(rest)
+    if found is None:
+        return _end_ms(_day(rest, now.date()), time(23, 59, 59), zone)
+    hour = int(found["hour"])
+    if found["half"]:
+        if not 1 <= hour <= 12:
+            raise ValueError("no hour of a 12-hour clock")
+        hour = hour % 12 + (12 if found["half"] == "pm" else 0)
+    start = time(hour, int(found["minute"] or 0), int(found["second"] or 0))
+    day = _day(found["day"] or ("today" if start <= now.time() else "yesterday"), now.date())
+    return _end_ms(day, start if found["second"] else start.replace(second=59), zone)
+
+
+def _end_ms(day: date, second: time, zone: tzinfo | None) -> int:
+    return round(datetime.combine(day, second, zone).timestamp()) * 1000 + 999
+
+
+def _day(words: str, today: date) -> date:
+    """Read a date. Raises ValueError, or NotFoundError if day and month cannot be told apart."""
+    if words in ("today", "yesterday"):
+        return today - timedelta(days=words == "yesterday")
+    if (weekday := words.removeprefix("last ")) in _WEEKDAYS:
+        return today - timedelta(days=(today.weekday() - _WEEKDAYS.index(weekday)) % 7 or 7)
+    if found := re.fullmatch(r"(\d{4})[-/.](\d\d?)[-/.](\d\d?)", words):
+        return date(*map(int, found.groups()))
+    if found := re.fullmatch(r"(\d\d?)[-/.](\d\d?)[-/.](\d{4})", words):
+        low, high, year = *sorted((int(found[1]), int(found[2]))), int(found[3])
+        if low < high <= 12:
+            raise NotFoundError(
+                f"{words!r} does not say which is the day and which the month. "
+                f"Write {date(year, low, high)} or {date(year, high, low)}"
+            )
+        return date(year, low, high)
+    if found := re.fullmatch(r"(?:[a-z]{3}, )?(\w+)\.?[ -](\w+)[.,]?[ -](\d{4})", words):
+        number, name = sorted((found[1], found[2]))
+        (month,) = [index for index, each in enumerate(_MONTHS, 1) if each.startswith(name)]
+        return date(int(found[3]), month, int(re.sub(r"(st|nd|rd|th)$", "", number)))
+    if len(words) > len("20261201") and "-" not in words:  # Python would ignore the last two digits
+        raise ValueError("no date")
+    return date.fromisoformat(words.upper())
+
+
+def _iso_time(words: str, _now_ms: int) -> int:
+    """Read an exact instant, as programs write it."""
+    if _FRACTION_WITHOUT_SECONDS.search(words):  # Python would read 20.15 as 0.15 seconds after 20:00
+        raise ValueError("only seconds have a fraction")
+    instant = re.sub(r" (?=[+-]\d)", "", re.sub(r" ?(utc|gmt)$", "z", words))
+    return round(datetime.fromisoformat(instant.upper()).timestamp() * 1000)
