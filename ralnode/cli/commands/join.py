@@ -39,7 +39,8 @@ class Joined:
 def command(
     ctx: typer.Context,
     code: Annotated[
-        str, typer.Argument(metavar="CODE", help="From `ralnode invite` on another machine; - reads standard input.")
+        list[str],
+        typer.Argument(metavar="CODE", help="From `ralnode invite` on another machine; - reads standard input."),
     ],
     capacity: Annotated[
         str,
@@ -73,7 +74,8 @@ def command(
       ralnode join ral1abc… --no-run
       ralnode join ral1abc… --again    after ralnode rotate on another machine
     """
-    found: JoinCode = load("ralnode.node.identity.join_code", "JoinCode").decode(taken(code))
+    pasted = " ".join(taken(word) for word in code if word not in ("sudo", "ralnode", "join"))
+    found: JoinCode = load("ralnode.node.identity.join_code", "JoinCode").decode(pasted)
     folder = data_dir(ctx)
     capacity_bytes = parsed(capacity) if capacity else 0
     state = _join(ctx, found, folder, again=again)

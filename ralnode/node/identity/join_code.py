@@ -10,11 +10,13 @@ import base64
 import binascii
 import hashlib
 import ipaddress
+import re
 from dataclasses import dataclass, field
 from typing import Final
 
 from ralnode.api.errors import UsageError
 from ralnode.api.model import Address
+from ralnode.api.typed_text import QUOTES, tidy
 
 _PREFIX: Final = "ral"
 _VERSION: Final = "1"
@@ -27,6 +29,11 @@ _TEXT_MAX: Final = 4000
 """8 host names of 253 bytes need 3,500 characters."""
 
 _IPV4, _IPV6, _NAME = 4, 6, 0
+
+_LEAD_IN: Final = re.compile(r".*(?:ralnode join |code ?[:=])")
+_FILLER: Final = re.compile(rf"[-\u2010-\u2015 .,;<>()\[\]*\\\0\ufffd{QUOTES}]")
+"""What mail and chat put around and into a code, and what is left of a byte order mark or UTF-16 read as ASCII."""
+_LOOKALIKES: Final = str.maketrans("018", "olb")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +55,7 @@ class JoinCode:
 
     @classmethod
     def decode(cls, text: str) -> JoinCode:
-        """Accepts capitals, spaces, line breaks and hyphens. Raises UsageError on anything that is not a whole code."""
+        """Read a code, also in capitals, wrapped, quoted or with its command. Raises UsageError unless it is whole."""
         raw = _decode_text(text)
         payload, checksum = raw[:-_CHECKSUM_BYTES], raw[-_CHECKSUM_BYTES:]
         if len(payload) < _SECRET_BYTES or _checksum(payload) != checksum:
@@ -62,12 +69,19 @@ class JoinCode:
 def _decode_text(text: str) -> bytes:
     if len(text) > _TEXT_MAX:
         raise _wrong(f"it is {len(text)} characters long")
-    word = "".join(text.split()).replace("-", "").lower()
-    if not word.startswith(_PREFIX):
+    pasted = tidy(text).lower()
+    if option := re.search(r" (--(?:capacity|again|run|no-run))\b", pasted):
+        raise _wrong(f"{option[1]} is an option of `ralnode join`, not part of the code")
+    lead_in = _LEAD_IN.match(pasted)
+    word = _FILLER.sub("", pasted[lead_in.end() if lead_in else 0 :])
+    if re.match(f"{_PREFIX}[2-9]", word):
+        raise _wrong(
+            f"it begins with {word[:4]}, not {_PREFIX}{_VERSION}. Unless that is a typo, "
+            "it comes from another version of ralnode; upgrade the older machine"
+        )
+    if not re.match(f"{_PREFIX}[{_VERSION}li]", word):
         raise _wrong(f"a code begins with {_PREFIX}{_VERSION}")
-    if not word.startswith(_PREFIX + _VERSION):
-        raise _wrong("it comes from another version of ralnode; upgrade the older machine")
-    body = word.removeprefix(_PREFIX + _VERSION).upper()
+    body = word[len(_PREFIX + _VERSION) :].translate(_LOOKALIKES).upper()
     try:
         return base64.b32decode(body + "=" * (-len(body) % 8))
     except (binascii.Error, ValueError):

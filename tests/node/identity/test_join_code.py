@@ -98,3 +98,10 @@ def test_what_does_not_fit_is_refused() -> None:
 def test_the_secret_is_not_shown_when_a_code_is_printed_in_a_log() -> None:
     assert repr(SECRET) not in repr(JoinCode(SECRET))
     assert "secret" not in repr(JoinCode(SECRET))
+
+
+@pytest.mark.parametrize("form", [
+    '"ral1{}"', "\u201cral1{}\u201d.", "ral1\u200b{}", "rall{}", "$ sudo ralnode join ral1{}", "RALNODE_JOIN_CODE=ral1{}",
+])  # fmt: skip
+def test_a_code_is_read_as_it_was_pasted(form: str) -> None:
+    assert JoinCode.decode(form.format(JoinCode(SECRET).encode()[4:].replace("o", "0"))) == JoinCode(SECRET)
