@@ -1,20 +1,24 @@
 """`sources.json` as the proof of concept wrote it: one JSON object a line, `{"Name", "Cid", "Size"}`. Pure; a line that is wrong does not
-spoil the others."""
+spoil the others. An array and indented objects are read too; as in Go, the case of keys and further keys do not matter."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ralnode.api import UsageError
 from ralnode.api.paths import check_path
+from ralnode.api.typed_text import decode_text
 from ralnode.dag import cid
 
 LINES_MAX: Final = 100_000
 LIST_BYTES_MAX: Final = 32 << 20
 """100,000 lines with long names."""
+
+_GAP: Final = re.compile(r"[\s,\ufeff]*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,43 +50,89 @@ def decode(data: bytes) -> FileList:
     """Raises UsageError for one that is too long, and for what is no list at all."""
     if len(data) > LIST_BYTES_MAX:
         raise UsageError(f"the list has more than {LIST_BYTES_MAX:,} bytes")
-    lines = data.split(b"\n")
-    if len(lines) > LINES_MAX + 1:
-        raise UsageError(f"the list has more than {LINES_MAX:,} lines")
+    text, syntax_error = decode_text(data), ""
+    try:
+        entries = list(_entries(text))
+    except json.JSONDecodeError as error:
+        entries = list(_lines(text))
+        syntax_error = f"line {error.lineno}: not JSON at column {error.colno} ({error.msg})"
     found, problems = dict[str, Listed](), list[str]()
-    for number, line in enumerate(lines, 1):
-        if not line.strip():
-            continue
+    for number, entry in entries:
         try:
-            listed = _listed(_parsed(line))
+            listed = _listed(entry)
             if found.setdefault(listed.name, listed) != listed:
                 raise ValueError(
                     f"Name {listed.name!r} stands in the list twice, with different content; the first one counts"
                 )
-        except (ValueError, RecursionError) as error:
+        except ValueError as error:
             problems.append(f"line {number}: {error}")
     if problems and not found:
-        raise UsageError(f'it has no line such as {{"Name":"film.mp4","Cid":"bafybei…","Size":123}}; {problems[0]}')
+        raise UsageError(
+            f'it has no line such as {{"Name":"film.mp4","Cid":"bafybei…","Size":123}}; {syntax_error or problems[0]}'
+        )
     keys = {name: cid.to_key(cid.parse(listed.cid)) for name, listed in found.items()}
     return FileList(tuple(found.values()), keys, tuple(problems))
 
 
-def _parsed(line: bytes) -> Any:
-    try:
-        return json.loads(line)
-    except ValueError:
-        raise ValueError("must be a JSON object") from None
+def _entries(text: str) -> Iterator[tuple[int, Any]]:
+    """Yield the values of an array or a sequence, each with its first line. Raises JSONDecodeError, UsageError."""
+    decoder, at = json.JSONDecoder(), _after_gap(text, 0)
+    if text.startswith("[", at) and text.rstrip().endswith("]"):
+        text, at = text.rstrip()[:-1], at + 1
+    number, start = 1, 0
+    for _ in range(LINES_MAX + 1):
+        if (at := _after_gap(text, at)) == len(text):
+            return
+        number, start = number + text.count("\n", start, at), at
+        try:
+            value, at = decoder.raw_decode(text, at)
+        except json.JSONDecodeError:
+            raise
+        except (ValueError, RecursionError):
+            raise json.JSONDecodeError("too long or too deep", text, at) from None
+        yield number, value
+    raise UsageError(f"the list has more than {LINES_MAX:,} lines")
+
+
+def _after_gap(text: str, at: int) -> int:
+    gap = _GAP.match(text, at)
+    return gap.end() if gap else at
+
+
+def _lines(text: str) -> Iterator[tuple[int, Any]]:
+    """Yield the value of each line of a damaged list, or None where it has none. Raises UsageError."""
+    if text.count("\n") > LINES_MAX:
+        raise UsageError(f"the list has more than {LINES_MAX:,} lines")
+    for number, line in enumerate(text.split("\n"), 1):
+        if line.strip():
+            try:
+                yield number, json.loads(line.strip("\ufeff, \t"))
+            except (ValueError, RecursionError):
+                yield number, None
+
+
+def _field(table: Mapping[str, Any], key: str) -> Any:
+    values = [value for name, value in table.items() if name.strip().lower() == key.lower()]
+    if not values:
+        raise ValueError(f'"{key}" is missing; each file needs "Name", "Cid" and "Size"')
+    if any(value != values[0] for value in values[1:]):
+        raise ValueError(f'"{key}" is given twice; keep one of them')
+    return values[0]
 
 
 def _listed(table: Any) -> Listed:
     """Raises ValueError."""
-    if not isinstance(table, dict) or set(table) != {"Name", "Cid", "Size"}:
-        raise ValueError('must be an object with exactly "Name", "Cid" and "Size"')
-    name, text, size = table["Name"], table["Cid"], table["Size"]
-    if not isinstance(name, str) or not isinstance(text, str) or type(size) is not int or not 0 <= size < 1 << 63:
-        raise ValueError("Name and Cid must be texts, Size a number of bytes")
+    if not isinstance(table, dict):
+        raise ValueError("must be a JSON object")
+    name, text, size = (_field(table, key) for key in ("Name", "Cid", "Size"))
+    if (isinstance(size, str) and size.isdecimal()) or (isinstance(size, float) and size.is_integer()):
+        size = int(size)
+    if not isinstance(name, str) or not isinstance(text, str):
+        raise ValueError("Name and Cid must be texts")
+    if type(size) is not int or not 0 <= size < 1 << 63:
+        raise ValueError(f"Size of {name[:80]!r} must be a number of bytes, such as 123")
     if name in ("", ".", "..") or "/" in name or "\0" in name:
         raise ValueError(f"Name {name[:80]!r} is not a plain file name")
     check_path(name)
-    cid.parse(text)
-    return Listed(name, text, size)
+    cid.parse(text.strip())
+    return Listed(name, text.strip(), size)

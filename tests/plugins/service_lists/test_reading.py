@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from types import SimpleNamespace
@@ -29,13 +30,28 @@ def line(name: Any = "a", cid: Any = CID, size: Any = 5, **more: Any) -> bytes:
 
 @pytest.mark.parametrize("bad", [
     b"{", b"[]", b"7", b"\xff", b"[" * 10_000, line(""), line(".."), line("a/b"), line("a\0"), line("a\x1b[2J"), line("x" * 256), line("\ud800"),
-    line(7), line(cid="x"), line(cid=None), line(size=-1), line(size=1.5), line(size=True), line(size=10**30), line(more=1), line("good", OTHER),
+    line(7), line(cid="x"), line(cid=None), line(size=-1), line(size=1.5), line(size=True), line(size=10**30), line(NAME="b"), line("good", OTHER),
 ])  # fmt: skip
 def test_a_bad_line_is_named_and_spoils_no_other(bad: bytes) -> None:
     found = decode(b"\n".join([line("good"), b"", bad, line("last")]))
     assert [each.name for each in found.files] == ["good", "last"]
     (problem,) = found.problems
     assert problem.startswith("line 3: ") and len(problem) < 400
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("indent", [None, 2])
+def test_arrays_indented_objects_and_other_keys_are_read(encoding: str, indent: int | None) -> None:
+    tables = [{"name": "a", "CID": CID, "size": "5", "note": {}}, {"Name": "b", "Cid": CID, "Size": 5.0}]
+    for text in (json.dumps(tables, indent=indent), "\r\n".join(json.dumps(each, indent=indent) for each in tables)):
+        assert decode(text.encode(encoding)) == decode(line("a") + b"\n" + line("b"))
+
+
+def test_an_array_that_is_cut_short_never_passes_as_whole() -> None:
+    whole = b"[\n" + line("a") + b",\n" + line("b", tags=[]) + b"\n]"
+    for size in range(1, len(whole)):
+        with suppress(UsageError):
+            assert decode(whole[:size]).problems
 
 
 def test_a_list_is_written_as_it_is_read() -> None:
@@ -46,7 +62,9 @@ def test_a_list_is_written_as_it_is_read() -> None:
 
 def test_a_list_that_is_too_long_is_refused_whole(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(UsageError, match="more than 100,000 lines"):
-        decode(b"\n" * 1_000_000)
+        decode(b"x\n" * 1_000_000)
+    with pytest.raises(UsageError, match="more than 100,000 lines"):
+        decode(b"{}" * 100_001)
     monkeypatch.setattr(listfile, "LIST_BYTES_MAX", 10)
     with pytest.raises(UsageError, match="more than 10 bytes"):
         decode(line())
