@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ralnode.api import Context, Discovery, Hint, Provider, hookimpl
+from ralnode.api.peer_text import likely_transport
 from ralnode_discovery_static.options import StaticOptions
 
 ORIGIN: Final = "static"
@@ -20,7 +21,9 @@ class StaticDiscovery:
 
     def __init__(self, context: Context, options: StaticOptions) -> None:
         self._options = options
-        addresses = (*context.settings.known_peers, *options.addresses())
+        settings = context.settings
+        addresses = [*settings.known_peers, *options.addresses()]
+        addresses += [likely_transport(each, settings.gossip_port, settings.transport_port) for each in addresses]
         self._hints = [Hint(address, ORIGIN) for address in dict.fromkeys(addresses)]
         self._random = context.random
         self._task: asyncio.Task[None] | None = None

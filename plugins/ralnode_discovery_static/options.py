@@ -5,12 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from ralnode.api import Address, ConfigError
+from ralnode.api.peer_text import is_ip, parse_peer, split_peers
 
 
 @dataclass(frozen=True, slots=True)
 class StaticOptions:
     peers: tuple[str, ...] = ()
-    """`host:port` or `[v6]:port` of other nodes' transport, beside `[node] known_peers`."""
+    """`host`, `host:port` or `[v6]:port` of other nodes' transport, beside `[node] known_peers`."""
     interval_seconds: float = 30.0
     """Between two reports of the whole list: a peer that was off may be on by now."""
     jitter_share: float = 0.2
@@ -23,11 +24,12 @@ class StaticOptions:
 
     def addresses(self) -> tuple[Address, ...]:
         """Parse `peers`. Raises ConfigError naming the entry that is no address."""
-        return tuple(_parse(text) for text in self.peers)
+        return tuple(_parse(each) for text in self.peers for each in split_peers(text))
 
 
 def _parse(text: str) -> Address:
     try:
-        return Address.parse(text)
+        # Here the last group of an IPv6 address without brackets is its port.
+        return Address.parse(text) if is_ip(text.rpartition(":")[0]) else parse_peer(text)
     except ValueError as error:
         raise ConfigError(f"[discovery.static] peers: {error}; write it as 192.168.1.5:10090") from error

@@ -11,6 +11,8 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from ralnode.api import ConfigError
+from ralnode.api.typed_text import decode_text
+from ralnode.node.settings.toml_file import parse_toml
 
 Key: TypeAlias = tuple[str, ...]
 """Tables and name: `("ui", "web", "hosts")`."""
@@ -19,7 +21,7 @@ Key: TypeAlias = tuple[str, ...]
 def read_settings(file: Path) -> dict[Key, Any]:
     """Read all settings of a file; a missing file has none. Raises ConfigError and OSError."""
     try:
-        return dict(_flatten(tomllib.loads(file.read_text(encoding="utf-8"))))
+        return dict(_flatten(parse_toml(decode_text(file.read_bytes()))))
     except (FileNotFoundError, NotADirectoryError):
         return {}
     except ValueError as error:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from ralnode.api import RefusedError
 from ralnode.api.files import atomic_write, sync_folder
+from ralnode.api.typed_text import decode_text
 from ralnode.cli.install import access, account
 from ralnode.cli.install.configfile import Key, canonical, read_settings, with_settings
 from ralnode.cli.install.layout import Layout
@@ -67,7 +68,7 @@ def _carry_file(layout: Layout, node: UserNode, name: str, value: object, plan: 
 
 
 def _add(layout: Layout, settings: dict[Key, Any]) -> None:
-    text = layout.config.read_text(encoding="utf-8") if layout.config.exists() else ""
+    text = decode_text(layout.config.read_bytes()) if layout.config.exists() else ""
     new = layout.config.with_suffix(".new")  # a service that cannot read its configuration would run without it
     atomic_write(new, with_settings(text, settings).encode(), 0o640)
     os.chown(new, 0, account.owner(layout).gid)

@@ -9,17 +9,19 @@ from __future__ import annotations
 import os
 import socket
 import stat
-import tomllib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any, Final, get_type_hints
 
 from ralnode.api import ConfigError
+from ralnode.api.peer_text import TRANSPORT_PORT, likely_transport
+from ralnode.api.typed_text import decode_text
 from ralnode.compat.node.settings import translate_settings
 from ralnode.node.settings.node_options import NodeOptions, UseOptions
-from ralnode.node.settings.options import convert, convert_text, field_of, parse, suggest
+from ralnode.node.settings.options import convert, convert_text, field_of, parse, suggest, with_line
 from ralnode.node.settings.roles import ROLES
+from ralnode.node.settings.toml_file import key_lines, parse_toml
 
 SYSTEM_FILE: Final = Path("/etc/ralnode/ralnode.toml")
 SYSTEM_DATA_DIR: Final = Path("/var/lib/ralnode")
@@ -52,10 +54,13 @@ class Config:
     path: Path | None = None
     """The file that was read, if any."""
     warnings: tuple[str, ...] = ()
+    lines: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    """Dotted name of a table -> key -> its line in the file."""
 
     def provider_options(self, role: str, name: str, cls: type) -> Any:
         """The table of one provider as its dataclass. Raises ConfigError."""
-        return parse(cls, self.tables.get(role, {}).get(name, {}), f"[{role}.{name}] in {self.path or 'flags'}")
+        where = f"[{role}.{name}] in {self.path or 'flags'}"
+        return parse(cls, self.tables.get(role, {}).get(name, {}), where, self.lines.get(f"{role}.{name}"))
 
     def effective(self) -> list[tuple[str, Any, str]]:
         """Rows (key, value, where it came from) of `[node]` and `[use]` for `ralnode doctor`; a secret is not shown."""
@@ -82,8 +87,8 @@ def load(
     """
     is_root = os.geteuid() == 0 if is_root is None else is_root
     layers = _Layers()
-    found, document = _read_file(environ, path, is_root, layers.warnings)
-    tables = layers.take_file(document, f"in {found}", str(found))
+    found, text = _read_file(environ, path, is_root, layers.warnings)
+    tables = layers.take_file(found, text) if found else {}
     if found and "join_code" in layers.values["node"] and found.stat().st_mode & stat.S_IROTH:
         layers.warnings.append(
             f"{found} contains the join code, and every user of this machine can read it; run: chmod o-r {found}"
@@ -91,17 +96,30 @@ def load(
     layers.take_environment(environ)
     layers.take_flags(flags or {})
     use = UseOptions(**layers.values["use"])
-    node = _fill_in(
-        _node_options(layers.values["node"]), environ, hostname or socket.gethostname(), is_root, layers.provenance
-    )
-    return translate_settings(Config(node, use, tables, layers.provenance, found, tuple(layers.warnings)))
+    node = _fill_in(_node_options(layers), environ, hostname or socket.gethostname(), is_root, layers.provenance)
+    layers.warnings += _peer_warnings(node, layers.places.get("node.known_peers", ""))
+    return translate_settings(Config(node, use, tables, layers.provenance, found, tuple(layers.warnings), layers.lines))
 
 
-def _node_options(values: Mapping[str, Any]) -> NodeOptions:
+def _node_options(layers: _Layers) -> NodeOptions:
     try:
-        return NodeOptions(**values)
+        return NodeOptions(**layers.values["node"])
     except ValueError as error:
-        raise ConfigError(f"[node] {error}") from error
+        place = layers.places.get(f"node.{str(error).partition(' ')[0]}")  # each message begins with its key
+        raise ConfigError(f"[node] {error}" + (f" ({place})" if place else "")) from error
+
+
+def _peer_warnings(node: NodeOptions, place: str) -> Iterator[str]:
+    """Explain peers that may be named by their gossip port, as the proof of concept had it."""
+    for peer in node.known_peers:
+        likely = likely_transport(peer, node.gossip_port, node.transport_port)
+        if likely != peer:
+            yield (
+                f"{place}: {peer} looks like a gossip or page port, so {likely} is tried too. "
+                "Name each peer by its transport_port"
+            )
+        elif place.endswith("XNODE_KNOWN_PEERS") and peer.port not in (TRANSPORT_PORT, node.transport_port):
+            yield f"{place}: if {peer} is that machine's gossip port, it will not answer; give its XNODE_P2P_PORT instead"
 
 
 class _Layers:
@@ -110,13 +128,21 @@ class _Layers:
     def __init__(self) -> None:
         self.values: dict[str, dict[str, Any]] = {"node": {}, "use": {}}
         self.provenance: dict[str, str] = {}
+        self.places: dict[str, str] = {}
+        """As `provenance`, with the line."""
+        self.lines: dict[str, dict[str, int]] = {}
         self.warnings: list[str] = []
         self._hints = {section: get_type_hints(cls) for section, cls in _SECTIONS.items()}
 
-    def take_file(self, document: Mapping[str, Any], where: str, origin: str) -> dict[str, dict[str, dict[str, Any]]]:
+    def take_file(self, path: Path, text: str) -> dict[str, dict[str, dict[str, Any]]]:
         """Takes `[node]` and `[use]`; returns the tables of the providers."""
         tables: dict[str, dict[str, dict[str, Any]]] = {}
-        for section, table in document.items():
+        self.lines = key_lines(text)
+        for section, table in _parse_file(path, text).items():
+            where = with_line(f"in {path}", self.lines.get(""), section)
+            if not isinstance(table, dict) and section not in _SECTIONS:
+                header = "use" if section in ROLES else "node"
+                raise ConfigError(f"{where}: {section!r} is outside any section; put it below a line [{header}]")
             if section not in _SECTIONS and section not in ROLES:
                 raise ConfigError(f"{where}: unknown section [{section}]{suggest(section, (*_SECTIONS, *ROLES))}")
             if not isinstance(table, dict):
@@ -125,13 +151,20 @@ class _Layers:
                 tables[section] = _provider_tables(section, table, where)
                 continue
             for key, value in table.items():
-                name = field_of(_SECTIONS[section], key, value, f"[{section}] {where}")
-                if f"{section}.{name}" in self.provenance:
-                    raise ConfigError(f"[{section}] {where}: {name!r} is given twice; keep one of them")
-                self._set(
-                    section, name, convert(value, self._hints[section][name], name, f"[{section}] {where}"), origin
-                )
+                self._take_setting(path, section, key, value)
         return tables
+
+    def _take_setting(self, path: Path, section: str, key: str, value: Any) -> None:
+        place = with_line(str(path), self.lines.get(section), key)
+        where = f"[{section}] in {place}"
+        name = field_of(_SECTIONS[section], key, value, where)
+        if f"{section}.{name}" in self.provenance:
+            raise ConfigError(f"{where}: {name!r} is given twice; keep one of them")
+        if (name, value) == ("data_dir", "") and os.access("identity.key", os.F_OK):
+            value = "."  # releases read it so, and this node must not be left behind
+            self.warnings.append(f"{where}: data_dir is empty, and the node is in {Path.cwd()}; write that path there")
+        self._set(section, name, convert(value, self._hints[section][name], name, where), str(path))
+        self.places[f"{section}.{name}"] = place
 
     def take_environment(self, environ: Mapping[str, str]) -> None:
         """The proof of concept's names first, so that ours win; an empty variable counts as not set."""
@@ -168,8 +201,9 @@ class _Layers:
         self._set(section, name, convert_text(text, self._hints[section][name], name, origin), origin)
 
     def _set(self, section: str, name: str, value: Any, origin: str) -> None:
-        self.values[section][name] = value
-        self.provenance[f"{section}.{name}"] = origin
+        if value is not None:  # an empty path is not set
+            self.values[section][name] = value
+            self.provenance[f"{section}.{name}"] = self.places[f"{section}.{name}"] = origin
 
 
 def _provider_tables(role: str, table: Mapping[str, Any], where: str) -> dict[str, dict[str, Any]]:
@@ -181,28 +215,28 @@ def _provider_tables(role: str, table: Mapping[str, Any], where: str) -> dict[st
 
 def _read_file(
     environ: Mapping[str, str], path: Path | None, is_root: bool, warnings: list[str]
-) -> tuple[Path | None, Mapping[str, Any]]:
+) -> tuple[Path | None, str]:
     explicit = path or (Path(environ["RALNODE_CONFIG"]) if environ.get("RALNODE_CONFIG") else None)
     for each in [explicit] if explicit else usual_files(environ, is_root):
         try:
-            text = each.read_text(encoding="utf-8")
+            text = decode_text(each.read_bytes())
         except FileNotFoundError:
             if explicit:
                 raise ConfigError(f"cannot read the configuration {each}: there is no such file") from None
             continue
-        except (OSError, UnicodeDecodeError) as error:
+        except OSError as error:
             if explicit or not isinstance(error, PermissionError):
                 raise ConfigError(f"cannot read the configuration {each}: {error}") from error
             warnings.append(f"ignored the configuration {each}: {error.strerror}; choose another with --config")
             continue
-        return each, _parse_toml(each, text)
-    return None, {}
+        return each, text
+    return None, ""
 
 
-def _parse_toml(path: Path, text: str) -> Mapping[str, Any]:
+def _parse_file(path: Path, text: str) -> Mapping[str, Any]:
     try:
-        return tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
+        return parse_toml(text)
+    except ValueError as error:
         raise ConfigError(f"cannot read the configuration {path}: {error}") from error
 
 

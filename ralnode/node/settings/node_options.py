@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import ipaddress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Literal
+from typing import Literal
 
 from ralnode.api import Address, Readers
 from ralnode.api.limits import CAPACITY_BYTES_MIN, COPIES_MAX, GIB, NAME_BYTES_MAX
+from ralnode.api.peer_text import GOSSIP_PORT, PAGE_PORT, TRANSPORT_PORT, parse_peer, split_peers
 from ralnode.core.placement import GRACE_LAST_COPY_SECONDS, GRACE_SECONDS
-
-TRANSPORT_PORT: Final = 10090
-GOSSIP_PORT: Final = 9090
-PAGE_PORT: Final = 9080
-"""The proof of concept's ports."""
 
 
 class KnownPeer(Address):
@@ -24,10 +19,13 @@ class KnownPeer(Address):
 
     @classmethod
     def parse(cls, text: str) -> KnownPeer:
-        """From `host`, `host:port`, `v6` or `[v6]:port`. Raises ValueError."""
-        if _is_ip(text.removeprefix("[").removesuffix("]")):
-            return cls(text.removeprefix("[").removesuffix("]"), TRANSPORT_PORT)
-        return cls(*Address.parse(text if ":" in text else f"{text}:{TRANSPORT_PORT}"))
+        """Read one peer, as `parse_peer` does. Raises ValueError."""
+        return cls(*parse_peer(text))
+
+    @classmethod
+    def parse_several(cls, text: str) -> list[KnownPeer]:
+        """Read all peers that a text lists. Raises ValueError."""
+        return [cls.parse(each) for each in split_peers(text)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +68,8 @@ class NodeOptions:
             _check_word(key, getattr(self, key))
         if self.capacity_bytes is not None and self.capacity_bytes < CAPACITY_BYTES_MIN:
             raise ValueError(
-                f"capacity_bytes = {self.capacity_bytes}: less than {CAPACITY_BYTES_MIN:,} (10 MB) is too small"
+                f"capacity_bytes = {self.capacity_bytes}: less than {CAPACITY_BYTES_MIN:,} (10 MB) is too small. "
+                "A number alone counts bytes; add a unit, as in 500GB"
             )
         if not 1 <= self.copies <= COPIES_MAX:
             raise ValueError(f"copies = {self.copies}: from 1 to {COPIES_MAX} copies can be kept")
@@ -103,11 +102,3 @@ def _check_word(key: str, value: str) -> None:
         raise ValueError(
             f"{key} = {value!r}: must be printable, at most {NAME_BYTES_MAX // 4} bytes, without spaces around it"
         )
-
-
-def _is_ip(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True

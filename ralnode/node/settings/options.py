@@ -18,6 +18,7 @@ from typing import Any, Final, Literal, TypeVar, Union, get_args, get_origin, ge
 
 from ralnode.api import ConfigError, UsageError
 from ralnode.api.quantities import parse_duration, parse_size
+from ralnode.api.typed_text import tidy
 from ralnode.core.fields import INT_MAX
 
 T = TypeVar("T")
@@ -28,20 +29,33 @@ _HIGHEST: Final = {"port": 65535, "_seconds": 100 * 366 * 86400, "_minutes": 100
 """By the end of the name; a century, since timers and dates overflow far below INT_MAX. Narrower bounds, and that 0 makes no
 sense, are said by the dataclass of the options."""
 
+_CURES: Final[Mapping[tuple[str, type], str]] = {
+    ("a list", str): '; write it as ["a", "b"]',
+    ("a text", int): "; put it in quotes",
+    ("true or false", str): "; write one of them without quotes",
+}
+"""By what was expected and what was found."""
 
-def parse(cls: type[T], table: Mapping[str, Any], where: str) -> T:
+
+def parse(cls: type[T], table: Mapping[str, Any], where: str, lines: Mapping[str, int] | None = None) -> T:
     """An instance of the dataclass `cls`. `where` begins every message, e.g. `[gossip.swim] in FILE`. Raises ConfigError."""
     hints = get_type_hints(cls)
     values: dict[str, Any] = {}
     for key, value in table.items():
-        name = field_of(cls, key, value, where)
+        place = with_line(where, lines, key)
+        name = field_of(cls, key, value, place)
         if name in values:
-            raise ConfigError(f"{where}: {name!r} is given twice (also as {key!r}); keep one of them")
-        values[name] = convert(value, hints[name], name, where)
+            raise ConfigError(f"{place}: {name!r} is given twice (also as {key!r}); keep one of them")
+        values[name] = convert(value, hints[name], name, place)
     try:
         return cls(**values)
     except (TypeError, ValueError) as error:
         raise ConfigError(f"{where}: {error}") from error
+
+
+def with_line(where: str, lines: Mapping[str, int] | None, key: str) -> str:
+    """Add the line of a key, if it is known, to the beginning of a message."""
+    return f"{where}, line {lines[key]}" if lines and key in lines else where
 
 
 def parse_request(cls: type[T], params: Mapping[str, Any], what: str) -> T:
@@ -66,17 +80,20 @@ def field_of(cls: type, key: str, value: Any, where: str) -> str:
     names = [field.name for field in dataclasses.fields(cls) if field.init]
     if key in names:
         return key
-    if isinstance(value, str):
-        for name in (f"{key}_bytes", f"{key}_seconds"):
-            if name in names:
-                return name
+    for name, unit in ((f"{key}_bytes", "GB"), (f"{key}_seconds", "min")):
+        if name in names:
+            if type(value) in (int, float) and value:
+                raise ConfigError(
+                    f'{where}: {key} = {value} has no unit; write, for example, {key} = "{value} {unit}" or {name} = {value}'
+                )
+            return name
     raise ConfigError(f"{where}: unknown key {key[:80]!r}{suggest(key[:80], names)}")
 
 
 def suggest(word: str, known: Iterable[str]) -> str:
     """The end of an error message: what was probably meant, or what there is."""
     names = sorted(known)
-    near = difflib.get_close_matches(word, names, n=1)
+    near = difflib.get_close_matches(word, names, n=1) or difflib.get_close_matches(word.lower(), names, n=1)
     if near:
         return f"; did you mean {near[0]!r}?"
     if len(names) > SUGGESTED_MAX:
@@ -115,15 +132,18 @@ def _convert_optional(value: Any, annotation: Any, name: str, where: str) -> Any
     if value is None:
         return None
     (inner,) = [each for each in get_args(annotation) if each is not type(None)]
-    return _convert(value, inner, name, where)
+    return None if inner is Path and _is_blank(value) else _convert(value, inner, name, where)
 
 
 def _convert_list(value: Any, annotation: Any, name: str, where: str) -> Any:
-    items = _of_type(value, (list, tuple), "a list")
     inner, *rest = get_args(annotation) or (str,)
     if rest and rest != [Ellipsis]:
         raise TypeError(f"{name}: tuples of fixed length are no options")
-    made = [_convert(item, inner, name, where) for item in items]
+    several = getattr(inner, "parse_several", None)
+    items = [value] if several and isinstance(value, str) else _of_type(value, (list, tuple), "a list")
+    made: list[Any] = []
+    for item in items:
+        made += several(item) if several and isinstance(item, str) else [_convert(item, inner, name, where)]
     return made if get_origin(annotation) is list else tuple(made)
 
 
@@ -137,12 +157,28 @@ def _convert_plain(value: Any, annotation: Any, name: str) -> Any:
     if annotation is str:
         return _of_type(value, str, "a text")
     if annotation is Path:
-        return Path(_of_type(value, (str, Path), "a path")).expanduser()
+        return _path(_of_type(value, (str, Path), "a path"))
     if isinstance(annotation, type) and issubclass(annotation, Enum):
         return annotation(_one_of(value, [each.value for each in annotation]))
     if hasattr(annotation, "parse"):
         return value if isinstance(value, annotation) else annotation.parse(_of_type(value, str, "a text"))
     raise TypeError(f"{name}: options cannot be of type {annotation}")
+
+
+def _path(value: str | Path) -> Path:
+    if _is_blank(value) or "\0" in str(value):
+        raise ValueError("must name a file or folder")
+    try:
+        return Path(value).expanduser()
+    except RuntimeError:
+        rest = str(value)[1:]
+        raise ValueError(
+            f"there is no home of a user {rest.partition('/')[0]!r}; write {'~/' + rest!r} or the whole path"
+        ) from None
+
+
+def _is_blank(value: Any) -> bool:
+    return isinstance(value, str) and not value.strip()
 
 
 def _number(value: Any, annotation: type, name: str) -> Any:
@@ -152,7 +188,8 @@ def _number(value: Any, annotation: type, name: str) -> Any:
         if annotation is int and value != int(value):
             raise ValueError("must be whole seconds")
     if isinstance(value, bool) or not isinstance(value, (int, float) if annotation is float or has_unit else int):
-        raise ValueError(f"must be a {'whole ' if annotation is int else ''}number, not {_kind(value)}")
+        cure = "; leave out the quotes" if isinstance(value, str) and value.isdecimal() else ""
+        raise ValueError(f"must be a {'whole ' if annotation is int else ''}number, not {_kind(value)}{cure}")
     if isinstance(value, float) and not math.isfinite(value):
         raise ValueError("must be finite")
     if value < 0:
@@ -169,6 +206,8 @@ def _number(value: Any, annotation: type, name: str) -> Any:
 
 def _one_of(value: Any, known: Iterable[Any]) -> Any:
     names = list(known)
+    if isinstance(value, str) and value not in names:
+        value = next((name for name in names if isinstance(name, str) and name.lower() == tidy(value).lower()), value)
     if value not in names or isinstance(value, bool) != isinstance(names[0], bool):
         raise ValueError(f"must be one of {', '.join(map(repr, names))}")
     return value
@@ -176,7 +215,8 @@ def _one_of(value: Any, known: Iterable[Any]) -> Any:
 
 def _of_type(value: Any, kind: Any, words: str) -> Any:
     if not isinstance(value, kind):
-        raise ValueError(f"must be {words}, not {_kind(value)}")
+        cure = _CURES.get((words, type(value)), "")
+        raise ValueError(f"must be {words}, not {_kind(value)}{cure}")
     return value
 
 
@@ -193,10 +233,12 @@ def _from_text(text: str, annotation: Any) -> Any:
         inner = (get_args(annotation) or (str,))[0]
         return [_from_text(part.strip(), inner) for part in text.split(",") if part.strip()]
     if annotation is bool:
-        return {"1": True, "true": True, "yes": True, "0": False, "false": False, "no": False}.get(text.lower(), text)
+        return {"1": True, "true": True, "yes": True, "0": False, "false": False, "no": False}.get(
+            tidy(text).lower(), text
+        )
     if annotation in (int, float):
         try:
-            return annotation(text)
+            return annotation(tidy(text))
         except ValueError:
             return text
     return text

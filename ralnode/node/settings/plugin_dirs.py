@@ -28,7 +28,10 @@ def directories(environ: Mapping[str, str], extra: Sequence[Path] = ()) -> list[
     named += [(SYSTEM_DIR, ""), (user_dir(environ, "XDG_CONFIG_HOME", ".config") / "plugins", "")]
     once: dict[Path, str] = {}
     for path, origin in named:
-        once.setdefault(path.expanduser().absolute(), origin)
+        try:
+            once.setdefault(path.expanduser().absolute(), origin)
+        except RuntimeError:  # `~plugins` is nobody's home; `refusal` reports it as missing
+            once.setdefault(path.absolute(), origin)
     return list(once.items())
 
 

@@ -165,5 +165,5 @@ def test_a_join_code_that_everybody_may_read_is_warned_of_and_never_shown(home: 
 
 def test_provider_options_name_their_table(home: Path) -> None:
     config = read(home, "[planner.x]\ngroup = 1\n")
-    with pytest.raises(ConfigError, match=r"\[planner.x\] in .*test.toml: group = 1: must be a text"):
+    with pytest.raises(ConfigError, match=r"\[planner.x\] in .*test.toml, line 2: group = 1: must be a text"):
         config.provider_options("planner", "x", NodeOptions)

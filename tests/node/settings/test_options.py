@@ -64,7 +64,7 @@ GOOD: list[tuple[dict[str, Any], Options]] = [
 BAD: list[tuple[dict[str, Any], str]] = [
     ({"cuont": 1}, "unknown key 'cuont'; did you mean 'count'"),
     ({"zzz": 1}, "unknown key 'zzz'; there are: colour, count"),
-    ({"size": 1000}, "unknown key 'size'"),
+    ({"size": 1000}, "size = 1000 has no unit"),
     ({"count": "3"}, "count = '3': must be a whole number, not a text"),
     ({"count": 1.5}, "count = 1.5: must be a whole number, not a number"),
     ({"count": True}, "count = True: must be a whole number, not true or false"),

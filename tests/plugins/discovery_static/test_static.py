@@ -43,6 +43,11 @@ async def test_known_peers_are_reported_once_each_and_again():
     assert heard[:4] == [Hint(address, "static") for address in names] * 2
 
 
+async def test_a_peer_named_by_its_gossip_port_is_tried_at_its_transport_too():
+    heard = await reports_of(build([Address("a", 9091)], peers=("b, http://c:9080/",)), 4)
+    assert [str(hint.address) for hint in heard] == ["a:9091", "b:10090", "c:10090", "a:10091"]
+
+
 async def test_without_peers_nothing_is_reported_and_it_waits_until_cancelled():
     discovery = build()
     heard = []

@@ -1,0 +1,80 @@
+"""Reads a TOML file as editors save it, and explains a syntax error by its line and cure. Knows no settings."""
+
+from __future__ import annotations
+
+import json
+import re
+import tomllib
+from typing import Any, Final
+
+from ralnode.api.typed_text import QUOTES, tidy
+
+_HEADER: Final = re.compile(r"\s*\[([\w.\"' -]+)\]\s*(#.*)?")
+_SETTING: Final = re.compile(r"\s*([\w.\"'-]+)\s*[=:](.*)")
+_SECRET: Final = re.compile(r"join|secret|token|passw|key|@|[a-z0-9]{24}", re.IGNORECASE)
+"""Lines that are not quoted in an error, since errors end up in logs."""
+_LINE_MAX: Final = 200
+_TRUTH: Final = {"true": "true", "yes": "true", "on": "true", "false": "false", "no": "false", "off": "false"}
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """Parse what `decode_text` returned. Raises ValueError that names the line and the cure."""
+    if found := re.search("[\ud800-\udfff]", text):
+        number = text.count("\n", 0, found.start()) + 1
+        raise ValueError(f"line {number} is not UTF-8; save the file as UTF-8")
+    try:
+        return tomllib.loads(text)
+    except RecursionError:
+        raise ValueError("its brackets are nested too deeply") from None
+    except tomllib.TOMLDecodeError as error:
+        cause, _, position = str(error).rpartition(" (at ")
+        found = re.match(r"line (\d+)", position)
+        number = int(found[1]) if found else text.rstrip().count("\n") + 1
+        line = text.split("\n")[number - 1].strip(" \t")
+        is_shown = len(line) <= _LINE_MAX and not _SECRET.search(line)
+        shown = f", {line!r}" if is_shown else ""
+        raise ValueError(f"line {number}{shown}: {_explain(line, cause, is_shown=is_shown)}") from error
+
+
+def key_lines(text: str) -> dict[str, dict[str, int]]:
+    """Find the line of each key, by the dotted name of its table; the top one is "". Good enough for messages only."""
+    lines: dict[str, dict[str, int]] = {}
+    table = ""
+    for number, line in enumerate(text.split("\n"), 1):
+        if header := _HEADER.fullmatch(line):
+            table = path = header[1]
+        elif setting := _SETTING.match(line):
+            path = f"{table}.{setting[1]}"
+        else:
+            continue
+        names = re.findall(r"[\w-]+", path)
+        for depth, name in enumerate(names):
+            lines.setdefault(".".join(names[:depth]), {}).setdefault(name, number)
+    return lines
+
+
+def _explain(line: str, cause: str, *, is_shown: bool) -> str:
+    if cause.startswith(("Cannot overwrite", "Cannot declare")):
+        return "this is given twice; keep one of them"
+    if odd := next((each for each in line if not each.isprintable() and each != "\t"), None):
+        return f"it has the invisible character U+{ord(odd):04X}; delete it, or type a plain space"
+    if any(each in QUOTES and not each.isascii() for each in line):
+        return 'it has curly quotes; use straight ones (")'
+    if "\\" in line:
+        return "a backslash needs single quotes around the value"
+    if cause.startswith("Unclosed array"):
+        return 'a comma or ] is missing here or above; write a list as ["a", "b"]'
+    if setting := _SETTING.match(line):
+        value = _as_toml(setting[2].partition(" #")[0]) if is_shown else '"..."'
+        cause = "a text needs quotes" if '"' in value and '"' not in line else cause
+        return f"{cause}; write {setting[1][:_LINE_MAX]} = {value}"
+    return f'{cause}; a line is a [section], a key = "value" or a # comment'
+
+
+def _as_toml(value: str) -> str:
+    value = tidy(value.rstrip(",; "))
+    if value.startswith("["):
+        return json.dumps([tidy(each) for each in value.strip("[]").split(",")], ensure_ascii=False)
+    if value.isdecimal():
+        return str(int(value))
+    return _TRUTH.get(value.lower()) or json.dumps(value or "...", ensure_ascii=False)
