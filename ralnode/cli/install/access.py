@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import ConfigError
+from ralnode.api.files import atomic_write
 from ralnode.cli import system
 from ralnode.cli.install import account
 from ralnode.cli.install.configfile import read_settings
@@ -44,6 +45,25 @@ def remembered_folder(data_dir: Path) -> Path | None:
         return _plain_path(json.loads((data_dir / NODE_FILE).read_bytes()).get("sources"))
     except (OSError, ValueError, AttributeError):
         return None
+
+
+def read_grants(config: Path) -> dict[Path, list[Path]]:
+    """Read the folders that root has opened to a unit, each with the parents opened for it. Raises ConfigError.
+
+    They are kept beside the configuration, since the service can write its own list of watched folders.
+    """
+    file = config.with_suffix(".folders")
+    try:
+        return {Path(folder): list(map(Path, above)) for folder, above in json.loads(file.read_bytes()).items()}
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError, TypeError, AttributeError) as error:
+        raise ConfigError(f"cannot read {file}: {error}. Delete it, and repeat `sudo ralnode watch add`") from error
+
+
+def write_grants(config: Path, grants: dict[Path, list[Path]]) -> None:
+    table = {str(folder): list(map(str, above)) for folder, above in grants.items()}
+    atomic_write(config.with_suffix(".folders"), json.dumps(table, indent=1).encode(), 0o644)
 
 
 def watched_paths(config: Path) -> list[Path]:
@@ -93,18 +113,27 @@ def unreadable_notes(layout: Layout) -> Iterator[str]:
 
 def entry_commands(layout: Layout, path: Path) -> list[str]:
     """List the commands that let the service pass the folders above `path`; none if it can."""
+    return [f"sudo setfacl -m u:{USER}:x {shlex.quote(str(each))}" for each in closed_parents(layout, path)]
+
+
+def closed_parents(layout: Layout, path: Path) -> list[Path]:
+    """List the folders above `path` that the service must pass and cannot."""
     above = [] if is_hidden(path) else [each for each in reversed(path.parents) if each.is_dir()]
-    closed = [each for each in above if not _passes(layout, each, ["test", "-x", "."])]
-    return [f"sudo setfacl -m u:{USER}:x {shlex.quote(str(each))}" for each in closed]
+    return [each for each in above if not _passes(layout, each, ["test", "-x", "."])]
+
+
+def is_readable(layout: Layout, path: Path) -> bool:
+    """Tell whether the service's user can reach a folder and read all in it that is not hidden."""
+    return not closed_parents(layout, path) and not _read_commands(layout, path)
 
 
 def _read_commands(layout: Layout, path: Path) -> list[str]:
     if path.is_dir():
         find = ["find", ".", "-name", ".?*", "-prune", "-o", "!", "-type", "l", "!", "-readable", "-print", "-quit"]
-        is_readable, rights = _passes(layout, path, find), f"-R -m u:{USER}:rX,d:u:{USER}:rX"
+        can_read, rights = _passes(layout, path, find), f"-R -m u:{USER}:rX,d:u:{USER}:rX"
     else:
-        is_readable, rights = _passes(layout, path.parent, ["test", "-r", f"./{path.name}"]), f"-m u:{USER}:r"
-    return [] if is_readable else [f"sudo setfacl {rights} {shlex.quote(str(path))}"]
+        can_read, rights = _passes(layout, path.parent, ["test", "-r", f"./{path.name}"]), f"-m u:{USER}:r"
+    return [] if can_read else [f"sudo setfacl {rights} {shlex.quote(str(path))}"]
 
 
 def _passes(layout: Layout, folder: Path, command: list[str]) -> bool:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from ralnode.cli.install.access import configured_path, is_hidden, watched_paths
+from ralnode.cli.install.access import configured_path, is_hidden, read_grants, watched_paths
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.step import Step, writing
 
 DROP_IN: Final = "50-data-folder.conf"
+_GRANTS_DROP_IN: Final = "51-watched-folders.conf"
 _HEAD: Final = "# Made by `ralnode install` for the folders of /{config}; running that writes it again."
 
 
@@ -24,12 +25,24 @@ def steps(layout: Layout) -> Iterator[tuple[str, Step]]:
             place, head = layout.drop_in_dir(unit) / DROP_IN, _HEAD.format(config=config.relative_to(layout.root))
             stale = [each for each in stale if each != place]
             yield unit, writing(place, "\n".join([head, *lines, ""]))
+        if any(map(is_hidden, read_grants(config))):
+            stale = [each for each in stale if each != layout.drop_in_dir(unit) / _GRANTS_DROP_IN]
+            yield unit, grants_step(layout, config)
     for place in stale:
         yield place.parent.name.removesuffix(".service.d"), removing(place)
 
 
+def grants_step(layout: Layout, config: Path) -> Step:
+    """Return the step that writes or removes the drop-in for the folders of `ralnode watch add`."""
+    place = layout.drop_in_dir(layout.unit_of(config)) / _GRANTS_DROP_IN
+    binds = _read_only_binds(read_grants(config))
+    lines = ["# Made by `ralnode watch`, which writes it again.", "[Service]", "ProtectHome=tmpfs", *binds, ""]
+    return writing(place, "\n".join(lines)) if binds else removing(place)
+
+
 def made(layout: Layout) -> list[Path]:
-    return sorted(layout.at("/etc/systemd/system").glob(f"ralnode*.service.d/{DROP_IN}"))
+    folder = layout.at("/etc/systemd/system")
+    return sorted(file for name in (DROP_IN, _GRANTS_DROP_IN) for file in folder.glob(f"ralnode*.service.d/{name}"))
 
 
 def allowed_folders(layout: Layout, unit: str) -> list[Path]:
@@ -51,7 +64,7 @@ def removing(place: Path) -> Step:
 def _lines(layout: Layout, config: Path) -> list[str]:
     """List a drop-in's lines. With `-` before a path, the node itself reports a missing folder, in better words."""
     unit, service = [], []
-    binds = [f'BindReadOnlyPaths="-{_escape(path)}"' for path in watched_paths(config) if is_hidden(path)]
+    binds = _read_only_binds(watched_paths(config))
     folder = configured_path(config, "data_dir")
     if folder is not None and not folder.is_relative_to(Layout().state_dir(layout.unit_of(config))):
         unit = ["[Unit]", f'RequiresMountsFor="{_escape(folder)}"', ""]
@@ -60,6 +73,10 @@ def _lines(layout: Layout, config: Path) -> list[str]:
     if binds:
         service += ["ProtectHome=tmpfs", *binds]  # home folders are empty, except for these
     return [*unit, "[Service]", *service] if service else []
+
+
+def _read_only_binds(paths: Iterable[Path]) -> list[str]:
+    return [f'BindReadOnlyPaths="-{_escape(path)}"' for path in paths if is_hidden(path)]
 
 
 def _escape(path: Path) -> str:

@@ -5,8 +5,12 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import typer
+
 from ralnode.api import RefusedError
 from ralnode.cli.install import datafolder, units
+from ralnode.cli.install.access import read_grants
+from ralnode.cli.install.grants import Service
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.step import Step, never
 
@@ -31,9 +35,18 @@ def removing(layout: Layout, *, purge_data: bool) -> list[Step]:
     if layout.is_running_system:
         steps.append(Step("reload systemd", never, units.reload_units))
     if purge_data:
+        steps += [_revoking(Service(layout, each), folder) for each in layout.configs for folder in read_grants(each)]
         steps += [_folder(folder) for folder in (*layout.data_dirs, layout.config_dir)]
     # Last: until here this may be the program that runs.
     return [*steps, _folder(layout.program_dir)]
+
+
+def _revoking(service: Service, folder: Path) -> Step:
+    def revoke() -> None:
+        for note in service.revoke(folder):
+            typer.echo(f"! {note}", err=True)
+
+    return Step(f"end the service's access to {folder}", never, revoke)
 
 
 def _file(path: Path) -> Step:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,9 +13,11 @@ from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.typed_text import decode_text
 from ralnode.cli.install import access, account
 from ralnode.cli.install.configfile import Key, canonical, read_settings, with_settings
+from ralnode.cli.install.grants import Service
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.step import Plan, Step, never
 from ralnode.cli.install.usernodes import UserNode
+from ralnode.node.watch.folder_list import read_folders
 
 DATA_DIR: Final = ("node", "data_dir")
 
@@ -26,6 +29,7 @@ def carry_settings(layout: Layout, node: UserNode, target: Path, plan: Plan) -> 
     is_services = account.exists(layout) and node.folder.stat().st_uid == account.owner(layout).uid
     if not is_services and (watched := access.remembered_folder(node.folder)):
         wanted.setdefault(("node", "sources_dir"), str(watched))
+    _carry_folders(layout, node, plan, is_trusted=not is_services)
     if target != layout.state_dir("ralnode").resolve():
         wanted[DATA_DIR] = str(target)
     present = {canonical(key): value for key, value in read_settings(layout.config).items()}
@@ -39,6 +43,20 @@ def carry_settings(layout: Layout, node: UserNode, target: Path, plan: Plan) -> 
     if added:
         what = f"add the node's settings to {layout.config}: {', '.join(map(canonical, added))}"
         plan.steps.append(Step(what, never, lambda: _add(layout, added)))
+
+
+def _carry_folders(layout: Layout, node: UserNode, plan: Plan, *, is_trusted: bool) -> None:
+    """Open the user's own watched folders to the service. The user wrote the list, so root must ask for any other."""
+
+    def grant(path: Path) -> None:
+        plan.notes += Service(layout, layout.config).grant(path)
+
+    for path in (each.path for each in read_folders(node.folder) or () if not each.follows_top_links):
+        is_plain = path.is_dir() and path == path.resolve() and str(path).isprintable()
+        if is_trusted and is_plain and node.folder.stat().st_uid in (0, path.stat().st_uid):
+            plan.steps.append(Step(f"give the service read-only access to {path}", never, partial(grant, path)))
+        else:
+            plan.notes.append(f"to let the service read {path}: sudo ralnode watch add {shlex.quote(str(path))}")
 
 
 def _settings_of(node: UserNode) -> dict[Key, Any]:

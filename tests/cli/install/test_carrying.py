@@ -19,6 +19,8 @@ from ralnode.node.identity.data_dir import DataDir
 from ralnode.node.identity.identity import open_identity, stored_id
 from ralnode.node.identity.last_start import check_data_dir, record_start
 from ralnode.node.settings.config import load
+from ralnode.node.watch.folder_list import read_folders, write_folders
+from ralnode.node.watch.model import WatchedFolder
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="only root may install")]
 ANNA = Choice("anna")
@@ -206,3 +208,15 @@ def test_guards_homes_from_a_watched_folder_that_the_service_names(machine: Mach
     machine.install()
     assert not datafolder.made(machine.layout)
     assert "set sources_dir" in "".join(access.unreadable_notes(machine.layout))
+
+
+def test_only_the_users_own_watched_folders_are_opened_to_the_service(machine: Machine) -> None:
+    folders = [WatchedFolder("1", machine.home / "photos", "a"), WatchedFolder("2", machine.home.parent / "otto", "b")]
+    for folder in folders:
+        folder.path.mkdir()
+    machine.run_by_hand()
+    write_folders(machine.annas, folders)
+    assert f"sudo ralnode watch add {folders[1].path}" in machine.install()
+    assert read_folders(machine.state) == folders
+    (drop_in,) = datafolder.made(machine.layout)
+    assert "photos" in drop_in.read_text() and "otto" not in drop_in.read_text()
