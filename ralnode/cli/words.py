@@ -27,6 +27,7 @@ class CliCommand:
 
 CLI_COMMANDS: Final = (
     CliCommand("add", "Add files or folders to the cluster.", FILES),
+    CliCommand("watch", "Keep folders of this machine stored in the cluster.", FILES),
     CliCommand("get", "Fetch a file or folder from the cluster.", FILES),
     CliCommand("cat", "Write a file, or part of it, to standard output.", FILES),
     CliCommand("ls", "List the files in the cluster, or the contents of a folder.", FILES),

@@ -8,7 +8,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -20,14 +20,14 @@ from ralnode.api.limits import STOP_SECONDS
 from ralnode.node.api import new_node
 from ralnode.node.control.app import control_app
 from ralnode.node.control.fd_receiver import FdReceiver
+from ralnode.node.control.folders import folder_routes
 from ralnode.node.control.server import serve_control
 from ralnode.node.node import Node
 from ralnode.node.process import logs
 from ralnode.node.process.memory import freeze_gc, keep_buffers
 from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import PluginSet
-from ralnode.node.watch.folder import FolderWatcher
-from ralnode.node.watch.model import WatchedFolder
+from ralnode.node.watch.registry import FolderRegistry
 
 try:
     from uvloop import new_event_loop
@@ -45,11 +45,12 @@ def run_process(
     *,
     socket_path: Path,
     on_ready: Callable[[Node], Awaitable[None]] | None = None,
-    sources: str | None = None,
+    sources: Sequence[Path] = (),
+    no_sources: bool = False,
 ) -> int:
     """Runs a node until it is told to stop; returns the exit code. Only for the main thread of a process of its own: it
     takes over signals and logging, and ends the process when closing takes longer than limits.STOP_SECONDS. `sources`: see
-    `DataDir.declare_sources`."""
+    `FolderRegistry.start`."""
     logs.set_up(config.node.log_level, environ)
     faulthandler.enable()  # systemd's watchdog ends us with SIGABRT: say where we hung
     keep_buffers()
@@ -57,7 +58,7 @@ def run_process(
     log, end = logs.logger("node"), HardEnd()
     try:
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
-            runner.run(_main(config, plugins, environ, socket_path, on_ready, sources, end))
+            runner.run(_main(config, plugins, environ, socket_path, on_ready, sources, no_sources, end))
     except RalnodeError as error:
         log.error("%s", error)
         log.debug("where it came from", exc_info=error)
@@ -100,7 +101,8 @@ async def _main(
     environ: Mapping[str, str],
     socket_path: Path,
     on_ready: Callable[[Node], Awaitable[None]] | None,
-    sources: str | None,
+    sources: Sequence[Path],
+    no_sources: bool,
     end: HardEnd,
 ) -> None:
     is_first = True
@@ -108,18 +110,14 @@ async def _main(
     async def extras(stack: AsyncExitStack) -> None:
         nonlocal config, is_first
         config = _with_ports_of(node)
-        if sources is not None:
-            await asyncio.to_thread(node.data.declare_sources, sources)
+        folders = FolderRegistry(node)
+        stack.push_async_callback(folders.close)
+        await folders.start(sources if is_first or no_sources else (), forgets_flags=no_sources)
         receiver = FdReceiver(socket_path)
         app = control_app(node, logs.logger("control"), receiver.take)
+        app.routes.extend(folder_routes(node, folders))
         await stack.enter_async_context(serve_control(app, socket_path))
         await stack.enter_async_context(receiver)
-        if (folder := config.node.sources_dir or node.data.sources()) is not None:
-            watched = WatchedFolder("sources", folder, includes_hidden=False, follows_top_links=True, has_seeds=True)
-            node.watchers.append(FolderWatcher(watched, node))
-            task = asyncio.create_task(node.watchers[0].run())
-            stack.push_async_callback(asyncio.wait, [task])
-            stack.callback(task.cancel)
         if on_ready is not None and is_first:
             await on_ready(node)
         is_first = False

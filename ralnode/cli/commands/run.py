@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 import typer
 
-from ralnode.api import READERS_SHORT, RalnodeError, RefusedError
+from ralnode.api import READERS_SHORT, RalnodeError, RefusedError, UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.context import global_options, load_config, load_plugins
 from ralnode.cli.lazy import load
@@ -38,10 +38,13 @@ def command(
         Text, typer.Option(metavar="SIZE", help="Space to share, e.g. 500GB.", show_default="half of the free space")
     ] = None,
     sources: Annotated[
-        Path | None,
-        typer.Option(metavar="FOLDER", help="Add everything in this folder, and what comes later; remembered."),
+        list[Path] | None,
+        typer.Option(
+            metavar="FOLDER",
+            help="Watch this folder; remembered. The contents of one go to the top; several each go under their name.",
+        ),
     ] = None,
-    no_sources: Annotated[bool, typer.Option("--no-sources", help="Forget the folder of --sources.")] = False,
+    no_sources: Annotated[bool, typer.Option("--no-sources", help="Forget the folders of --sources.")] = False,
     data: Annotated[Path | None, typer.Option(metavar="FOLDER", help="Where the node keeps its data.")] = None,
     name: Annotated[Text, typer.Option(help="This machine's name in the cluster.", show_default="host name")] = None,
     group: Annotated[Text, typer.Option(help="Only nodes of the same group find each other.")] = None,
@@ -76,8 +79,11 @@ def command(
     """
     if global_options(ctx).node:
         raise RefusedError("a node is started on its own machine; leave --node out")
+    folders = list(dict.fromkeys(each.expanduser().absolute() for each in sources or ()))
+    if no_sources and len(folders) > 1:
+        raise UsageError("several --sources are always remembered; leave --no-sources out")
     flags = {
-        "capacity": capacity, "sources_dir": _absolute(sources), "data_dir": _absolute(data),
+        "capacity": capacity, "sources_dir": str(folders[0]) if len(folders) == 1 else None, "data_dir": _absolute(data),
         "name": name, "group": group, "zone": zone, "known_peers": ",".join(peer) if peer else None,
         "listen_host": listen, "transport_port": port, "gossip_port": gossip_port, "page_port": page_port,
         "log_level": log_level or ("debug" if global_options(ctx).debug else None),
@@ -89,14 +95,16 @@ def command(
         load("ralnode.node.identity.last_start", "check_data_dir")(config, os.environ)
         current = load("ralnode.node.identity.identity", "successor")(config.node.data_dir, code.secret)
         load("ralnode.cli.commands.join", "store")(config.node.data_dir, replace(code, secret=current))
-    raise typer.Exit(_run(ctx, config, tuple(plugins_dir or ()), "" if no_sources else _absolute(sources)))
+    raise typer.Exit(_run(ctx, config, tuple(plugins_dir or ()), folders, no_sources=no_sources))
 
 
 def _absolute(path: Path | None) -> str | None:
     return str(path.expanduser().absolute()) if path else None
 
 
-def _run(ctx: typer.Context, config: Config, plugins_dirs: tuple[Path, ...], sources: str | None) -> int:
+def _run(
+    ctx: typer.Context, config: Config, plugins_dirs: tuple[Path, ...], sources: list[Path], *, no_sources: bool
+) -> int:
     assert config.node.data_dir is not None, "config.load fills it in"
     socket_path = node_socket(global_options(ctx).socket, os.environ, config.node.data_dir)
     plugins = load_plugins(plugins_dirs)
@@ -107,7 +115,9 @@ def _run(ctx: typer.Context, config: Config, plugins_dirs: tuple[Path, ...], sou
         await _greet(ctx, node, socket_path, founded=is_first and not was_told)
 
     run_process = load("ralnode.node.main", "run_process")
-    code: int = run_process(config, plugins, os.environ, socket_path=socket_path, on_ready=ready, sources=sources)
+    code: int = run_process(
+        config, plugins, os.environ, socket_path=socket_path, on_ready=ready, sources=sources, no_sources=no_sources
+    )
     return code
 
 
@@ -140,7 +150,7 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
         if is_watched:
             typer.echo("\nIt stops with this terminal. To run it as a service: ralnode install --help")
         if is_watched and not node.watchers:
-            typer.echo("To keep a folder safe, start it with: --sources ~/Pictures")
+            typer.echo("To keep a folder safe, run in another terminal: ralnode watch add ~/Pictures")
     sys.stdout.flush()
 
 

@@ -46,7 +46,7 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
     downloads, uploads = Downloads(node), Uploads(node, take)
 
     async def command(request: Request) -> Response:
-        params = await _params(request)
+        params = await read_params(request)
         to = request.query_params.get("node")
         name, old_keys = request.path_params["name"], request.query_params.get("old_keys") != "false"
         return JSONResponse(await dispatch(node, name, params, to, Origin.SOCKET, old_keys=old_keys))
@@ -82,7 +82,7 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
     return Starlette(routes=routes, exception_handlers=handlers)
 
 
-async def _params(request: Request) -> dict[str, Any]:
+async def read_params(request: Request) -> dict[str, Any]:
     """Raises UsageError for anything but a JSON object of at most PARAMS_BYTES_MAX; an empty body is an empty object."""
     body = bytearray()
     try:

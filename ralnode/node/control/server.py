@@ -10,10 +10,9 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any, Final
 
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
-
 from ralnode.api import ConfigError, LocalError
 from ralnode.api.serve import AsgiServer, Limits
+from ralnode.node.control.peer_user import PeerUserProtocol
 
 CONNECTIONS_MAX: Final = 64
 """At once; each holds at most a few MiB."""
@@ -29,7 +28,7 @@ OWNER: Final = 0o600
 async def serve_control(app: Any, path: Path) -> AsyncIterator[None]:
     """The socket is gone afterwards. Raises LocalError when another node listens there or the folder cannot be written."""
     limits = Limits(CONNECTIONS_MAX, CLOSE_SECONDS, idle_seconds=5)
-    server = AsgiServer(app, limits, HttpToolsProtocol)  # its clients are programs of the owner
+    server = AsgiServer(app, limits, PeerUserProtocol)  # its clients are programs of the owner
     await server.listen(bind(path))
     try:
         yield

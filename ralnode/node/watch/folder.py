@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Final
 
-from ralnode.api import RalnodeError
+from ralnode.api import RalnodeError, RefusedError
 from ralnode.api.filenames import escape_path
 from ralnode.api.workers import Workers
 from ralnode.node.process.logs import logger
 from ralnode.node.upgrade.seeds import Untouched, load_seeds, renamed_tops
 from ralnode.node.watch.backlog import RETRY_SECONDS
 from ralnode.node.watch.model import FolderState, LeftOut, Reason, SavedState, WatchedFolder
+from ralnode.node.watch.originals import Originals
 from ralnode.node.watch.publisher import Host, Publisher, is_empty
 from ralnode.node.watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, Disk, MissingError, Session, disk_at
 
@@ -47,6 +49,20 @@ class FolderWatcher:
         """List what is not in the pool, problems first, then by path."""
         found = [*self._session.backlog.left_out(), *self._session.never_copied] if self._session else []
         return sorted(found, key=lambda each: (not each.reason.is_problem, each.path))
+
+    async def save_is_new(self) -> None:
+        """Record `is_new` in the index, which outlasts a kill and a missing disk but is in no backup."""
+        if self._is_new:
+            state = asdict(SavedState(is_adopting=False))
+            await asyncio.to_thread(self._node.file_index.update, self.folder.index_key, state=state)
+
+    async def count_uncopied(self) -> int:
+        """Count the stored files that the pool can read only in this folder."""
+        thread = Workers("watch")  # the watcher's own may hang on its disk
+        try:
+            return await Originals(self.folder, self._node, thread).count_uncopied()
+        finally:
+            thread.stop()
 
     async def run(self) -> None:
         try:
@@ -87,7 +103,7 @@ class FolderWatcher:
             await self._session.record_gone()
         self._asked_at = self._clock.seconds()
         try:
-            disk = await self._thread.run(partial(disk_at, self.folder))
+            disk = await self._thread.run(self._find_disk)
         finally:
             self._asked_at = None
         if self._session is None or self._session.disk != disk or self._session.feed.has_gap:
@@ -95,6 +111,17 @@ class FolderWatcher:
             self._end_session()
             self._session = Session(publisher, disk, self._clock, self._woken.set)
         return await self._session.step()
+
+    def _find_disk(self) -> Disk:
+        """Identify the disk. Raises RefusedError if another user has redirected the folder with a link. Blocking."""
+        disk, path = disk_at(self.folder), self.folder.path
+        for each in () if self.folder.follows_top_links else (path, *path.parents):
+            if each.is_symlink() and each.lstat().st_uid not in (0, os.geteuid()):
+                raise RefusedError(
+                    f"{path} is not watched, since another user has made {each} a link. If the folder has moved, use "
+                    "`ralnode watch move`"
+                )
+        return disk
 
     async def _load(self, disk: Disk) -> Publisher:
         """Read what is known of the folder. Raises MissingError for an empty mount point."""

@@ -63,6 +63,14 @@ class Originals:
         self._dropped.clear()
         return found
 
+    async def count_uncopied(self) -> int:
+        """Count the files that the pool can read only in this folder."""
+        index, key, after, count = self.node.file_index, self.folder.index_key, b"", 0
+        while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
+            after, roots = page[-1].path, await self._incomplete(self._with_blocks(page, LINKED))
+            count += sum(each.digest in roots for each in page)
+        return count
+
     def _with_blocks(self, entries: Sequence[IndexEntry], state: int) -> set[Root]:
         """Return the contents that have a block in this state here. Those whose blocks are unknown count as absent."""
         table, roots = self.node.engine.table, {each.digest for each in entries if each.kind == FILE}
