@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from itertools import takewhile
 from pathlib import Path
 
 from pairs import Figure, print_table
@@ -14,13 +15,19 @@ HERE = Path(__file__).parent
 
 def main() -> int:
     as_json = "--json" in sys.argv
-    names = [argument for argument in sys.argv[1:] if not argument.startswith("-")]
+    arguments = [argument for argument in sys.argv[1:] if argument != "--json"]
+    names = list(takewhile(lambda argument: not argument.startswith("-"), arguments))
+    options = arguments[len(names) :]
+    if options and len(names) != 1:
+        raise SystemExit("usage: sh packaging/bench [--json] [NAME… | NAME OPTION…]")
     scripts = [HERE / f"bench_{name}.py" for name in names] or sorted(HERE.glob("bench_*.py"))
+    if {"-h", "--help"}.intersection(options):
+        return subprocess.call([sys.executable, str(scripts[0]), "--help"])
     figures: list[Figure] = []
     failed = False
     for script in scripts:
         print(f"{script.stem} …", file=sys.stderr, flush=True)
-        done = subprocess.run([sys.executable, str(script), "--json"], stdout=subprocess.PIPE, text=True)
+        done = subprocess.run([sys.executable, str(script), "--json", *options], stdout=subprocess.PIPE, text=True)
         try:
             rows = json.loads(done.stdout.splitlines()[-1])
         except (json.JSONDecodeError, IndexError):

@@ -1,0 +1,60 @@
+"""Runs a process for a benchmark, and reads its CPU time and memory from /proc."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+WAIT_SECONDS_MAX = 1800.0
+QUIET_CPU_SHARE = 0.025
+
+
+@dataclass(frozen=True)
+class Measured:
+    process: subprocess.Popen[bytes]
+    log: Path
+    started_at: float
+
+    def cpu_seconds(self) -> float:
+        """Return the user and system time of all threads since the start."""
+        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def peak_mib(self) -> float:
+        return int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text())[0]) / 1024
+
+    def wait_until(self, condition: Callable[[], bool], pause_seconds: float = 1.0) -> None:
+        deadline = time.monotonic() + WAIT_SECONDS_MAX
+        while not condition():
+            if self.process.poll() is not None or time.monotonic() > deadline:
+                raise SystemExit(f"{self.process.args} has ended or hangs:\n{self.log.read_text()[-2000:]}")
+            time.sleep(pause_seconds)
+
+    def cpu_share(self, seconds: float) -> float:
+        """Wait so long, and return the share of a core that the process has used meanwhile."""
+        before = self.cpu_seconds()
+        time.sleep(seconds)
+        return (self.cpu_seconds() - before) / seconds
+
+    def wait_until_quiet(self) -> None:
+        self.wait_until(lambda: self.cpu_share(2) < QUIET_CPU_SHARE, 0)
+
+
+@contextmanager
+def running(arguments: Sequence[str], home: Path, variables: Mapping[str, str] | None = None) -> Iterator[Measured]:
+    """Run a program with its own home and none of the caller's settings."""
+    environment = {"PATH": os.environ["PATH"], "HOME": str(home), **(variables or {})}
+    with (
+        (home / "log").open("wb") as log,
+        subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment) as process,
+    ):
+        try:
+            yield Measured(process, home / "log", time.monotonic())
+        finally:
+            process.terminate()
