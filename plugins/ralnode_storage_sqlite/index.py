@@ -16,6 +16,7 @@ import aiosqlite
 
 from ralnode.api import BlockKey, StorageError
 from ralnode.api.database import remedy_for
+from ralnode.api.limits import BLOCK_BYTES_MAX
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Stamp
 from ralnode_storage_sqlite.threads import Threads
@@ -171,6 +172,12 @@ class Index:
         sql = "SELECT key, file, offset, length FROM blocks WHERE file = ? AND offset + length > ? ORDER BY offset LIMIT ?"
         rows = await self._rows(self._scans, sql, (file, from_end or -1, limit))
         return [(row[0], Place(*row[1:])) for row in rows]
+
+    async def overlapping(self, file: int, start: int, end: int) -> dict[BlockKey, Place]:
+        """Return the blocks that have bytes in this range of a file."""
+        sql = "SELECT key, file, offset, length FROM blocks WHERE file = ? AND offset > ? AND offset < ? AND offset + length > ?"
+        rows = await self._rows(self._lookups, sql, (file, start - BLOCK_BYTES_MAX, end, start))
+        return {row[0]: Place(*row[1:]) for row in rows}
 
     # --- files
 

@@ -3,31 +3,38 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from ralnode.api import BlockKey, FileSlice, StorageError
-from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, LinkFile
+from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, LinkFile, QuarantineBlocks
 from ralnode_storage_sqlite.disk import Stamp
 from ralnode_storage_sqlite.evicting import Evictor
-from ralnode_storage_sqlite.index import LinkedFile, pieces
+from ralnode_storage_sqlite.index import LinkedFile, Place, pieces
 from ralnode_storage_sqlite.losses import Losses
 from ralnode_storage_sqlite.parts import Parts
+from ralnode_storage_sqlite.reader import Reader
 from ralnode_storage_sqlite.writer import Writer
 
 _FILES_PER_CHECK: Final = 256
 
 
 class Linking:
-    """Files are told apart by size, modification time and inode."""
+    """Files are told apart by size, modification time and inode.
 
-    def __init__(self, parts: Parts, writer: Writer, losses: Losses, evictor: Evictor) -> None:
+    A rewrite can keep all three, and the change time is no help, since a chmod or a hard link moves it too. So a new
+    link reads the older references that it overlaps or would rely on.
+    """
+
+    def __init__(self, parts: Parts, writer: Writer, reader: Reader, losses: Losses, evictor: Evictor) -> None:
         self._index = parts.index
         self._disk = parts.disk
         self._threads = parts.threads
         self._writer = writer
+        self._reader = reader
         self._losses = losses
         self._evictor = evictor
 
@@ -36,15 +43,20 @@ class Linking:
         a file that is gone."""
         name = _name(path)
         stamp = await self._stamp_to_link(name, slices)
-        keys = {piece.key for piece in slices}
-        stale = await self._stale_files(name, stamp, keys)
-        lost: list[BlockKey] = []
-        for file in stale:
-            lost += await self._losses.forget_file(file)
-        for piece in pieces(list({piece.key: piece for piece in slices}.values()), ROWS_PER_CHANGE):
-            await self._evictor.make_room_for(partial(self._writer.submit, LinkFile(name, stamp, piece)))
-        again = await self._index.places([key for key in lost if key in keys])
-        self._losses.report([key for key in lost if key not in again])
+        lost = defaultdict[LinkedFile, list[BlockKey]](list)
+        linked: set[BlockKey] = set()
+        try:
+            here = await self._index.linked_file_at(name)
+            if here is not None and here.stamp != stamp:
+                lost[here] += await self._losses.forget_file(here)
+            if doubtful := await self._doubtful(here, slices):
+                await self._forget_stale(doubtful, lost)
+            for piece in pieces(list({piece.key: piece for piece in slices}.values()), ROWS_PER_CHANGE):
+                await self._evictor.make_room_for(partial(self._writer.submit, LinkFile(name, stamp, piece)))
+                linked.update(each.key for each in piece)
+        finally:
+            for file, keys in lost.items():
+                self._losses.report_file(file, [key for key in keys if key not in linked])
 
     async def _stamp_to_link(self, name: bytes, slices: Sequence[FileSlice]) -> Stamp:
         stamp = await self._threads.read(self._disk.stamp_of_path, name)
@@ -54,13 +66,26 @@ class Linking:
             raise StorageError(f"cannot link {os.fsdecode(name)}: {found}. Nothing was changed. Add it again.")
         return stamp
 
-    async def _stale_files(self, name: bytes, stamp: Stamp, keys: Collection[BlockKey]) -> list[LinkedFile]:
-        """Files known under this name or with these blocks that are no longer what they were."""
-        places = await self._index.places(list(keys))
-        others = await self._index.linked_files({-place.file for place in places.values() if place.is_linked})
-        here = await self._index.linked_file_at(name)
-        stale = await self.changed(file for file in others.values() if file.path != name)
-        return [*stale, here] if here is not None and here.stamp != stamp else stale
+    async def _doubtful(self, here: LinkedFile | None, slices: Sequence[FileSlice]) -> dict[BlockKey, Place]:
+        """Return the references to these blocks or to their bytes, except those that the slices confirm."""
+        places = await self._index.places([piece.key for piece in slices])
+        if here is not None and slices:
+            start, end = min(piece.offset for piece in slices), max(piece.offset + piece.length for piece in slices)
+            places |= await self._index.overlapping(-here.id, start, end)
+            for key, offset, length in slices:
+                if places.get(key) == Place(-here.id, offset, length):
+                    del places[key]
+        return {key: place for key, place in places.items() if place.is_linked}
+
+    async def _forget_stale(self, places: dict[BlockKey, Place], lost: defaultdict[LinkedFile, list[BlockKey]]) -> None:
+        """Forget the references that no longer lead to their blocks, and add their keys to `lost`."""
+        files = await self._index.linked_files({-place.file for place in places.values()})
+        wrong = await self._reader.check(places)
+        for file in dict.fromkeys(wrong.changed):
+            lost[file] += await self._losses.forget_file(file)
+        for piece in pieces(wrong.bad, ROWS_PER_CHANGE):
+            for key in await self._writer.submit(QuarantineBlocks(piece)):
+                lost[files[-places[key].file]].append(key)
 
     async def changed(self, files: Iterable[LinkedFile]) -> list[LinkedFile]:
         """Those that are not what was linked any more."""

@@ -72,15 +72,21 @@ class Losses:
     async def drop_file(self, file: LinkedFile) -> list[BlockKey]:
         """Forgets all blocks of a linked file that has changed, and reports them."""
         lost = await self.forget_file(file)
-        self.report(lost)
+        self.report_file(file, lost)
         return lost
+
+    def report_file(self, file: LinkedFile, lost: Sequence[BlockKey]) -> None:
+        """Report the blocks that this store had only in a file that has changed, and warn if there are any."""
+        if lost:
+            self._log.warning(
+                "%s has changed since it was added by reference: this machine has no copy of %d of its old blocks",
+                os.fsdecode(file.path),
+                len(lost),
+            )
+        self.report(lost)
 
     async def forget_file(self, file: LinkedFile) -> list[BlockKey]:
         """As `drop_file`, but leaves the report to the caller."""
-        self._log.warning(
-            "%s has changed since it was added by reference: its old content is not here any more",
-            os.fsdecode(file.path),
-        )
         lost: list[BlockKey] = []
         is_done = False
         while not is_done:

@@ -56,7 +56,7 @@ class Opened:
         reader = Reader(parts, losses)
         reclaimer = Reclaimer(parts, writer, reader)
         evictor = Evictor(parts, writer, reclaimer)
-        linking = Linking(parts, writer, losses, evictor)
+        linking = Linking(parts, writer, reader, losses, evictor)
         return cls(parts, on_lost, writer, losses, reader, linking, reclaimer, evictor)
 
     def start(self) -> None:

@@ -95,6 +95,14 @@ class Reader:
             places = {key: place for key, place in now.items() if place != old[key]}
         return good, lost
 
+    async def check(self, places: Mapping[BlockKey, Place]) -> Outcome:
+        """Read blocks a few at a time, and return only what is wrong with them. The caller records the losses."""
+        wrong = Outcome()
+        for job in _jobs(places):
+            outcome = await self._read_places(dict(job.pieces), from_platter=False, gives_way=False)
+            wrong.add(Outcome(bad=outcome.bad, changed=outcome.changed))
+        return wrong
+
     async def _read_places(self, places: Mapping[BlockKey, Place], from_platter: bool, gives_way: bool) -> Outcome:
         linked_ids = {-place.file for place in places.values() if place.is_linked}
         linked = await self._index.linked_files(linked_ids) if linked_ids else {}
