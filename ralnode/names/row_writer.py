@@ -23,7 +23,8 @@ from ralnode.names.rows import (
 from ralnode.names.table import BELOW, Table
 
 BLANK = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
-_INSERT = f"INSERT INTO rows VALUES({', '.join('?' * 19)})"
+_INSERT = f"INSERT OR FAIL INTO rows VALUES({', '.join('?' * 19)})"
+"""Any error rolls the whole transaction back. Without OR FAIL, SQLite journals ten pages a row to undo it singly."""
 
 
 @dataclass(slots=True)

@@ -236,7 +236,7 @@ class Names:
 
     def _with_policy(self, row: Sequence[Any], policies: Policies) -> Sequence[Any]:
         """Replace an entry's default options by the most that any of its paths with this content asks for."""
-        name = entry_of(joined(row[2], row[3]))
+        name = entry_of(row[2] or row[3])
         if not policies.in_entry(name):
             return row
         query = "SELECT DISTINCT parent, name FROM rows INDEXED BY by_root WHERE root = ? AND root != x''"

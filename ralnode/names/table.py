@@ -67,8 +67,11 @@ _ANY_BELOW: Final = (
     "SELECT 1 FROM rows WHERE shown IS NOT NULL AND parent = :path UNION ALL "
     "SELECT 1 FROM rows WHERE shown IS NOT NULL AND parent >= :path || '/' AND parent < :path || '0' LIMIT 1"
 )
-
-
+_EVER_AT: Final = f"SELECT {COLUMNS} FROM rows r WHERE r.parent = ? AND r.name = ?"
+_ANY_USE: Final = (
+    f"SELECT 1 FROM rows WHERE parent = :parent AND name = :name AND ended = {NEVER} "
+    f"UNION ALL SELECT 1 FROM rows WHERE parent = :parent AND shown = :name UNION ALL {_ANY_BELOW}"
+)
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
@@ -202,6 +205,10 @@ class Table:
             )
         )
 
+    def ever_at(self, path: str) -> list[Row]:
+        """Return the rows of this very path, ended ones too."""
+        return [self.row(found) for found in self.db.execute(_EVER_AT, split(path))]
+
     def live_count(self, path: str) -> int:
         """How many `live_at` finds."""
         query = "SELECT count(*) FROM rows WHERE parent = ? AND name = ? AND ended = ?"
@@ -210,11 +217,7 @@ class Table:
     def is_unused(self, path: str) -> bool:
         """Tell in one query whether no live row has this path, and nothing is shown at or below it."""
         parent, name = split(path)
-        query = (
-            f"SELECT 1 FROM rows WHERE parent = :parent AND name = :name AND ended = {NEVER} "
-            f"UNION ALL SELECT 1 FROM rows WHERE parent = :parent AND shown = :name UNION ALL {_ANY_BELOW}"
-        )
-        return self.db.execute(query, {"parent": parent, "name": name, "path": path}).fetchone() is None
+        return self.db.execute(_ANY_USE, {"parent": parent, "name": name, "path": path}).fetchone() is None
 
     def shown_at(self, path: str) -> Row | None:
         """What people see under this name, if it is no folder that only has things in it."""

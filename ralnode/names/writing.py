@@ -82,13 +82,10 @@ class WriteBatch:
 
         Returns the row that is shown there now. Raises, before it changes anything, BadNameError, QuotaError
         and OccupiedError: a folder is there, or a file where a folder is needed."""
-        self.check_name(path)
-        if self.table.is_unused(path):
-            before, count, takes_vacant = None, 0, False
-            self._check_folders_above(path)
-        else:
-            before, count = self.table.shown_at(path), self.table.live_count(path)
-            takes_vacant = self.check_free(path, content.kind, before)
+        if (written := self.put_if_unused(path, content, facts, is_separate=is_separate)) is not None:
+            return written
+        before, count = self.table.shown_at(path), self.table.live_count(path)
+        takes_vacant = self.check_free(path, content.kind, before)
         if before is not None and (before.content, before.facts) == (content, facts):
             return before.id
         self._admit(path, content)
@@ -106,6 +103,17 @@ class WriteBatch:
         if not is_plain and self.table.live_count(path) > 1:
             self.touched.roots |= resolve_one(self.table, path)
         return written
+
+    def put_if_unused(self, path: str, content: Content, facts: bytes, *, is_separate: bool = False) -> Id | None:
+        """Do what `put` does if nothing is at or below this path. Otherwise change nothing, and return None."""
+        self.check_name(path)
+        if not self.table.is_unused(path):
+            return None
+        self._check_folders_above(path)
+        self._admit(path, content)
+        if is_separate and content.root in self._ended_roots:
+            self.rows.clock += 1
+        return self.rows.insert_live(path, content, facts)
 
     def mark_folder(self, path: str, *, is_marked: bool) -> None:
         """Set or clear the mark of a folder; see folders.py. Raises BadNameError, and OccupiedError for a file."""
@@ -177,6 +185,8 @@ class WriteBatch:
         return is_in_the_way
 
     def _check_folders_above(self, path: str) -> None:
+        if split(path)[0] in self._folders:
+            return
         for folder in folders_above(path):
             if folder not in self._folders:
                 if self.table.kind_at(folder) not in (None, Kind.FOLDER):

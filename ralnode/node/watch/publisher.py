@@ -79,8 +79,10 @@ class Publisher:
         """Sort files by the path whose policy they inherit, and by whether they are small. Small ones come first."""
         with_settings, groups = Policies(names.table).within(self.folder.to), dict[tuple[str, bool], list[Candidate]]()
         for each in batch:
-            path = self.saved.pool_path(self.folder, each.path) if with_settings else ""
-            nearest = next((at for at in (path, *reversed(folders_above(path))) if at in with_settings), self.folder.to)
+            nearest = self.folder.to
+            if with_settings:
+                path = self.saved.pool_path(self.folder, each.path)
+                nearest = next((at for at in (path, *reversed(folders_above(path))) if at in with_settings), nearest)
             groups.setdefault((nearest, each.item.stamp.size_bytes <= COPIED_BYTES_MAX), []).append(each)
         return dict(sorted(groups.items(), key=lambda group: not group[0][1]))
 
@@ -196,7 +198,7 @@ class Publisher:
         if not has_renamed:
             return files
         return [
-            replace(each, file=replace(each.file, path=self.saved.pool_path(self.folder, each.now.path)))
+            each._replace(file=replace(each.file, path=self.saved.pool_path(self.folder, each.now.path)))
             for each in files
         ]
 

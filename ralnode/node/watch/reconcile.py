@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from ralnode.api import RalnodeError, with_remark
 from ralnode.api.filenames import escape_target
 from ralnode.names import folders
 from ralnode.names.adding import NewFile
 from ralnode.names.keeping_both import free_path, has_content, move_aside
-from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import NEVER, Id, Kind, Row, decode_facts, entry_of, folders_above, split
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add.file_index import NO_VERSION, IndexEntry, Presence
@@ -29,8 +29,7 @@ class Move:
     """The folders above it, innermost first, that have left the disk too."""
 
 
-@dataclass(frozen=True, slots=True)
-class LocalFile:
+class LocalFile(NamedTuple):
     """A file, link or directory that was read. `file.path` is where it belongs in the pool."""
 
     file: NewFile
@@ -86,7 +85,7 @@ class Reconciler:
             needs_row = decode_facts(file.facts).mode != (decode_facts(row.facts).mode if row else None)
         else:
             needs_row = (local.is_empty_folder or bool(file.facts)) and not (
-                self._is_adopting and self._was_removed(file.path)
+                self._is_adopting and self._table.ever_at(file.path)
             )
         if needs_row:
             self._clear_way(f"{file.path}/")
@@ -96,10 +95,6 @@ class Reconciler:
                 self._batch.set_folder_mode(file.path, decode_facts(file.facts).mode)
         return NO_VERSION
 
-    def _was_removed(self, path: str) -> bool:
-        parent, name = split(path)
-        return any(list(self._table.rows("r.parent = :parent AND r.name = :name", parent=parent, name=name)))
-
     def _file(self, local: LocalFile) -> Id:
         file, before = local.file, local.before
         if local.move is not None and (moved := self._move(local, local.move)) is not None:
@@ -108,8 +103,7 @@ class Reconciler:
         if before is not None and (before.kind, before.digest) == (local.now.kind, local.now.digest):
             return self._update_mode(own, file) if own else before.version
         if before is None and self._is_adopting:
-            kept = ReadTransaction(self._table).versions_below(file.path)
-            same = [row for row in kept if row.path == file.path and has_content(row, file.content, file.facts)]
+            same = [row for row in self._table.ever_at(file.path) if has_content(row, file.content, file.facts)]
             if same:
                 return max(same, key=lambda row: row.ended).id
         if own is not None and before is not None and before.presence is Presence.HERE:
@@ -117,7 +111,9 @@ class Reconciler:
             if there is not None and has_content(there, file.content, file.facts):
                 return there.id
             return self._batch.put(own[0], file.content, file.facts, keeps=True)
-        return self._put(self._make_room(local, own), file)
+        self._clear_way(file.path)
+        written = self._batch.put_if_unused(file.path, file.content, file.facts)
+        return written or self._put(self._make_room(local, own), file)
 
     def _published(self, entry: IndexEntry, path: str) -> tuple[str, Row] | None:
         """Return the visible path and the row of what was published for an entry, if the pool has not changed it."""
