@@ -51,6 +51,9 @@ class Originals:
 
     async def invalidate_incomplete(self) -> list[bytes]:
         """Have the files read again of which no machine that is online has every block. Return their paths."""
+        engine = self.node.engine
+        if not self._dropped and engine.is_listed() and ABSENT not in engine.table.held:
+            return []
         index, key, after, found = self.node.file_index, self.folder.index_key, b"", list[bytes]()
         while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
             suspects = self._with_blocks(page, ABSENT) | self._dropped.intersection(each.digest for each in page)

@@ -67,7 +67,12 @@ class Destinations:
             row = names.table.shown_at(path)
             if row is not None and row.content.kind is Kind.FILE:
                 return 0 if row.content.size_bytes == size_bytes else size_bytes
-            return max(0, size_bytes - sum(row.content.size_bytes for _, row in names.below(path)))
+            left_bytes = size_bytes
+            for _, each in names.below(path):
+                left_bytes -= each.content.size_bytes
+                if left_bytes <= 0:
+                    return 0
+            return left_bytes
 
         return await self._names.look(read)
 
