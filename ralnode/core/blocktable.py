@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -51,8 +50,7 @@ class Leaves(NamedTuple):
         return cls(keys, np.maximum(sizes[first], 1).astype(np.uint32))
 
 
-@dataclass(frozen=True, slots=True)
-class _File:
+class _File(NamedTuple):
     number: int
     keys: Keys
     interior: Keys
@@ -172,7 +170,7 @@ class BlockTable:
         self._files_sum -= _digest(root, file)
         self._interior = None
         self._unused.setdefault(is_erased, []).extend((file.keys, file.interior))
-        if not any(each.file is file for each in self._news):
+        if not self._news or file.number < self._news[0].file.number:  # it is in the rows
             self._gone.append(file)
 
     def take_unused(self, *, is_erased: bool) -> Keys:

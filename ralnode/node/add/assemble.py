@@ -117,8 +117,21 @@ class Assembly:
             output.known.append(item)
             output.file_count += 1
             output.made.append(Made(item, part.known))
+        elif part.is_last and len(part.leaves) == 1 and self._file is None and not part.is_resumed:
+            self._single_leaf(part, output)
         else:
             self._leaves(part, output)
+
+    @staticmethod
+    def _single_leaf(part: Part, output: Output) -> None:
+        """Finish a file whose only leaf is its root, which needs no builder and no checkpoint."""
+        (leaf,) = part.leaves
+        dag = Dag(content_bytes=leaf.content_bytes)
+        dag.leaves.append(cids.to_key(leaf.cid), leaf.stored_bytes)
+        output.blocks += part.blocks
+        output.runs += [LinkedRun(part.item, part.slices)] if part.slices else []
+        output.made.append(Made(part.item, Built(*leaf), dag))
+        output.file_count += 1
 
     def _leaves(self, part: Part, output: Output) -> None:
         file = self._file

@@ -32,7 +32,7 @@ async def list_files(storage: Storage, files: Sequence[tuple[Root, Dag]]) -> lis
     count = count_of(dags)
     keys = await aside(count, partial(_leaves_of, dags))
     states = await states_of(storage, keys)
-    return await aside(count, partial(_listed, files, states))
+    return await aside(count, partial(_listed, files, keys, states))
 
 
 def count_of(dags: Sequence[Dag]) -> int:
@@ -48,8 +48,8 @@ def all_keys(dags: Sequence[Dag]) -> KeyList:
     """Of all blocks, leaves first."""
     keys = _leaves_of(dags)
     for dag in dags:
-        for key in dag.interior:
-            keys.append(key)
+        if len(dag.interior):
+            keys.extend(dag.interior)
     return keys
 
 
@@ -86,16 +86,21 @@ async def keep_all(storage: Storage, keys: Sequence[BlockKey]) -> Keys:
     return np.concatenate(others)
 
 
-def _listed(files: Sequence[tuple[Root, Dag]], states: States) -> list[Listed]:
-    found, at = [], 0
+def _listed(files: Sequence[tuple[Root, Dag]], leaves: KeyList, states: States) -> list[Listed]:
+    """Split the leaves of all files, and their states, by file."""
+    found, start, short = [], 0, leaves.short_keys()
+    all_sizes = np.maximum(np.concatenate([np.empty(0, np.uint32), *(dag.leaves.sizes() for _, dag in files)]), 1)
     for root, dag in files:
-        count = len(dag.leaves)
-        held, at = states[at : at + count], at + count
-        keys, sizes = dag.leaves.keys.short_keys(), np.maximum(dag.leaves.sizes(), 1)
-        if count > 1:
+        end = start + len(dag.leaves)
+        keys, sizes, held = short[start:end], all_sizes[start:end], states[start:end]
+        if end - start > 1:
             keys, first = np.unique(keys, return_index=True)
             sizes, held = sizes[first], held[first]
-        found.append(Listed(root, Leaves(keys, sizes), held, distinct(dag.interior.short_keys())))
+        else:
+            keys = keys.copy()  # the table keeps it, and a view would keep the keys of all
+        interior = distinct(dag.interior.short_keys()) if len(dag.interior) else NO_KEYS
+        found.append(Listed(root, Leaves(keys, sizes), held, interior))
+        start = end
     return found
 
 

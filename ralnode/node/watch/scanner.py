@@ -62,6 +62,7 @@ class Scanner:
         self.is_first = True
         """Until the queue has been empty once."""
         self._folder = folder
+        self._prefix = folder.local(b"") + b"/"
         self._saved = saved
         self._index = index
         self._feed = feed
@@ -166,7 +167,7 @@ class Scanner:
 
     def _stat(self, path: bytes) -> os.stat_result:
         """Return the status of an entry that is meant to be stored. Raises _SkipError and OSError."""
-        place = self._folder.local(path)
+        place = self._prefix + path
         try:
             status = os.lstat(place)
         except OSError as error:
@@ -214,7 +215,7 @@ class Scanner:
 
     def _describe(self, path: bytes, status: os.stat_result) -> Candidate:
         """Make a candidate of an entry that the pool can take."""
-        place, parts = self._folder.local(path), tuple(path.split(b"/"))
+        place, parts = self._prefix + path, tuple(path.split(b"/"))
         try:
             if check_path(self._saved.pool_path(self._folder, path)).startswith(HIDDEN):
                 raise ValueError(f"names that begin with {HIDDEN} belong to ralnode")
