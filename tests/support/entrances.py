@@ -99,8 +99,8 @@ class Entrances:
                 server.shutdown()
 
     def _watcher(self, path, data, halfway):
-        """The watcher answers through the status. Its content is whole before it begins: `halfway` comes after that."""
-        top, new, file = path.partition("/")[0], self._folder / "new", self._folder / "watched" / path
+        """The watcher answers by leaving a file out. Its content is whole before it begins: `halfway` comes after that."""
+        new, file = self._folder / "new", self._folder / "watched" / path
         new.write_bytes(data)
         file.parent.mkdir(parents=True, exist_ok=True)
         new.rename(file)
@@ -108,8 +108,8 @@ class Entrances:
         root = cid.to_text(file_of(data, V1_2025).root)
 
         def warning():
-            (me,) = [node for node in self.client.command("status")["nodes"] if node["is_me"]]
-            return me["warning"] if me["warning"].startswith(top) else ""
+            files = self.client.command("left_out")["files"]
+            return next((each["detail"] for each in files if each["path"] == str(file)), "")
 
         found = wait_for(lambda: warning() or self.client.command("cid", {"path": path})["cid"] == root, 40)
         if found is not True:

@@ -18,11 +18,11 @@ from releases import Pool, wait_for
 from ralnode.api import RalnodeError, StorageFullError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.core.blocktable import COPY
-from ralnode.node.add.watch import Seeder
 from ralnode.node.control.app import control_app
 from ralnode.node.control.fd_receiver import FdReceiver
 from ralnode.node.control.server import serve_control
 from ralnode.node.process.logs import logger
+from ralnode.node.watch.registry import FolderRegistry
 
 pytestmark = pytest.mark.slow
 MB = 1_000_000
@@ -49,7 +49,9 @@ class SharedPool:
             ]
             app = control_app(small, logger("control"), FdReceiver(folder / "sock").take)
             await stack.enter_async_context(serve_control(app, folder / "sock"))
-            small.seeder = await stack.enter_async_context(Seeder(folder / "watched", small))
+            registry = FolderRegistry(small)
+            stack.push_async_callback(registry.close)
+            await registry.start([folder / "watched"])
             await until(lambda: all(node.engine.made and len(node.engine.made.holders) == 3 for node in self.nodes))
             self.doors = await asyncio.to_thread(Entrances, NodeClient([folder / "sock"]), ports, folder)
             ready.set_result(None)
@@ -71,8 +73,8 @@ def pool():
         ThreadPoolExecutor() as thread,
     ):
         patch.setattr("ralnode.core.engine._SETTLING_SECONDS", 0.5)
-        patch.setattr("ralnode.node.add.watch.SETTLE_SECONDS", 0.05)
-        patch.setattr("ralnode.node.add.watch.WATCH_STEP_MS", 50)
+        patch.setattr("ralnode.node.watch.backlog.SETTLE_SECONDS", 0.05)
+        patch.setattr("ralnode.node.watch.folder.GATHER_SECONDS", 0.05)
         patch.setattr("ralnode.node.write.admission.ROOM_SECONDS", 0.1)
         serving = thread.submit(asyncio.run, shared.serve(Path(name), ready))
         serving.add_done_callback(lambda _: ready.done() or ready.set_exception(serving.exception()))
@@ -128,7 +130,9 @@ def case(request, pool):
     yield made
     shutil.rmtree(pool.folder / "watched" / made.top, ignore_errors=True)
     pool.run(made.node.keeper.change(lambda batch: (batch.erase(made.top), batch.empty_trash())))
-    pool.until(lambda node: node.engine.table.blocks.sizes.sum() < MB and not (node.seeder and node.seeder.warning()))
+    pool.until(
+        lambda node: node.engine.table.blocks.sizes.sum() < MB and not any(each.left_out() for each in node.watchers)
+    )
 
 
 @pytest.fixture
