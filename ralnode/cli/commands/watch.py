@@ -110,14 +110,16 @@ def remove(
       ralnode watch remove ~/Pictures
     """
     known = _folders_to_change(ctx)
-    line = _send(ctx, "remove", UnwatchParams(_as_listed(known, _absolute(folder)), force))
-    if service := _service(known):
-        _warn(service.revoke(Path(line.path)))
+    path, service = _as_listed(known, _absolute(folder)), _service(known)
+    # Access outlasts the watching after an interrupted command, or once sources_dir has changed.
+    if any(each.path == path for each in known.folders) or not (service and service.has_grant(Path(path))):
+        path = _send(ctx, "remove", UnwatchParams(path, force)).path
+    if service:
+        _warn(service.revoke(Path(path)))
         service.update_sandbox()
     if force:
         _warn(["keep the folder: files that were not copied yet are only there"])
-    text = f"no longer watching {line.path}; what was stored stays in /{line.to}"
-    show(ctx, {"removed": line.path, "to": line.to}, lambda _: plain(text))
+    show(ctx, {"removed": path}, lambda _: plain(f"no longer watching {path}; what was stored stays"))
 
 
 def _watch(ctx: typer.Context, params: WatchParams) -> None:

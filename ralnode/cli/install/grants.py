@@ -24,6 +24,9 @@ class Service:
                 return cls(layout, config)
         return None
 
+    def has_grant(self, folder: Path) -> bool:
+        return folder in access.read_grants(self.config)
+
     def grant(self, folder: Path) -> list[str]:
         """Record a resolved folder and set its ACLs. Return notes for the user. Raises RalnodeError."""
         if not str(folder).isprintable():

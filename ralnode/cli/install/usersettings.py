@@ -62,6 +62,11 @@ def _carry_folders(layout: Layout, node: UserNode, plan: Plan, *, is_trusted: bo
 def _settings_of(node: UserNode) -> dict[Key, Any]:
     written = read_settings(Path(node.start.config_file)) if node.start.config_file else {}
     given = {tuple(key.split(".")): value for key, value in node.start.overrides.items()}
+    folders = read_folders(node.folder)
+    if folders is not None and (flag := given.get(("node", "sources_dir"))):
+        path = node.user.expand(flag) if flag.startswith("~/") else Path(flag)
+        if all(each.path != path for each in folders):  # moved or removed since the start
+            del given["node", "sources_dir"]
     latest = {canonical(key): (key, value) for key, value in (*written.items(), *given.items())}
     return {
         key: str(node.user.expand(value)) if isinstance(value, str) and value.startswith("~/") else value

@@ -214,7 +214,7 @@ def test_only_the_users_own_watched_folders_are_opened_to_the_service(machine: M
     folders = [WatchedFolder("1", machine.home / "photos", "a"), WatchedFolder("2", machine.home.parent / "otto", "b")]
     for folder in folders:
         folder.path.mkdir()
-    machine.run_by_hand()
+    machine.run_by_hand(sources_dir=f"{machine.home}/removed since")
     write_folders(machine.annas, folders)
     assert f"sudo ralnode watch add {folders[1].path}" in machine.install()
     assert read_folders(machine.state) == folders
