@@ -15,6 +15,7 @@ import typer
 from rich.console import Group, RenderableType
 
 from ralnode.api import NotFoundError, RefusedError, UsageError
+from ralnode.cli import left_out
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.install.grants import Service
 from ralnode.cli.install.layout import Layout
@@ -208,3 +209,6 @@ def _format(answer: FoldersAnswer) -> RenderableType:
         counts = (f"{count:,}" for count in (line.waiting_count, line.left_out_count, line.excluded_count))
         table.add_row(*map(plain, (line.path, f"/{line.to}", line.state, *counts, _leaves_out(line))))
     return Group(table, *(plain(f"! {line.problem}") for line in answer.folders if line.problem))
+
+
+app.command("left-out")(left_out.command)
