@@ -14,7 +14,8 @@ from ralnode.core import dagcbor
 from ralnode.dag.tar import write_tar
 from ralnode.names.rows import decode_facts, encode_facts
 from ralnode.node.add import AddOptions
-from ralnode.node.control.frames import Entry, Frame, Tag
+from ralnode.node.control.downloads import Downloads
+from ralnode.node.control.frames import Entry, Frame, FrameReader, Tag
 
 MODES = {"d": 0o700, "d/key": 0o600, "d/plain": 0o644, "d/ro": 0o555, "d/ro/run": 0o750, "d/empty": 0o710}
 FRAMES = [
@@ -111,3 +112,20 @@ async def test_undelete_brings_back_the_modes_of_folders(node):
     await node.tree.remove("d")
     await node.tree.restore("d")
     assert await modes(node) == {name: mode for name, mode in MODES.items() if name != "d/empty"}
+
+
+class Recording(bytearray):
+    """The body of an answer on the control socket."""
+
+    async def begin(self, _media_type):
+        pass
+
+    async def end(self, data):
+        self.extend(data)
+
+
+async def test_a_download_reaches_the_disk_with_its_modes(node, tmp_path):
+    await Downloads(node).read({"ref": "d"}, None, answer := Recording())
+    unpack(list(FrameReader().feed(answer))[:-1], tmp_path / "d", lambda _: None)
+    unusual = {name: mode for name, mode in MODES.items() if mode != 0o644}
+    assert {name: (tmp_path / name).stat().st_mode & 0o777 for name in unusual} == unusual
