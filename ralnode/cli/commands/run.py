@@ -16,6 +16,7 @@ from ralnode.api import READERS_SHORT, RalnodeError, RefusedError, UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.context import global_options, load_config, load_plugins
 from ralnode.cli.lazy import load
+from ralnode.cli.pathargument import local_path
 from ralnode.cli.secretargument import taken
 from ralnode.cli.text import clean
 from ralnode.node.control.socket_path import node_socket
@@ -41,11 +42,14 @@ def command(
         list[Path] | None,
         typer.Option(
             metavar="FOLDER",
+            parser=local_path,
             help="Watch this folder; remembered. The contents of one go to the top; several each go under their name.",
         ),
     ] = None,
     no_sources: Annotated[bool, typer.Option("--no-sources", help="Forget the folders of --sources.")] = False,
-    data: Annotated[Path | None, typer.Option(metavar="FOLDER", help="Where the node keeps its data.")] = None,
+    data: Annotated[
+        Path | None, typer.Option(metavar="FOLDER", parser=local_path, help="Where the node keeps its data.")
+    ] = None,
     name: Annotated[Text, typer.Option(help="This machine's name in the cluster.", show_default="host name")] = None,
     group: Annotated[Text, typer.Option(help="Only nodes of the same group find each other.")] = None,
     zone: Annotated[Text, typer.Option(help="Where the machine is, e.g. cellar; copies are spread over zones.")] = None,
@@ -62,7 +66,8 @@ def command(
     page_port: Annotated[int | None, typer.Option(help="Port of the status page.", show_default="9080")] = None,
     planner: Annotated[Text, typer.Option(help="The planner to use.", show_default="rendezvous")] = None,
     plugins_dir: Annotated[
-        list[Path] | None, typer.Option("--plugins-dir", metavar="FOLDER", help="Also look for plugins here.")
+        list[Path] | None,
+        typer.Option("--plugins-dir", metavar="FOLDER", parser=local_path, help="Also look for plugins here."),
     ] = None,
     log_level: Annotated[Text, typer.Option(help="debug, info, warning or error.")] = None,
 ) -> None:
