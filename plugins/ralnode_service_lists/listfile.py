@@ -123,7 +123,7 @@ def _field(table: Mapping[str, Any], key: str) -> Any:
 def _listed(table: Any) -> Listed:
     """Raises ValueError."""
     if not isinstance(table, dict):
-        raise ValueError("must be a JSON object")
+        raise ValueError("must be a whole JSON object, with straight quotes, no comment and no comma before }")
     name, text, size = (_field(table, key) for key in ("Name", "Cid", "Size"))
     if (isinstance(size, str) and size.isdecimal()) or (isinstance(size, float) and size.is_integer()):
         size = int(size)
