@@ -259,6 +259,7 @@ class Node:
 
     def say(self, level: str, text: str) -> None:
         """A line for the event log that does not come from the engine; `level` is info, warning or error."""
+        text = text.encode(errors="backslashreplace").decode()  # it may name a path that is not UTF-8
         self._log.log(LEVELS[level], "%s", text)
         if self.is_open:
             self.engine.events.append(EventLine(clock().unix_ms, level, text))

@@ -52,7 +52,8 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
         return JSONResponse(await dispatch(node, name, params, to, Origin.SOCKET, old_keys=old_keys))
 
     def failed(_request: Request, error: Exception) -> Response:
-        return JSONResponse(error_table(error), status_of(error))
+        # As ASCII, since the error may name a path that is not UTF-8.
+        return Response(json.dumps(error_table(error)), status_of(error), media_type="application/json")
 
     def broken(_request: Request, error: Exception) -> Response:
         log.error("the control socket hit a bug in ralnode", exc_info=error)
