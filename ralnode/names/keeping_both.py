@@ -13,12 +13,14 @@ from ralnode.names.writing import WriteBatch
 def move_aside(batch: WriteBatch, path: str) -> str:
     """Rename the file at a path after its date, as `DSC_0001 (2026-12-17 20.15).JPG`, and return its new path.
 
-    Raises BadNameError, before it changes anything, if that path would be too long.
+    A folder gets a number. Raises BadNameError, before it changes anything, if that path would be too long.
     """
     row = batch.table.shown_at(path)
-    assert row is not None
-    when = datetime.fromtimestamp(max(0, decode_facts(row.facts).mtime_ms or row.born) / 1000, UTC)
-    new = free_path(batch.table, with_remark(path, f"{when:%Y-%m-%d %H.%M}"), row.content, row.facts)
+    if row is None or row.content.kind is Kind.FOLDER:
+        new = next(filter(batch.table.is_unused, numbered_paths(path)))
+    else:
+        when = datetime.fromtimestamp(max(0, decode_facts(row.facts).mtime_ms or row.born) / 1000, UTC)
+        new = free_path(batch.table, with_remark(path, f"{when:%Y-%m-%d %H.%M}"), row.content, row.facts)
     batch.check_name(new)
     with batch.restoring():
         batch.move(path, new)

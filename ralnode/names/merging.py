@@ -19,6 +19,7 @@ from ralnode.dag.cid import is_hash
 from ralnode.dag.dagcbor import decode_plain
 from ralnode.names.clashing import resolve
 from ralnode.names.policy import POLICIES, path_in
+from ralnode.names.reviving import Revival
 from ralnode.names.row_writer import BLANK
 from ralnode.names.rows import (
     AHEAD_MS_MAX,
@@ -276,6 +277,7 @@ class _Merge:
         self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in news.writers]
         self._lost: list[Row] = []
         """Live here until now."""
+        self._revival = Revival(writing, {writer: seen for writer, _, seen, _ in news.writers})
         self._paths: set[str] = set()
         self._policy_paths: set[str] = set()
 
@@ -286,7 +288,8 @@ class _Merge:
             self._let_go(self._news.held)
         self._take_options()
         writing = self._writing
-        writing.keep_in_trash(self._lost, self._latest)
+        revived = self._revival.finish()
+        writing.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
         self._table.db.executemany(
             "UPDATE writers SET seen = max(seen, ?), gone = max(gone, ?) WHERE id = ?",
             [(seen, gone, place) for place, (_, _, seen, gone) in zip(self._places, self._news.writers, strict=True)],
@@ -308,6 +311,7 @@ class _Merge:
         mine = table.by_id(theirs.id) if is_known else None
         if mine is None and is_known:
             return  # let go here
+        self._revival.take(mine, theirs)
         row = theirs if mine is None else join(mine, theirs)
         key = (writer, row.id.number)
         self._note(row)
@@ -356,6 +360,7 @@ class _Merge:
                 self._note(row)
                 writing.touched.roots.update({row.content.root} - {b""})
                 writing.touched.entries.add(self._table.entry(row.path.partition("/")[0]))
+                self._revival.take_expired(row)
                 if row.ended == NEVER and _is_file(row):
                     self._lost.append(row)
             writing.rows.drop([(place, number) for number in gone])
