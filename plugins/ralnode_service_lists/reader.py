@@ -38,7 +38,7 @@ class ListReader:
             found = Path(self._where).stat()
         except OSError:
             return ()
-        return found.st_ino, found.st_size, found.st_mtime_ns
+        return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
 
     def _open(self) -> FileList | None:
         stamp = self._look()

@@ -17,6 +17,9 @@ ChunkSize = Annotated[str | None, typer.Option(metavar="SIZE", help="Override th
 MaxLinks = Annotated[int | None, typer.Option(metavar="N", help="Override the profile.")]
 RawLeaves = Annotated[bool | None, typer.Option("--raw-leaves/--no-raw-leaves", help="Override the profile.")]
 Hidden = Annotated[bool, typer.Option("--hidden", help="Include hidden files and folders.")]
+Exclude = Annotated[
+    list[str] | None, typer.Option(metavar="PATTERN", help="Leave out what matches, as in .gitignore; may be repeated.")
+]
 
 
 def chosen(name: str, chunk_size: str | None, max_links: int | None, raw_leaves: bool | None) -> Profile:

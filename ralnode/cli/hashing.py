@@ -14,20 +14,22 @@ from ralnode.dag.tree import TreeBuilder
 from ralnode.node.add.assemble import Assembly
 from ralnode.node.add.hash import JOB_BYTES, JOB_ITEMS, Hasher, Part, Span
 from ralnode.node.add.model import DIRECTORY, FILE, Item, Made
-from ralnode.node.add.tree import resolve, scan
+from ralnode.node.add.tree import Selection, resolve, scan
 
 _THREADS: Final = 4
 _JOBS_AHEAD: Final = 8
 """Of JOB_BYTES each: what is held at once."""
 
 
-def built_of(path: Path, profile: Profile, advanced: Callable[[int], None], *, hidden: bool) -> Built:
+def built_of(
+    path: Path, profile: Profile, advanced: Callable[[int], None], *, hidden: bool, selection: Selection | None = None
+) -> Built:
     """Raises LocalError, NotFoundError, UsageError. `advanced(bytes)` as the work goes on."""
     assembly, hasher, tree = Assembly(profile), Hasher(profile, link=profile.raw_leaves), _Tree(profile)
     with ThreadPoolExecutor(_THREADS, thread_name_prefix="hash") as pool:
         waiting: deque[Future[list[Part]]] = deque()
         try:
-            for job in _jobs(scan(resolve(path), hidden=hidden), profile):
+            for job in _jobs(scan(resolve(path), hidden=hidden, selection=selection), profile):
                 waiting.append(pool.submit(hasher.run, job))
                 if len(waiting) >= _JOBS_AHEAD:
                     _take(assembly, tree, waiting.popleft().result(), advanced)

@@ -4,6 +4,7 @@ what it has already of an earlier attempt is not sent again."""
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -13,8 +14,10 @@ from typing import Final, TypeAlias
 
 from ralnode.api import LocalError
 from ralnode.api.limits import KIB
+from ralnode.node.add.lineage import is_coarse, with_lineage
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item
-from ralnode.node.add.tree import scan
+from ralnode.node.add.tree import Selection, brief_reason, scan, stamp_of
+from ralnode.node.commands.answers import SkippedFile
 from ralnode.node.control.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, encode, head
 
 BATCH_ITEMS: Final = 256
@@ -29,6 +32,10 @@ Lend: TypeAlias = Callable[[int], str]
 LENT_BYTES_MIN: Final = 256 * KIB
 """Less is sent sooner than it is lent."""
 
+_TICK_SECONDS: Final = 0.02
+_COARSE_TICK_SECONDS: Final = 2.02
+"""The kernel dates files in steps of up to 10 ms, and FAT in steps of 2 s."""
+
 
 @dataclass(frozen=True, slots=True)
 class Survey:
@@ -40,12 +47,10 @@ class Survey:
     entry_count: int
 
 
-def survey(
-    top: Path, offsets_of: Offsets, *, hidden: bool, leave_out: Callable[[str], None] = lambda _path: None
-) -> Survey:
+def survey(top: Path, offsets_of: Offsets, *, hidden: bool, selection: Selection | None = None) -> Survey:
     """Walks the tree without reading files. Raises LocalError, UsageError for what cannot be added."""
     content = here = entries = 0
-    for batch in _batches(scan(top, hidden=hidden, leave_out=leave_out)):
+    for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection))):
         files = [item for item in batch if item.kind == FILE]
         content += sum(item.stamp.size_bytes for item in files)
         here += sum(offsets_of(files)) if files else 0
@@ -54,18 +59,48 @@ def survey(
 
 
 def pack(
-    top: Path, offsets_of: Offsets, lend: Lend, *, hidden: bool, lent_bytes_min: int = LENT_BYTES_MIN
+    top: Path,
+    offsets_of: Offsets,
+    lend: Lend,
+    *,
+    hidden: bool,
+    lent_bytes_min: int = LENT_BYTES_MIN,
+    selection: Selection | None = None,
 ) -> Generator[bytes, None, None]:
-    """The body of the upload. Raises LocalError when a file cannot be read or changes meanwhile."""
-    for batch in _batches(scan(top, hidden=hidden)):
+    """Yield the body of the upload. A file that cannot be read whole raises LocalError, unless `selection` can list it."""
+    for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection))):
         files = [item for item in batch if item.kind == FILE]
         offsets = dict(zip([item.path for item in files], offsets_of(files), strict=True)) if files else {}
         for item in batch:
-            yield from _item(item, offsets.get(item.path, 0), lend, lent_bytes_min)
-    yield encode(Frame(Tag.END))
+            is_begun = False
+            try:
+                for piece in _item(item, offsets.get(item.path, 0), lend, lent_bytes_min):
+                    is_begun = True
+                    yield piece
+            except LocalError as error:
+                if selection is None or not item.path:
+                    raise
+                selection.left_out.append(SkippedFile(item.pool_path, "failed", brief_reason(error, item.display_name)))
+                if is_begun:
+                    yield encode(Frame(Tag.FILE_END, b"withdrawn"))
+        if selection:
+            selection.sent += batch
+    yield from _end(selection)
 
 
-def _batches(items: Iterator[Item]) -> Iterator[list[Item]]:
+def _end(selection: Selection | None) -> Iterator[bytes]:
+    paths = bytearray(b"\0" if selection else b"")
+    for each in selection.left_out if selection else ():
+        path = each.path.encode() + b"\0"
+        if len(paths) + len(path) > FRAME_BYTES_MAX:
+            yield encode(Frame(Tag.LEFT_OUT, bytes(paths)))
+            paths.clear()
+        paths += path
+    yield encode(Frame(Tag.END, bytes(paths)))
+
+
+def batches(items: Iterator[Item]) -> Iterator[list[Item]]:
+    """Group items as the node is asked about them."""
     batch: list[Item] = []
     for item in items:
         batch.append(item)
@@ -80,18 +115,28 @@ def _item(item: Item, offset: int, lend: Lend, lent_bytes_min: int) -> Iterator[
     if item.kind != FILE:
         yield encode(_entry(item).encode())
         return
+    _await_next_tick(item)
     with _opened(item) as file:
+        _check_unchanged(file, item)
         is_small = item.stamp.size_bytes - offset < lent_bytes_min
         token = "" if is_small else lend(file.fileno())
         yield encode(_entry(item, offset, token).encode())
         if not token:
             yield from _content(file, item, offset)
-        yield encode(Frame(Tag.FILE_END))
+    yield encode(Frame(Tag.FILE_END))
+
+
+def _await_next_tick(item: Item) -> None:
+    """Wait until any further write must change a fresh file's stamp, so that the stamp vouches for what is read."""
+    tick_seconds = _COARSE_TICK_SECONDS if is_coarse(item.stamp.ctime_ns) else _TICK_SECONDS
+    age_seconds = time.time() - item.stamp.ctime_ns / 1e9
+    if abs(age_seconds) < tick_seconds:
+        time.sleep(tick_seconds - age_seconds)
 
 
 def _entry(item: Item, offset: int = 0, token: str = "") -> Entry:
     return Entry(
-        path=b"/".join(item.path).decode("utf-8", "surrogateescape"),
+        path=item.wire_path,
         kind={FILE: "file", DIRECTORY: "directory", SYMLINK: "symlink"}[item.kind],
         size_bytes=item.stamp.size_bytes,
         target=item.target.decode("utf-8", "surrogateescape"),
@@ -100,6 +145,11 @@ def _entry(item: Item, offset: int = 0, token: str = "") -> Entry:
         origin=item.origin,
         offset=offset,
         token=token,
+        inode=item.stamp.inode,
+        ctime_ns=item.stamp.ctime_ns,
+        lineage=item.lineage,
+        since_ms=item.since_ms,
+        mode=item.mode,
     )
 
 
@@ -107,7 +157,8 @@ def _entry(item: Item, offset: int = 0, token: str = "") -> Entry:
 def _opened(item: Item) -> Iterator[FileIO]:
     """Raises LocalError for whatever goes wrong with the file, also while it is read."""
     try:
-        with open(item.local_path, "rb", buffering=0) as file:  # noqa: PTH123 - a path of bytes
+        # It may have become a pipe since the scan.
+        with FileIO(item.local_path, opener=lambda path, flags: os.open(path, flags | os.O_NONBLOCK)) as file:
             yield file
     except OSError as error:
         raise LocalError(f"cannot read {item.display_name}: {error.strerror or error}. Nothing was added") from error
@@ -118,8 +169,18 @@ def _content(file: FileIO, item: Item, offset: int) -> Iterator[bytes]:
     file.seek(offset)
     left = item.stamp.size_bytes - offset
     while left and (data := file.read(min(left, FRAME_BYTES_MAX))):
+        left -= len(data)
+        _check_unchanged(file, item)  # before the last piece goes: an older node knows no withdrawal
         yield head(Tag.DATA, len(data))
         yield data
-        left -= len(data)
-    if left or file.read(1) or os.fstat(file.fileno()).st_mtime_ns != item.stamp.mtime_ns:
-        raise LocalError(f"{item.display_name} changed while it was being read. Nothing was added. Try again")
+    if left or file.read(1):
+        raise _changed(item)
+
+
+def _check_unchanged(file: FileIO, item: Item) -> None:
+    if stamp_of(os.fstat(file.fileno())) != item.stamp:
+        raise _changed(item)
+
+
+def _changed(item: Item) -> LocalError:
+    return LocalError(f"{item.display_name} changed while it was being read. Nothing was added. Try again")

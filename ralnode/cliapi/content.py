@@ -10,13 +10,12 @@ from typing import Any
 import typer
 
 from ralnode.cli.client import NodeClient
-from ralnode.cli.commands.add import add_linked, add_streamed
 from ralnode.cli.compare import compare
-from ralnode.cli.context import node_client
 from ralnode.cli.cutting import ChunkSize, MaxLinks, ProfileName, RawLeaves
 from ralnode.cli.cutting import chosen as choose_profile
 from ralnode.cli.hashing import built_of as hash_path
 from ralnode.cli.pulling import Job, Pulls
+from ralnode.cli.sending import Sender
 from ralnode.node.commands.answers import AddedAnswer
 
 __all__ = [
@@ -48,8 +47,7 @@ class Imported:
 
 def add_path(ctx: typer.Context, path: Path, params: Mapping[str, Any], *, link: bool = False) -> AddedAnswer:
     """Add a local file or folder, hidden files too. `params`: `name`, `to`, `copies`, `profile`. Raises RalnodeError."""
-    send = add_linked if link else add_streamed
-    return send(ctx, node_client(ctx), path, dict(params), [], hidden=True)
+    return Sender(ctx, path, params).send(hidden=True, link=link)
 
 
 def verify_copy(client: NodeClient, reference: str, original: Path) -> int:

@@ -64,6 +64,7 @@ from ralnode.names.store import Names, move_aside
 from ralnode.names.table import DamagedError
 from ralnode.names.writing import WriteRules
 from ralnode.node import limits
+from ralnode.node.add.earlier import EarlierAdds
 from ralnode.node.add.file_index import FileIndex
 from ralnode.node.add.ingest import Ingest
 from ralnode.node.add.model import Added
@@ -71,7 +72,6 @@ from ralnode.node.add.publishing import publish
 from ralnode.node.add.pull import Puller
 from ralnode.node.add.resume import forget_old
 from ralnode.node.add.staging import Staging
-from ralnode.node.add.unchanged import UnchangedFiles
 from ralnode.node.blocks.border import GuardedTransport
 from ralnode.node.blocks.capacity import fitting, room_bytes
 from ralnode.node.blocks.check import VerifyJob
@@ -493,7 +493,7 @@ class Node:
             destinations=Destinations(self.keeper, self.config.node.copies, self._check_write),
         )  # fmt: skip
         self.file_index = FileIndex(self.data.path)
-        before = partial(UnchangedFiles, self.keeper, self.namespace.copies.whole)
+        before = partial(EarlierAdds, self.file_index, self.keeper, self.namespace.copies.whole)
         self.ingest = Ingest(self.writes, before)
         self.puller = Puller(self.writes, [each.service for each in self.gateways])
         self.staging = Staging(self.writes, lambda root, size_bytes: self.namespace.reader.content(root, 0, size_bytes))

@@ -60,7 +60,7 @@ class Entrances:
     def _cli(self, path, data, halfway):
         file = self._folder / "upload"
         file.write_bytes(data)
-        found = survey(file, lambda items: [0] * len(items), hidden=False, leave_out=print)
+        found = survey(file, lambda items: [0] * len(items), hidden=False)
         body = b"".join(pack(file, lambda items: [0] * len(items), None, hidden=False, lent_bytes_min=len(data) + 1))
         list(self.client.upload("/v1/add", _placed(path) | asdict(found), _halves(body, halfway)))
 

@@ -2,32 +2,33 @@
 
 from __future__ import annotations
 
+import dataclasses
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
 from rich.text import Text
 
-from ralnode.api import ClusterStatus, Health, LocalError, NotFoundError, UnavailableError, UsageError
+from ralnode.api import ClusterStatus, Health, LocalError, NotFoundError, RalnodeError, UnavailableError, UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.cutting import ChunkSize, Hidden, MaxLinks, ProfileName, RawLeaves
-from ralnode.cli.packing import pack, survey
+from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, ProfileName, RawLeaves
+from ralnode.cli.moving import Originals, check_movable
 from ralnode.cli.placing import Copies, Name, Priority, Replace, To, placed
-from ralnode.cli.progress import Meter, results
+from ralnode.cli.progress import Meter
 from ralnode.cli.pulling import pull, refuse_with_from
+from ralnode.cli.sending import Sender
 from ralnode.cli.text import clean, count, quoted
 from ralnode.compat.cli.output import show_added
 from ralnode.dag.profile import V1_2025
-from ralnode.node.add.model import Item
-from ralnode.node.add.tree import pool_name, resolve, text_of
-from ralnode.node.commands.answers import AddedAnswer, CopiesAnswer
+from ralnode.node.add.excludes import Excludes
+from ralnode.node.commands.answers import AddedAnswer, CopiesAnswer, SkippedFile
 
 _LOOK_SECONDS: Final = 0.5
+_EXAMPLES_MAX: Final = 5
 _STUCK_MAX: Final = 20
 """Looks in a row that find no place for a copy: plans may still change."""
 
@@ -53,15 +54,23 @@ def command(
         bool, typer.Option("--mirror", help="Remove files there that are no longer in the folder you add.")
     ] = False,
     replace: Replace = False,
+    keep_both: Annotated[
+        bool, typer.Option("--keep-both", help="Never replace: a file whose name is taken gets a number.")
+    ] = False,
+    move: Annotated[
+        bool, typer.Option("--move", help="Remove each original once its copies are made. Implies --keep-both.")
+    ] = False,
+    checksum: Annotated[
+        bool, typer.Option("--checksum", help="Read every file, also those that look unchanged.")
+    ] = False,
+    exclude: Exclude = None,
     copies: Copies = None,
     priority: Priority = None,
     hidden: Hidden = False,
     link: Annotated[
         bool, typer.Option("--link", help="Read the file where it is, and store only the copies that belong here.")
     ] = False,
-    wait: Annotated[
-        bool, typer.Option("--wait", help="Return once every copy is made: then the original may go.")
-    ] = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Return once every copy is made.")] = False,
     profile: ProfileName = V1_2025.name,
     chunk_size: ChunkSize = None,
     max_links: MaxLinks = None,
@@ -78,25 +87,33 @@ def command(
     a Kubo serves only its own machine by default.
 
     Add the same folder again to bring the cluster up to date: files that have changed get a new version, and the versions before are
-    kept for 30 days, or as set with `ralnode set --keep`.
+    kept for 30 days, or as set with `ralnode set --keep`. If the folder was made anew, older files of the same names move aside.
+
+    What .ralignore files name is left out. Files that cannot be stored are listed, the others are added, and the exit code is not 0.
 
     \b
     Examples:
       ralnode add holiday
       ralnode add *.iso --copies 3
       ralnode add scan.pdf --to papers/2026
-      ralnode add camera --wait && rm -r camera
+      ralnode add camera --move
+      ralnode add code --exclude '*.o' --exclude build/
       ralnode add /srv/films --link --priority 5
       ralnode add --from ipfs bafybeid… --name photos
     """
     if name and len(paths) > 1:
         raise UsageError("--name works with one path only; leave it out, or add the paths one by one")
+    _refuse_together({"--move": move, "--keep-both": keep_both}, {"--replace": replace, "--mirror": mirror})
+    _refuse_together({"--move": move}, {"--link": link})
+    _refuse_together({"--from": places}, {"--move": move, "--checksum": checksum, "--exclude": exclude})
     cut = {
         "profile": profile,
         "chunk_size": chunk_size,
         "max_links": max_links,
         "raw_leaves": raw_leaves,
         "mirror": mirror or None,
+        "keep_both": keep_both or move or None,
+        "checksum": checksum or move or None,
     }
     given: dict[str, Any] = placed(name, to, copies, priority, replace=replace)
     given |= {key: value for key, value in cut.items() if value is not None}
@@ -110,88 +127,103 @@ def command(
         return
     if insecure:
         raise UsageError("--insecure works with --from only; leave it out")
-    sizes, left_out = [], list[str]()
-    for path in paths:
-        send = add_linked if link else add_streamed
+    _LocalAdd(ctx, given, Excludes.of(exclude or ()), hidden=hidden, link=link, wait=wait, move=move).run(paths)
+
+
+def _refuse_together(these: dict[str, object], those: dict[str, object]) -> None:
+    one, other = (next(filter(options.get, options), "") for options in (these, those))
+    if one and other:
+        raise UsageError(f"{one} and {other} do not go together; leave one of them out. Nothing was added")
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _LocalAdd:
+    ctx: typer.Context
+    params: dict[str, Any]
+    excludes: Excludes
+    hidden: bool
+    link: bool
+    wait: bool
+    move: bool
+
+    def run(self, paths: Sequence[Path]) -> None:
+        """Add each path that can be added, then raise RalnodeError if anything is missing."""
+        answers, errors = list[AddedAnswer](), list[RalnodeError]()
+        for path in paths:
+            try:
+                answers.append(self._add(path))
+            except KeyboardInterrupt:
+                typer.echo(f"interrupted at {clean(str(path))}; run the same command again to resume", err=True)
+                raise
+            except RalnodeError as error:
+                errors.append(error)
+                if isinstance(error, UnavailableError):  # the other paths would fare no better
+                    break
+        if len(answers) > 1 and not global_options(self.ctx).json:
+            typer.echo(f"{len(answers):,} added, {format_size(sum(each.size_bytes for each in answers))} in total")
+        if errors:
+            messages = list(dict.fromkeys(map(str, errors)))
+            if len(paths) > 1:
+                messages[0] = f"{len(paths) - len(answers):,} of {len(paths):,} paths are not done: {messages[0]}"
+            errors[0].args = ("; ".join(messages),)
+            raise errors[0]
+        self._check_complete(answers)
+
+    def _add(self, path: Path) -> AddedAnswer:
+        sender = Sender(self.ctx, path, self.params)
+        if self.move:
+            check_movable(path)
+        answer = sender.send(hidden=self.hidden, link=self.link, excludes=self.excludes)
+        _tell_left_out(answer.left_out)
         try:
-            answer = send(ctx, client, path, given, left_out, hidden=hidden)
-        except KeyboardInterrupt:
-            typer.echo(f"interrupted at {clean(str(path))}; run the same command again to resume", err=True)
-            raise
-        show_added(ctx, answer, format_added)
-        sizes.append(answer.size_bytes)
-        if wait:
-            await_copies(ctx, client, answer, copies)
-    if len(sizes) > 1 and not global_options(ctx).json:
-        typer.echo(f"{len(sizes):,} added, {format_size(sum(sizes))} in total")
-    lacking = [name for name in left_out if wait or not _is_hidden(name)]
-    if lacking:  # so that `add --wait camera && rm -r camera` deletes nothing that is nowhere else
-        raise LocalError(
-            f"{count(len(lacking), 'file')} of it {'is' if len(lacking) == 1 else 'are'} not in the cluster, see above"
+            if self.move:
+                answer = self._remove_originals(sender, answer)
+        finally:
+            show_added(self.ctx, answer, self._format)
+        if self.wait and not self.move:
+            await_copies(self.ctx, node_client(self.ctx), answer, self.params.get("copies"))
+        return answer
+
+    def _format(self, answer: AddedAnswer) -> Text:
+        """Describe an add, without suggesting --mirror where the pool is meant to have more than the folder."""
+        has_more = self.params.get("keep_both") or answer.moved_aside
+        return format_added(dataclasses.replace(answer, missing_count=0) if has_more else answer)
+
+    def _remove_originals(self, sender: Sender, answer: AddedAnswer) -> AddedAnswer:
+        try:
+            await_copies(self.ctx, node_client(self.ctx), answer, self.params.get("copies"))
+        except UnavailableError as error:
+            raise UnavailableError(f"no original of {answer.path} was removed: {error}") from error
+        originals = Originals(sender.stored)
+        originals.remove(sender.are_stored)
+        for each in originals.kept:
+            typer.echo(clean(f"not removed: {each.path or answer.path} ({each.reason})"), err=True)
+        return dataclasses.replace(
+            answer, originals_removed_count=originals.removed_count, originals_kept=tuple(originals.kept)
         )
 
-
-def add_linked(
-    ctx: typer.Context, client: NodeClient, path: Path, params: dict[str, Any], left_out: list[str], *, hidden: bool
-) -> AddedAnswer:
-    """Nothing is sent. Each file is opened and lent, which proves to the node that this user may read it."""
-    top, since = resolve(path), len(left_out)
-    found = survey(top, _nothing_is_there, hidden=hidden, leave_out=left_out.append)
-    _tell_left_out(left_out[since:])
-    params = {**params, "origin": _origin(top)}
-    with client.lender() as lender, Meter(ctx, pool_name(top.name), found.content_bytes) as meter:
-        body = pack(top, _nothing_is_there, lender.prove, hidden=hidden, lent_bytes_min=0)
-        return _follow(
-            client.upload("/v1/add", {"name": pool_name(top.name), "link": True, **asdict(found), **params}, body),
-            meter,
-        )
+    def _check_complete(self, answers: Sequence[AddedAnswer]) -> None:
+        # After waiting, a script may go on to delete the whole folder.
+        kinds = ("failed", "hidden", "data folder") if self.wait or self.move else ("failed",)
+        if lacking := sum(each.kind in kinds for answer in answers for each in answer.left_out):
+            raise LocalError(
+                f"{count(lacking, 'file')} of it {'is' if lacking == 1 else 'are'} not in the cluster, see above"
+            )
+        if kept := sum(len(answer.originals_kept) for answer in answers):
+            raise LocalError(f"{count(kept, 'original')} could not be removed, see above")
 
 
-def add_streamed(
-    ctx: typer.Context, client: NodeClient, path: Path, params: dict[str, Any], left_out: list[str], *, hidden: bool
-) -> AddedAnswer:
-    top, since = resolve(path), len(left_out)
-    params = {"name": pool_name(top.name), **params, "origin": _origin(top)}
-
-    def offsets_of(items: Sequence[Item]) -> Sequence[int]:
-        files = [[item.origin, item.stamp.size_bytes, item.stamp.mtime_ns] for item in items]
-        return [int(offset) for offset in client.post("/v1/add-offsets", params, {"files": files})["offsets"]]
-
-    found = survey(top, offsets_of, hidden=hidden, leave_out=left_out.append)
-    _tell_left_out(left_out[since:])
-    with client.lender() as lender, Meter(ctx, pool_name(top.name), found.content_bytes) as meter:
-        body = pack(top, offsets_of if found.here_bytes else _nothing_is_there, lender.lend, hidden=hidden)
-        return _follow(client.upload("/v1/add", {**asdict(found), **params}, body), meter)
-
-
-def _origin(top: Path) -> str:
-    """By which the node knows that the same is added again."""
-    return text_of(str(top))
-
-
-def _tell_left_out(names: Sequence[str]) -> None:
-    """People must not believe that something is safe which is not."""
-    hidden = list(filter(_is_hidden, names))
-    for those, why in (
-        (hidden, "hidden; --hidden adds them too"),
-        ([n for n in names if n not in hidden], "names too long"),
-    ):
-        if those:
-            more = f" and {len(those) - 5:,} more" if len(those) > 5 else ""
-            typer.echo(f"left out: {', '.join(map(clean, those[:5]))}{more} ({why})", err=True)
-
-
-def _is_hidden(name: str) -> bool:
-    return name.rpartition("/")[2].startswith(".")
-
-
-def _nothing_is_there(items: Sequence[Item]) -> Sequence[int]:
-    return [0] * len(items)
-
-
-def _follow(lines: Iterator[dict[str, Any]], meter: Meter) -> AddedAnswer:
-    """Progress until the result comes."""
-    return next(results(lines, lambda told: meter.at(told.bytes_done, told.bytes_total or None)))
+def _tell_left_out(left_out: Sequence[SkippedFile]) -> None:
+    """List every failure, and some examples of what was left out on purpose."""
+    by_reason: dict[str, list[str]] = {}
+    for each in left_out:
+        if each.kind == "failed":
+            typer.echo(clean(f"left out: {each.path} ({each.reason})"), err=True)
+        else:
+            by_reason.setdefault(each.reason, []).append(each.path)
+    for reason, paths in by_reason.items():
+        more = f" and {len(paths) - _EXAMPLES_MAX:,} more" if len(paths) > _EXAMPLES_MAX else ""
+        typer.echo(f"left out: {', '.join(map(clean, paths[:_EXAMPLES_MAX]))}{more} ({reason})", err=True)
 
 
 def await_copies(ctx: typer.Context, client: NodeClient, added: AddedAnswer, asked_copies: int | None = None) -> None:
@@ -254,6 +286,13 @@ def _deed(answer: AddedAnswer) -> str:
 
 def _changes(answer: AddedAnswer) -> Iterator[str]:
     """What became of files that were there before."""
+    for text, renamed in (("the older {} is now {}", answer.moved_aside), ("{} is stored as {}", answer.stored_as)):
+        for each in renamed[:_EXAMPLES_MAX]:
+            yield "kept both: " + text.format(clean(each.path), clean(each.new_path))
+        if len(renamed) > _EXAMPLES_MAX:
+            yield f"and {len(renamed) - _EXAMPLES_MAX:,} more like these"
+    if answer.originals_removed_count:
+        yield f"{count(answer.originals_removed_count, 'original')} removed"
     if answer.changed_count or (answer.new_count and answer.same_count):
         counts = (("new", answer.new_count), ("changed", answer.changed_count), ("unchanged", answer.same_count))
         told = ", ".join(f"{number:,} {what}" for what, number in counts if number)

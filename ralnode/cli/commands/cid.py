@@ -9,13 +9,16 @@ from typing import Annotated
 import typer
 from rich.text import Text
 
-from ralnode.cli.cutting import ChunkSize, Hidden, MaxLinks, ProfileName, RawLeaves, chosen
+from ralnode.api import LocalError
+from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, ProfileName, RawLeaves, chosen
 from ralnode.cli.hashing import built_of
 from ralnode.cli.output import show
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025
+from ralnode.node.add.excludes import Excludes
+from ralnode.node.add.tree import Selection
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +38,12 @@ def command(
     max_links: MaxLinks = None,
     raw_leaves: RawLeaves = None,
     hidden: Hidden = False,
+    exclude: Exclude = None,
 ) -> None:
     """Print the CID of a local file or folder; no node needed.
 
     `ralnode add` with the same options gives the same CID, and so do other IPFS tools with the same IPIP-499 profile.
+    Like `add`, it obeys .ralignore files.
 
     \b
     Examples:
@@ -47,7 +52,11 @@ def command(
     """
     cut = chosen(profile, chunk_size, max_links, raw_leaves)
     for path in paths:
+        selection = Selection(Excludes.of(exclude or ()))
         with Meter(ctx, path.name, None) as meter:
-            built = built_of(path, cut, meter.advance, hidden=hidden)
+            built = built_of(path, cut, meter.advance, hidden=hidden, selection=selection)
+        for each in selection.left_out:
+            if each.kind == "failed":
+                raise LocalError(f"cannot hash {path / each.path}: {each.reason}. To leave it out: --exclude")
         answer = CidOf(str(path), cid.to_text(built.cid), built.content_bytes, cut.name)
         show(ctx, answer, lambda found: Text(found.cid + (f"  {clean(found.path)}" if len(paths) > 1 else "")))

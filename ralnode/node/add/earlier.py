@@ -1,56 +1,142 @@
-"""What was added from the same place before: a file with the same size and date is not read again, if all its blocks are safe."""
+"""What this machine has added from the same place before, by the index of local files.
+
+It answers which files need not be read again, and which only share their name with an older file.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import json
+import logging
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 
-from ralnode.api import Root
-from ralnode.dag.profile import V1_2025
+from ralnode.api import LocalError, Root
+from ralnode.api.filenames import escape_path
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.rows import Content, Kind, Row, decode_facts, joined, split
-from ralnode.node.add.model import FILE, AddOptions, Item
+from ralnode.names.place import Outcome
+from ralnode.names.rows import NEVER, Content
+from ralnode.node.add.file_index import FileIndex, IndexEntry
+from ralnode.node.add.model import DIRECTORY, FILE, Added, AddOptions, Item
 from ralnode.node.namespace.db import NamespaceDb
 
-_SETTLED_MS: Final = 2000
-"""What was written to more recently may be written to again without its date changing."""
+_log = logging.getLogger(__name__)
+_Stored: TypeAlias = dict[bytes, tuple[IndexEntry, Content]]
+_KEY_PREFIX: Final = "add:"
+_UNUSED_SECONDS_MAX: Final = 400 * 86_400
+"""After so long a place is forgotten. A yearly add still finds its entries."""
+_CACHED_FOLDERS_MAX: Final = 512
+"""A client asks about 256 entries ahead of those that it sends."""
+_PAGE_ENTRIES: Final = 5000
 
 
-class UnchangedFiles:
-    """For one add. Remembers the folder that it was asked about last."""
+class EarlierAdds:
+    """The index of one origin and destination. Its entries hold `Item.lineage` in place of a birth time."""
 
     def __init__(
-        self, keeper: NamespaceDb, whole: Callable[[Iterable[Root]], Awaitable[set[Root]]], options: AddOptions
+        self,
+        index: FileIndex,
+        names: NamespaceDb,
+        whole: Callable[[Iterable[Root]], Awaitable[set[Root]]],
+        options: AddOptions,
     ) -> None:
-        """`whole`: those of which every block is a copy on some machine."""
-        self._keeper = keeper
+        """`whole` returns the contents of which every block is a copy on some machine."""
+        self._index = index
+        self._names = names
         self._whole = whole
-        self._place = options.place
-        self._is_known: bool | None = None if options.profile == V1_2025 and options.origin else False
-        self._folder: str | None = None
-        self._files: Mapping[str, Row] = {}
+        self._profile = options.profile.tag
+        self._key = _KEY_PREFIX + json.dumps([options.origin.partition(":/")[2], options.place.path])
+        self._folders: dict[bytes, _Stored] = {}
 
     async def content(self, item: Item) -> Content | None:
-        """None: it has to be read."""
-        if item.kind != FILE or not item.stamp.mtime_ns:
+        """Return the content of a file that is unchanged, and live and whole in the pool; None if it must be read."""
+        if item.kind != FILE or not item.stamp.ctime_ns or not item.lineage:
             return None
-        if self._is_known is None:
-            origin = await self._keeper.look(partial(ReadTransaction.origin, path=self._place.path))
-            self._is_known = origin == self._place.origin
-        if not self._is_known:
-            return None
-        inner = item.pool_path
-        folder, name = split(joined(self._place.path, inner) if inner else self._place.path)
-        if folder != self._folder:
-            files = await self._keeper.look(partial(ReadTransaction.files_in, folder=folder))
-            roots = {row.content.root for row in files.values() if row.content.kind is Kind.FILE}
-            whole = await self._whole(roots) if roots else roots
-            self._folder, self._files = folder, {key: row for key, row in files.items() if row.content.root in whole}
-        row = self._files.get(name)
-        mtime_ms = item.stamp.mtime_ns // 1_000_000
-        if row is None or row.content.size_bytes != item.stamp.size_bytes:
-            return None
-        is_settled = mtime_ms < min(time.time_ns() // 1_000_000, row.born) - _SETTLED_MS
-        return row.content if is_settled and decode_facts(row.facts).mtime_ms == mtime_ms else None
+        parent = b"/".join(item.path[:-1])
+        files = self._folders.pop(parent, None)
+        if files is None:
+            files = await self._stored(await asyncio.to_thread(self._children, parent))
+        self._folders[parent] = files
+        if len(self._folders) > _CACHED_FOLDERS_MAX:
+            del self._folders[next(iter(self._folders))]
+        return _unchanged(item, files)
+
+    async def are_stored(self, items: Sequence[Item]) -> list[bool]:
+        """Tell for each file whether `content` would find it now, without a cache. Raises LocalError."""
+        entries = await asyncio.to_thread(self._index.with_paths, self._key, [b"/".join(item.path) for item in items])
+        files = await self._stored(list(entries.values()))
+        return [_unchanged(item, files) is not None for item in items]
+
+    async def _stored(self, entries: Sequence[IndexEntry]) -> _Stored:
+        if not entries:
+            return {}
+        live = await self._names.look(partial(_live_contents, roots={entry.digest for entry in entries}))
+        whole = await self._whole(live) if live else set()
+        return {entry.path: (entry, live[entry.digest]) for entry in entries if entry.digest in whole}
+
+    def _children(self, parent: bytes) -> list[IndexEntry]:
+        try:
+            is_same_cut = self._index.state(self._key).get("profile") == self._profile
+            return list(self._index.children(self._key, parent).values()) if is_same_cut else []
+        except LocalError:  # `record` reports it
+            return []
+
+    def mark_newcomers(self, added: Added) -> Added:
+        """Fill in `Place.newcomers`. Blocking."""
+        try:
+            is_indexed = bool(self._index.state(self._key))
+            lineages = {entry.path: entry.birth_ns for entry in self._entries()}
+        except LocalError:
+            is_indexed, lineages = False, {}
+        newcomers = {
+            item.pool_path: NEVER if is_indexed else item.since_ms or NEVER
+            for item in (made.item for made in added.files)
+            if item.lineage and lineages.get(b"/".join(item.path)) != item.lineage
+        }
+        return replace(added, place=replace(added.place, newcomers=newcomers))
+
+    def record(self, added: Added, outcome: Outcome) -> None:
+        """Index what was published, and forget files and places that are gone. Blocking; a failure is only logged."""
+        now = int(time.time())
+        try:
+            old = {entry.path: entry for entry in self._entries()}
+            new = [entry for entry in _entries_of(added, outcome) if old.pop(entry.path, None) != entry]
+            is_same_cut = self._index.state(self._key).get("profile") == self._profile
+            gone = [path for path in old if not (is_same_cut and added.place.leaves_out(escape_path(path)))]
+            self._index.update(self._key, new, gone, {"profile": self._profile, "used": now})
+            self._index.forget_unused(_KEY_PREFIX, now - _UNUSED_SECONDS_MAX)
+        except LocalError as error:
+            _log.warning("the next add of %s will read every file again: %s", outcome.path, error)
+
+    def _entries(self) -> Iterator[IndexEntry]:
+        if single := self._index.get(self._key, b""):
+            yield single
+        after = b""
+        while page := self._index.page(self._key, after, _PAGE_ENTRIES):
+            yield from page
+            after = page[-1].path
+
+
+def _unchanged(item: Item, files: _Stored) -> Content | None:
+    found = files.get(b"/".join(item.path))
+    return found[1] if found and (found[0].stamp, abs(found[0].birth_ns)) == (item.stamp, item.lineage) else None
+
+
+def _entries_of(added: Added, outcome: Outcome) -> Iterator[IndexEntry]:
+    """Yield the entries of an add. The lineage is negated where another file has kept the name in the pool."""
+    for made in added.files:
+        item = made.item
+        if item.kind != DIRECTORY:
+            is_renamed = outcome.path != added.place.path or f"{outcome.path}/{item.pool_path}" in outcome.stored_as
+            root = made.same.root if made.same else made.built.cid if made.built else b""
+            yield IndexEntry(
+                b"/".join(item.path), item.kind, item.stamp, -item.lineage if is_renamed else item.lineage, root
+            )
+
+
+def _live_contents(names: ReadTransaction, roots: Iterable[Root]) -> dict[Root, Content]:
+    where = f"r.root = :root AND r.root != x'' AND r.ended = {NEVER} LIMIT 1"
+    return {root: row.content for root in roots for row in names.table.rows(where, root=root)}

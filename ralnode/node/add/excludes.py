@@ -8,11 +8,12 @@ import unicodedata
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
-
-from pathspec import GitIgnoreSpec
+from typing import TYPE_CHECKING, Final
 
 from ralnode.api import UsageError
+
+if TYPE_CHECKING:
+    from pathspec import GitIgnoreSpec
 
 IGNORE_FILE: Final = b".ralignore"
 _LITTER: Final = frozenset({
@@ -58,7 +59,14 @@ def is_litter(name: bytes) -> bool:
     return name in _LITTER or name.startswith(_LITTER_PREFIXES)
 
 
+def is_data_folder(place: bytes) -> bool:
+    """Tell whether a folder holds a node's keys and blocks."""
+    return all(os.path.lexists(place + name) for name in (b"/cluster.secret", b"/storage.lock"))
+
+
 def _compile(patterns: Iterable[str], source: str) -> GitIgnoreSpec:
+    from pathspec import GitIgnoreSpec  # noqa: PLC0415 - slow to import, and most adds have no pattern
+
     try:
         return GitIgnoreSpec.from_lines(list(map(_composed, patterns)))
     except ValueError as error:

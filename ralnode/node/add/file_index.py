@@ -69,6 +69,7 @@ class FileIndex:
         self._lock = RLock()
         self._db: sqlite3.Connection | None = None
         self._is_closed = False
+        self._pruned_seconds = 0
 
     def close(self) -> None:
         with self._lock:
@@ -155,6 +156,16 @@ class FileIndex:
         with self._transaction() as db:
             db.execute(f"DELETE FROM files WHERE {_FOLDER}", (folder,))
             db.execute("DELETE FROM folders WHERE key = ?", (folder,))
+
+    def forget_unused(self, prefix: str, before_seconds: int) -> None:
+        """Drop the folders with this key prefix whose state has an earlier `used`. Looks once a day at most."""
+        if before_seconds < self._pruned_seconds + 86_400:
+            return
+        self._pruned_seconds = before_seconds
+        unused = "SELECT id FROM folders WHERE key GLOB ? AND json_extract(state, '$.used') < ?"
+        with self._transaction() as db:
+            db.execute(f"DELETE FROM files WHERE folder IN ({unused})", (f"{prefix}*", before_seconds))
+            db.execute(f"DELETE FROM folders WHERE id IN ({unused})", (f"{prefix}*", before_seconds))
 
     def _select(self, folder: str, where: str, *values: object, source: str = "files") -> list[IndexEntry]:
         query = f"SELECT parent, name, kind, stamp, digest, writer, number, presence FROM {source} WHERE {_FOLDER} AND {where}"

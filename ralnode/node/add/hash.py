@@ -80,7 +80,8 @@ class Hasher:
         except LocalError as error:
             if self._failed is None:
                 raise
-            self._failed[span.item] = error
+            error.__cause__ = error.__context__ = None  # tracebacks would keep a lent file open
+            self._failed[span.item] = error.with_traceback(None)
         return Part(span.item, span.is_last, has_failed=True)
 
     def _part(self, span: Span) -> Part:
@@ -168,7 +169,8 @@ class _Opened:
     def _is_same(self) -> bool:
         found, path = os.fstat(self.descriptor), self._item.local_path
         if not path:
-            return stamp_of(found)._replace(inode=0, ctime_ns=0) == self._item.stamp
+            sent = self._item.stamp  # older clients send only size and date
+            return stamp_of(found) == sent if sent.ctime_ns else stamp_of(found)[:2] == sent[:2]
         try:
             has_name = self._lent is None or os.path.samestat(found, os.stat(path))  # noqa: PTH116 - a path is bytes here
         except OSError:

@@ -24,14 +24,14 @@ from ralnode.api.limits import COPIES_MAX, NAME_BYTES_MAX
 from ralnode.dag.errors import MissingBlockError
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.node.add.assemble import CHECKPOINT_BYTES, Assembly, LinkedRun, Output
+from ralnode.node.add.earlier import EarlierAdds
 from ralnode.node.add.hash import Hasher, Part, Span
 from ralnode.node.add.link import link_runs
-from ralnode.node.add.model import FILE, Added, AddOptions, Item, Made, Progress, Report, UploadEntry, UploadFile
+from ralnode.node.add.model import FILE, Added, AddOptions, Item, Made, Progress, Report, Stamp, UploadEntry, UploadFile
 from ralnode.node.add.pipeline import in_order
 from ralnode.node.add.resume import Checkpoints
 from ralnode.node.add.sources import Hash, Jobs, item_of, local_jobs, proven_jobs, uploaded_jobs
 from ralnode.node.add.tree import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan
-from ralnode.node.add.unchanged import UnchangedFiles
 from ralnode.node.blocks.listing import all_held, all_keys
 from ralnode.node.write.transaction import WriteOptions, WritePath, WriteSize, WriteTransaction
 
@@ -87,9 +87,9 @@ _BEFORE_SECONDS: Final = 30.0
 class Ingest:
     """One per node. Adds may run beside each other; each takes its own bounded memory."""
 
-    def __init__(self, writes: WritePath, make_before: Callable[[AddOptions], UnchangedFiles] | None = None) -> None:
+    def __init__(self, writes: WritePath, make_before: Callable[[AddOptions], EarlierAdds] | None = None) -> None:
         self._make_before = make_before
-        self._before_last: tuple[AddOptions, float, UnchangedFiles] | None = None
+        self._before_last: tuple[AddOptions, float, EarlierAdds | None] | None = None
         self._writes = writes
         self._storage = writes.storage
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="ingest")
@@ -135,8 +135,11 @@ class Ingest:
         may read it. Raises UsageError, StorageFullError before anything is stored, LocalError."""
         _check(options)
         add = self._begin(replace(options, name=name), announced, report)
-        make = proven_jobs if options.link else uploaded_jobs
-        added = await self._run(add, make(entries, options.profile, add.checkpoints, self._hashing(add)))
+        make = partial(proven_jobs, failed=add.failed) if options.link else uploaded_jobs
+        try:
+            added = await self._run(add, make(entries, options.profile, add.checkpoints, self._hashing(add)))
+        finally:
+            self._before_last = None
         if added is None:
             await add.checkpoints.forget_used()
             raise LocalError(
@@ -146,18 +149,19 @@ class Ingest:
 
     async def resume_offsets(self, files: Sequence[UploadFile], options: AddOptions = AddOptions()) -> list[int]:  # noqa: B008
         """How much of each file, from its beginning, need not be sent again: 0, a part, or all of it."""
-        checkpoints = Checkpoints(self._storage, options.profile, self._before(options), link=False)
-        top = "/" + options.origin.partition(":/")[2]
-        items = [
-            item_of(
-                UploadEntry(
-                    file.origin[len(top) + 1 :] if len(top) > 1 and file.origin.startswith(f"{top}/") else "",
-                    FILE, file.size_bytes, origin=file.origin, mtime_ns=file.mtime_ns,
-                )
-            )
-            for file in files
-        ]  # fmt: skip
-        return [await checkpoints.here_bytes(item) for item in items]
+        checkpoints = Checkpoints(
+            self._storage, options.profile, self._before(options), link=False, rereads=options.rereads
+        )
+        return [await checkpoints.here_bytes(_asked_item(file)) for file in files]
+
+    async def are_stored(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
+        """Tell for each file whether it was added as it is, and its content is still live and whole in the pool."""
+        earlier = self.earlier(options)
+        return [False] * len(files) if earlier is None else await earlier.are_stored(list(map(_asked_item, files)))
+
+    def earlier(self, options: AddOptions) -> EarlierAdds | None:
+        """Return the index of an explicit add from this machine's disks."""
+        return self._make_before(options) if self._make_before and options.origin and options.is_explicit else None
 
     # --- one add, step by step --------------------------------------------------------------------------------------
 
@@ -168,16 +172,19 @@ class Ingest:
             self._before(options),
             link=options.link,
             bytes_min=0 if options.notes_small_files else CHECKPOINT_BYTES,
+            rereads=options.rereads,
         )
         return _Add(options, totals, checkpoints, report, Progress())
 
-    def _before(self, options: AddOptions) -> UnchangedFiles | None:
+    def _before(self, options: AddOptions) -> EarlierAdds | None:
         """A client asks about the files of one folder again and again, 256 at a time."""
-        if self._make_before is None or options.link:  # references are made again where they are lacking
+        if (
+            options.rereads or options.link or not options.is_explicit
+        ):  # references are made again where they are lacking
             return None
         last, now = self._before_last, time.monotonic()
         if last is None or last[0] != options or now > last[1] + _BEFORE_SECONDS:
-            last = self._before_last = options, now, self._make_before(options)
+            last = self._before_last = options, now, self.earlier(options)
         return last[2]
 
     async def _run(self, add: _Add, jobs: Jobs, files: _Files = list) -> Added | None:
@@ -261,6 +268,11 @@ def uploaded_totals(content_bytes: int, entry_count: int, profile: Profile = V1_
     stored = profile.stored_bytes(content_bytes) + entry_count * (ENTRY_BYTES + profile.stored_bytes(0))
     linked = entry_count * (ENTRY_BYTES + LEAF_BYTES) + LEAF_BYTES * (content_bytes // profile.chunk_bytes)
     return Totals(content_bytes, stored, linked, here_bytes)
+
+
+def _asked_item(file: UploadFile) -> Item:
+    item = item_of(UploadEntry(file.path, FILE, file.size_bytes, origin=file.origin, lineage=file.lineage))
+    return replace(item, stamp=Stamp(file.size_bytes, file.mtime_ns, file.inode, file.ctime_ns))
 
 
 def _files(items: Sequence[Item]) -> list[Item]:

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 from ralnode.api import Facts, LocalError
 from ralnode.api.filenames import escape_name, escape_target
 from ralnode.api.policy import PolicyChange
-from ralnode.dag.build import Built
 from ralnode.dag.profile import V1_2025, Profile
-from ralnode.dag.walk import Dag
-from ralnode.names.adding import Place
-from ralnode.names.rows import Content, split
+from ralnode.names.place import Place
 
 if TYPE_CHECKING:  # the command line imports this module, and must start quickly
+    from ralnode.dag.build import Built
+    from ralnode.dag.walk import Dag
+    from ralnode.names.rows import Content
     from ralnode.node.write.transaction import WriteTransaction
 
 FILE = "file"
@@ -49,17 +49,32 @@ class AddOptions:
     """Leave a checkpoint for every file, not only for those that take long to read again."""
     asked: PolicyChange = field(default_factory=dict)
     """Settings that the user has given with this write."""
+    keeps_both: bool = False
+    is_explicit: bool = False
+    """See `Place` for both."""
+    rereads: bool = False
+    """Read every file, whatever the index and the checkpoints say."""
 
     def at(self, path: str) -> AddOptions:
         """Return these options for another spelling of their path."""
-        to, name = split(path)
+        to, _, name = path.rpartition("/")
         return self if path == self.place.path else replace(self, to=to, name=name)
 
     @property
     def place(self) -> Place:
         path = f"{self.to.strip('/')}/{self.name}" if self.to.strip("/") else self.name
         origin = "".join(each if each.isprintable() else "\ufffd" for each in self.origin)
-        return Place(path, origin, self.copies or 0, self.priority, self.replaces, self.mirrors, asked=self.asked)
+        return Place(
+            path,
+            origin,
+            self.copies or 0,
+            self.priority,
+            self.replaces,
+            self.mirrors,
+            self.keeps_both,
+            self.asked,
+            self.is_explicit,
+        )
 
 
 class Stamp(NamedTuple):
@@ -90,6 +105,15 @@ class Item:
     is_executable: bool = False
     mode: int | None = None
     """Permission bits."""
+    lineage: int = 0
+    """Stays the same while a file is edited, and differs for another file of its name: see lineage.py. 0 if unknown."""
+    since_ms: int = 0
+    """When that lineage began; 0 if unknown."""
+
+    @property
+    def wire_path(self) -> str:
+        """Return `path` as the control socket spells it."""
+        return b"/".join(self.path).decode("utf-8", "surrogateescape")
 
     @property
     def facts(self) -> Facts:
@@ -157,6 +181,11 @@ class UploadEntry:
     """Content from `offset` on, in pieces of any size; None if there is none to come."""
     lent: PassedFile | None = None
     """Where to read the content instead."""
+    inode: int = 0
+    ctime_ns: int = 0
+    lineage: int = 0
+    since_ms: int = 0
+    mode: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,6 +195,14 @@ class UploadFile:
     origin: str
     size_bytes: int
     mtime_ns: int
+    path: str = ""
+    inode: int = 0
+    ctime_ns: int = 0
+    lineage: int = 0
+
+
+class WithdrawnError(LocalError):
+    """A client could not read a file to its end, and goes on with the next."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,8 +25,8 @@ from ralnode.dag import cid
 from ralnode.dag.build import Built, Leaf
 from ralnode.dag.profile import Profile
 from ralnode.node.add.assemble import Checkpoint, Output, leaves_per_checkpoint
+from ralnode.node.add.earlier import EarlierAdds
 from ralnode.node.add.model import Item, Stamp
-from ralnode.node.add.unchanged import UnchangedFiles
 
 FILE_PREFIX: Final = b"ingest/file/"
 HEAD_PREFIX: Final = b"ingest/head/"
@@ -51,12 +51,14 @@ class Checkpoints:
         self,
         storage: Storage,
         profile: Profile,
-        before: UnchangedFiles | None = None,
+        before: EarlierAdds | None = None,
         *,
         link: bool,
         bytes_min: int = 0,
+        rereads: bool = False,
     ) -> None:
-        """Files below `bytes_min` get no checkpoint."""
+        """Files below `bytes_min` get no checkpoint. If it `rereads`, checkpoints are written but not used."""
+        self._rereads = rereads
         self._bytes_min = bytes_min
         self.before = before
         self._storage = storage
@@ -70,7 +72,7 @@ class Checkpoints:
 
     async def finished(self, item: Item) -> Built | None:
         """What this very file became, if it was added to the end."""
-        if not self._is_noted(item):
+        if self._rereads or not self._is_noted(item):
             return None
         name = self._file_name(item.origin)
         folder = name[: len(FILE_PREFIX) + _HASH_BYTES]
@@ -81,6 +83,8 @@ class Checkpoints:
 
     async def leaves(self, item: Item) -> list[Leaf]:
         """The leaves of an unfinished file that are here, from its beginning; a whole number of checkpoints."""
+        if self._rereads:
+            return []
         if not item.origin or item.stamp.size_bytes < leaves_per_checkpoint(self._profile) * self._profile.chunk_bytes:
             return []
         key = self._file_hash(item.origin)

@@ -20,7 +20,7 @@ from ralnode.dag.tree import DEPTH_MAX
 from ralnode.names.rows import check_path
 from ralnode.node.add.assemble import leaves_per_checkpoint
 from ralnode.node.add.hash import JOB_BYTES, JOB_ITEMS, Part, Span
-from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item, PassedFile, Stamp, UploadEntry
+from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item, PassedFile, Stamp, UploadEntry, WithdrawnError
 from ralnode.node.add.resume import Checkpoints
 from ralnode.node.add.tree import stamp_of
 
@@ -65,13 +65,23 @@ async def local_jobs(items: Iterator[Item], profile: Profile, checkpoints: Check
 
 
 async def proven_jobs(
-    entries: AsyncIterator[UploadEntry], profile: Profile, checkpoints: Checkpoints, hashing: Hash
+    entries: AsyncIterator[UploadEntry],
+    profile: Profile,
+    checkpoints: Checkpoints,
+    hashing: Hash,
+    *,
+    failed: dict[Item, LocalError],
 ) -> Jobs:
     """As `local_jobs`, for files that a client names and has lent, each one. What was lent is read, not what has the name by
-    then: so we read nothing for a client that it may not read itself."""
+    then: so we read nothing for a client that it may not read itself. `failed` collects those that we may not read."""
     batch = _Batch(profile, hashing)
     async for entry in entries:
-        async for job in _local(await asyncio.to_thread(_proven, entry), checkpoints, batch, entry.lent):
+        try:
+            item = await asyncio.to_thread(_proven, entry)
+        except LocalError as error:
+            failed[item_of(entry)] = LocalError(str(error))  # without the traceback, which keeps the lent file open
+            continue
+        async for job in _local(item, checkpoints, batch, entry.lent):
             yield job
         for job in batch.rest():  # files that wait for others to fill a job would keep clients from lending those
             yield job
@@ -127,8 +137,8 @@ async def uploaded_jobs(
                 for job in batch.add(span):
                     yield job
             continue
-        async for span in _received(item, entry, batch.job_bytes):
-            for job in batch.add(span):
+        async for work in _unless_withdrawn(item, _received(item, entry, batch.job_bytes)):
+            for job in batch.add(work):
                 yield job
     for job in batch.rest():
         yield job
@@ -146,8 +156,19 @@ def item_of(entry: UploadEntry) -> Item:
         raise UsageError(
             f"cannot add {entry.path!r}: kind {entry.kind!r}, {entry.size_bytes} bytes, {len(path)} levels"
         )
-    size = entry.size_bytes if entry.kind == FILE else 0
-    return Item(path, entry.kind, Stamp(size, entry.mtime_ns), entry.origin, b"", target, entry.is_executable)
+    stamp = Stamp(entry.size_bytes if entry.kind == FILE else 0, entry.mtime_ns, entry.inode, entry.ctime_ns)
+    return Item(
+        path,
+        entry.kind,
+        stamp,
+        entry.origin,
+        b"",
+        target,
+        entry.is_executable,
+        entry.mode,
+        entry.lineage,
+        entry.since_ms,
+    )
 
 
 async def _known(item: Item, checkpoints: Checkpoints | None) -> list[Part]:
@@ -198,6 +219,16 @@ def _spans(item: Item, offset: int, job_bytes: int, lent: PassedFile | None = No
         for start in range(offset, size, job_bytes):
             length = min(job_bytes, size - start)
             yield Span(item, start, length, start + length == size, lent=lent)
+
+
+async def _unless_withdrawn(item: Item, spans: AsyncIterator[Span]) -> AsyncIterator[Span | Part]:
+    try:
+        async for span in spans:
+            yield span
+    except WithdrawnError:
+        if not item.path:
+            raise
+        yield Part(item, has_failed=True)
 
 
 async def _received(item: Item, entry: UploadEntry, job_bytes: int) -> AsyncIterator[Span]:

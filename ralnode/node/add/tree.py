@@ -5,17 +5,20 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, NotFoundError, UsageError
 from ralnode.api.filenames import escape_name, escape_path
 from ralnode.api.limits import FILE_NAME_BYTES_MAX
+from ralnode.api.paths import PATH_BYTES_MAX
 from ralnode.dag.profile import Profile
 from ralnode.dag.tree import DEPTH_MAX
+from ralnode.node.add.excludes import IGNORE_FILE, Excludes, is_data_folder
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
+from ralnode.node.commands.answers import SkippedFile
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +34,8 @@ class Totals:
 
 ENTRY_BYTES: Final = 512
 """Upper bound of an entry's link in its directory and of a symlink, with 255-byte names."""
+_TARGET_BYTES_MAX: Final = 2028
+"""What a row's facts have room for beside the date."""
 LEAF_BYTES: Final = 256
 """Upper bound of a leaf's link in its parent, and of its row in the index."""
 
@@ -64,42 +69,87 @@ def measure(items: Iterable[Item], profile: Profile) -> Totals:
     return Totals(content, stored, linked)
 
 
-def scan(top: Path, *, hidden: bool, leave_out: Callable[[str], None] = lambda _path: None) -> Iterator[Item]:
-    """Every entry, directories before what is in them. `leave_out` is told of what is not taken in: hidden entries, and names that are
-    too long once they are escaped. Raises LocalError for what cannot be read, UsageError for what is
-    neither file, directory nor symlink."""
-    name = os.fsencode(top)
-    try:
-        first = local_item(name, (), top.stat())
-    except OSError as error:
-        raise LocalError(f"cannot read {top}: {_reason(error)}") from error
-    yield first
-    if first.kind == DIRECTORY:
-        waiting = [_entries(name, (), hidden, leave_out)]
-        while waiting:
-            item = next(waiting[-1], None)
-            if item is None:
-                waiting.pop()
-                continue
-            yield item
-            if item.kind == DIRECTORY:
-                if len(item.path) >= DEPTH_MAX:
-                    raise UsageError(f"cannot add {item.display_name}: folders are more than {DEPTH_MAX} deep")
-                waiting.append(_entries(item.local_path, item.path, hidden, leave_out))
+@dataclass(slots=True)
+class Selection:
+    """Makes one scan obey patterns and `.ralignore` files, and go on after a failure. Collects what became of the entries."""
+
+    excludes: Excludes
+    prefix_bytes: int | None = None
+    """The length of the destination, with its slash. None if the limits of the pool's paths do not apply."""
+    left_out: list[SkippedFile] = field(default_factory=list)
+    sent: list[Item] = field(default_factory=list)
 
 
-def _entries(folder: bytes, path: tuple[bytes, ...], hidden: bool, leave_out: Callable[[str], None]) -> Iterator[Item]:
+def scan(top: Path, *, hidden: bool, selection: Selection | None = None) -> Iterator[Item]:
+    """Yield every entry, directories before what is in them, except names that are too long once they are escaped.
+
+    Raises LocalError for what cannot be read and UsageError for what cannot be stored; with a `selection`, only for `top`.
+    """
     try:
-        with os.scandir(folder) as found:
-            names = sorted(entry.name for entry in found)
-        for name in names:
-            if (name.startswith(b".") and not hidden) or len(escape_name(name).encode()) > FILE_NAME_BYTES_MAX:
-                leave_out(escape_path(b"/".join((*path, name))))
-                continue
-            place = folder + b"/" + name
-            yield local_item(place, (*path, name), os.lstat(place))
+        first = local_item(os.fsencode(top), (), top.stat())
+        if selection and is_data_folder(first.local_path):
+            raise UsageError(f"{top} is the data folder of a node, and cannot be added; see `ralnode backup`")
+        yield from _Scan(hidden, selection).walk(first, selection.excludes if selection else Excludes())
     except OSError as error:
-        raise LocalError(f"cannot read {os.fsdecode(folder)}: {_reason(error)}") from error
+        raise LocalError(f"cannot read {os.fsdecode(error.filename or top)}: {_reason(error)}") from error
+
+
+@dataclass(frozen=True, slots=True)
+class _Scan:
+    hidden: bool
+    selection: Selection | None
+
+    def walk(self, item: Item, excludes: Excludes) -> Iterator[Item]:
+        names = []
+        if item.kind == DIRECTORY:
+            if len(item.path) >= DEPTH_MAX:
+                raise UsageError(f"cannot add {item.display_name}: folders are more than {DEPTH_MAX} deep")
+            with os.scandir(item.local_path) as found:
+                names = sorted((entry.name, entry.is_dir(follow_symlinks=False)) for entry in found)
+            if self.selection and (IGNORE_FILE, False) in names:
+                excludes = excludes.entering(b"/".join(item.path), item.local_path)
+        yield item
+        for name, is_folder in names:
+            path, place = (*item.path, name), item.local_path + b"/" + name
+            try:
+                skipped = self._reason_to_skip(path, place, excludes, is_folder=is_folder)
+                if skipped is None:
+                    yield from self.walk(self._storable(local_item(place, path, os.lstat(place))), excludes)
+            except (OSError, UsageError) as error:
+                if self.selection is None:
+                    raise
+                skipped = "failed", brief_reason(error, os.fsdecode(place))
+            if skipped and self.selection:
+                self.selection.left_out.append(SkippedFile(escape_path(b"/".join(path)), *skipped))
+
+    def _reason_to_skip(
+        self, path: tuple[bytes, ...], place: bytes, excludes: Excludes, *, is_folder: bool
+    ) -> tuple[str, str] | None:
+        is_excluded = excludes.match(b"/".join(path), is_folder=is_folder)
+        if is_excluded:
+            return "excluded", "excluded"
+        if is_excluded is None and path[-1].startswith(b".") and not self.hidden:
+            return ("excluded", "excluded") if path[-1] == IGNORE_FILE else ("hidden", "hidden; --hidden adds them too")
+        if len(escape_name(path[-1]).encode()) > FILE_NAME_BYTES_MAX:
+            return "failed", "its name is too long"
+        if self.selection and is_folder and is_data_folder(place):
+            return "data folder", "the data folder of a node"
+        return None
+
+    def _storable(self, item: Item) -> Item:
+        if self.selection and self.selection.prefix_bytes is not None:
+            if self.selection.prefix_bytes + len(item.pool_path.encode()) > PATH_BYTES_MAX:
+                raise UsageError(f"its path is too long: more than {PATH_BYTES_MAX:,} bytes")
+            if item.target and len(item.facts.target.encode()) > _TARGET_BYTES_MAX:
+                raise UsageError("the target of the link is too long")
+        return item
+
+
+def brief_reason(error: Exception, name: str) -> str:
+    """Return an error's message for a list of files: without the file's name, and without what it says of the whole add."""
+    text = _reason(error).removeprefix("cannot add ").removeprefix("cannot read ")
+    text = text.removeprefix(f"{name}: ").removeprefix(f"{name} ")
+    return text_of(text.replace(". Nothing was added", "").rstrip("."))
 
 
 def local_item(place: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:

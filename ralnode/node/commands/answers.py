@@ -176,6 +176,23 @@ class AddProgress:
 
 
 @dataclass(frozen=True, slots=True)
+class SkippedFile:
+    """An entry that an add has not stored, or has not removed."""
+
+    path: str
+    """Relative to what was added."""
+    kind: str
+    """failed, hidden, excluded, data folder, or link: a link is stored, but not what it points to."""
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class RenamedFile:
+    path: str
+    new_path: str
+
+
+@dataclass(frozen=True, slots=True)
 class AddedAnswer:
     """A file or folder that everybody can find now."""
 
@@ -199,6 +216,14 @@ class AddedAnswer:
     """Online now and not being drained: more copies than that cannot be made."""
     lacking_bytes: int = 0
     """Of further copies, which have no room on any machine."""
+    left_out: tuple[SkippedFile, ...] = ()
+    moved_aside: tuple[RenamedFile, ...] = ()
+    """Older files that gave up their names."""
+    stored_as: tuple[RenamedFile, ...] = ()
+    """Added files whose names were taken."""
+    originals_removed_count: int = 0
+    originals_kept: tuple[SkippedFile, ...] = ()
+    """Stored, but not removed by `--move`."""
 
 
 @dataclass(frozen=True, slots=True)

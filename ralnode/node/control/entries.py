@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import TypeAlias
 
 from ralnode.api import UsageError
-from ralnode.node.add.model import PassedFile, UploadEntry
+from ralnode.node.add.model import PassedFile, UploadEntry, WithdrawnError
 from ralnode.node.control.frames import Entry, Frame, FrameReader, Tag
 
 Take: TypeAlias = Callable[[bytes], PassedFile | None]
@@ -21,6 +21,9 @@ class UploadStream:
         self._frames = _frames(body)
         self._take = take
         self._in_file = False
+        self.left_out: set[str] = set()
+        self.accepts_partial = False
+        """Both are known once all entries have been read."""
 
     async def entries(self) -> AsyncIterator[UploadEntry]:
         """Raises UsageError for a malformed stream, or one that ends without its END."""
@@ -29,7 +32,12 @@ class UploadStream:
             if self._in_file:
                 self._in_file = frame.tag != Tag.FILE_END
                 continue
+            if frame.tag in (Tag.LEFT_OUT, Tag.END):
+                self.left_out.update(filter(None, frame.payload.decode("utf-8", "replace").split("\0")))
+            if frame.tag == Tag.LEFT_OUT:
+                continue
             if frame.tag == Tag.END:
+                self.accepts_partial = bool(frame.payload)
                 await anext(self._frames, None)  # at the end of the body it is noticed when the client hangs up
                 return
             if frame.tag != Tag.ENTRY:
@@ -45,6 +53,11 @@ class UploadStream:
                 mtime_ns=entry.mtime_ns,
                 is_executable=entry.is_executable,
                 offset=entry.offset,
+                mode=entry.mode,
+                inode=entry.inode,
+                ctime_ns=entry.ctime_ns,
+                lineage=entry.lineage,
+                since_ms=entry.since_ms,
                 chunks=self._chunks() if entry.kind == "file" else None,
                 lent=self._lent(entry.token) if entry.token else None,
             )
@@ -63,6 +76,8 @@ class UploadStream:
             frame = await self._next()
             if frame.tag == Tag.FILE_END:
                 self._in_file = False
+                if frame.payload:
+                    raise WithdrawnError("the file could not be read to its end. Nothing was added")
             elif frame.tag == Tag.DATA:
                 yield frame.payload
             else:

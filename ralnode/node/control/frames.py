@@ -3,6 +3,9 @@
 A frame is one tag byte, a big-endian 32-bit length, and that many bytes. A tree is: for every entry in depth-first order
 ENTRY (JSON of an `Entry`), for a file then any number of DATA and one FILE_END; at last END. FAILURE (JSON of error,
 exit_code, class) may come instead of any frame and ends the stream. A stream without END or FAILURE was cut off.
+
+In an upload, a FILE_END with a payload withdraws its file. An END with a payload says that the client accepts a partial result,
+and lists the paths that it has left out, each followed by NUL. What does not fit there comes before it, in LEFT_OUT frames.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ from __future__ import annotations
 import json
 import struct
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, fields
+from dataclasses import dataclass, fields
 from enum import IntEnum
 from typing import Final, NamedTuple
 
@@ -35,6 +38,7 @@ class Tag(IntEnum):
     FILE_END = 3
     END = 4
     FAILURE = 5
+    LEFT_OUT = 6
 
 
 class Frame(NamedTuple):
@@ -64,9 +68,14 @@ class Entry:
     """Of what is added: under which the file itself was handed over (see fd_receiver.py); no DATA follow then."""
     mode: int | None = None
     """Permission bits."""
+    inode: int = 0
+    ctime_ns: int = 0
+    lineage: int = 0
+    since_ms: int = 0
+    """Of what is added, as in `Item`; older clients send none of these four."""
 
     def encode(self) -> Frame:
-        return Frame(Tag.ENTRY, json.dumps(asdict(self), ensure_ascii=True).encode())
+        return Frame(Tag.ENTRY, json.dumps({name: getattr(self, name) for name in self.__slots__}).encode())
 
     @classmethod
     def decode(cls, payload: bytes) -> Entry:
@@ -140,7 +149,15 @@ def check_path(path: str) -> None:
 
 def _check(entry: Entry) -> None:
     texts = (entry.path, entry.kind, entry.target, entry.cid, entry.origin, entry.token)
-    numbers = (entry.size_bytes, entry.mtime_ns, entry.offset)
+    numbers = (
+        entry.size_bytes,
+        entry.mtime_ns,
+        entry.offset,
+        entry.inode,
+        entry.ctime_ns,
+        entry.lineage,
+        entry.since_ms,
+    )
     if (
         not all(isinstance(text, str) for text in texts)
         or not all(type(number) is int for number in numbers)
@@ -152,4 +169,6 @@ def _check(entry: Entry) -> None:
         raise UsageError(f"malformed entry in the stream: {entry.kind!r} of {entry.size_bytes} bytes")
     if max(map(len, texts)) > 4 * PATH_BYTES_MAX:
         raise UsageError("malformed entry in the stream: a path is too long")
+    if not (0 <= entry.inode < 1 << 64 and abs(entry.ctime_ns) < 1 << 64):
+        raise UsageError("malformed entry in the stream: a number is too large")
     check_path(entry.path)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,9 +18,11 @@ from ralnode.dag.profile import V1_2025, choose
 from ralnode.names.adding import Outcome, machine_mark
 from ralnode.node.add import Added, AddOptions, Progress, UploadEntry, UploadFile
 from ralnode.node.add.car_in import CarImport
+from ralnode.node.add.earlier import EarlierAdds
 from ralnode.node.add.ingest import uploaded_totals
 from ralnode.node.add.model import DIRECTORY, Report
-from ralnode.node.commands.answers import AddedAnswer, AddProgress
+from ralnode.node.add.tree import brief_reason
+from ralnode.node.commands.answers import AddedAnswer, AddProgress, RenamedFile, SkippedFile
 from ralnode.node.commands.jsonable import to_jsonable
 from ralnode.node.commands.wire import error_table
 from ralnode.node.control.entries import Take, UploadStream
@@ -65,8 +67,14 @@ class AddQuery:
     """Where it lies, for the next time."""
     replace: bool = False
     mirror: bool = False
+    keep_both: bool = False
+    checksum: bool = False
+    confirm: bool = False
+    """Of `add-offsets`: ask which files are stored, before their originals are removed."""
 
     def __post_init__(self) -> None:
+        if self.keep_both and (self.replace or self.mirror):
+            raise ValueError("keep_both contradicts replace and mirror")
         if self.copies is not None and not 1 <= self.copies <= COPIES_MAX:
             raise ValueError(f"copies = {self.copies}: from 1 to {COPIES_MAX} copies can be kept")
         if self.priority is not None and abs(self.priority) > PRIORITY_MAX:
@@ -86,7 +94,8 @@ class AddQuery:
             raise UsageError(str(error)) from error
         return AddOptions(
             self.name, profile, self.link, to=self.to, origin=f"{machine}{self.origin}" if self.origin else "",
-            replaces=self.replace, mirrors=self.mirror,
+            replaces=self.replace, mirrors=self.mirror, keeps_both=self.keep_both, rereads=self.checksum,
+            is_explicit=True, skips_failed=True,
             asked={name: value for name in ("copies", "priority") if (value := getattr(self, name)) is not None},
         )  # fmt: skip
 
@@ -111,10 +120,19 @@ class Uploads:
 
         entries = self._not_ours(stream.entries()) if asked.link else stream.entries()
 
-        def work(report: Report) -> Awaitable[list[Added]]:
-            return _listed(self._node.ingest.add_tree(name, entries, announced, options, report))
+        earlier = self._node.ingest.earlier(options)
 
-        await self._tell(answer, work)
+        async def work(report: Report) -> list[Added]:
+            added = await self._node.ingest.add_tree(name, entries, announced, options, report)
+            assert added.transaction is not None
+            async with added.transaction:
+                if added.failed and not (stream.accepts_partial and added.files):
+                    raise next(iter(added.failed.values()))
+                left_out = frozenset(stream.left_out).union(item.pool_path for item in added.failed)
+                added = replace(added, place=replace(added.place, left_out=left_out))
+                return [await asyncio.to_thread(earlier.mark_newcomers, added) if earlier else added]
+
+        await self._tell(answer, work, earlier)
 
     async def _not_ours(self, entries: AsyncIterator[UploadEntry]) -> AsyncIterator[UploadEntry]:
         """Raises UsageError for a file of the node's own data folder: keys, and segments that change."""
@@ -150,14 +168,21 @@ class Uploads:
         await self._tell(answer, work)
 
     async def offsets(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
-        """`{"files": [[origin, size, mtime_ns], …]}` in, `{"offsets": […]}` out: what of each file is here already."""
+        """`{"files": [[origin, size, mtime_ns], …]}` in, `{"offsets": […]}` out: what of each file is here already.
+
+        Only with `"stamps": [[path, inode, ctime_ns, lineage], …]` can a file count as unchanged since an earlier add.
+        With `confirm`, the answer is `{"stored": [true, …]}`.
+        """
         asked = parse_query(AddQuery, query, "add-offsets")
         files = _files(await _whole(body))
-        offsets = await self._node.ingest.resume_offsets(files, await self._options(asked))
+        ingest, options = self._node.ingest, await self._options(asked)
+        found = await (ingest.are_stored(files, options) if asked.confirm else ingest.resume_offsets(files, options))
         await answer.begin(JSON)
-        await answer.end(json.dumps({"offsets": offsets}).encode())
+        await answer.end(json.dumps({"stored" if asked.confirm else "offsets": found}).encode())
 
-    async def _tell(self, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]]) -> None:
+    async def _tell(
+        self, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]], earlier: EarlierAdds | None = None
+    ) -> None:
         """Runs the work; a line of progress now and then, at last one per source, or one with the error."""
         self._node.check_clock()  # not only when all of it has been stored
         latest = Progress()
@@ -167,10 +192,16 @@ class Uploads:
             latest = progress
 
         await answer.begin(NDJSON)
-        await self._follow(answer, asyncio.ensure_future(work(report)), lambda: latest)
+        await self._follow(answer, asyncio.ensure_future(work(report)), lambda: latest, earlier)
         await answer.end()
 
-    async def _follow(self, answer: Answer, job: asyncio.Future[list[Added]], progress: Callable[[], Progress]) -> None:
+    async def _follow(
+        self,
+        answer: Answer,
+        job: asyncio.Future[list[Added]],
+        progress: Callable[[], Progress],
+        earlier: EarlierAdds | None,
+    ) -> None:
         try:
             told: Progress | None = None
             while not job.done():
@@ -180,6 +211,8 @@ class Uploads:
                 await asyncio.wait([job], timeout=PROGRESS_SECONDS)
             adds = job.result()
             for added, outcome in zip(adds, await self._node.publish_all(adds), strict=True):
+                if earlier is not None:
+                    await asyncio.to_thread(earlier.record, added, outcome)
                 await answer.line({"result": describe_added(self._answer_of(added, outcome))})
         except RalnodeError as error:
             await answer.line(error_table(error))
@@ -212,6 +245,12 @@ class Uploads:
             reused_bytes=added.reused_bytes,
             machine_count=self._node.writes.copies.machine_count(),
             lacking_bytes=self._node.writes.admission.unplaced_bytes(),
+            left_out=tuple(
+                SkippedFile(item.pool_path, "failed", brief_reason(error, item.display_name))
+                for item, error in added.failed.items()
+            ),
+            moved_aside=tuple(RenamedFile(*each) for each in outcome.moved_aside.items()),
+            stored_as=tuple(RenamedFile(*each) for each in outcome.stored_as.items()),
         )
 
 
@@ -238,8 +277,9 @@ async def _whole(body: AsyncIterator[bytes]) -> bytes:
 
 def _files(data: bytes) -> list[UploadFile]:
     try:
-        rows = json.loads(data)["files"]
-        files = [UploadFile(origin, size_bytes, mtime_ns) for origin, size_bytes, mtime_ns in rows]
+        table = json.loads(data)
+        rows = zip(table["files"], table.get("stamps") or [()] * len(table["files"]), strict=True)
+        files = [UploadFile(origin, size_bytes, mtime_ns, *more) for (origin, size_bytes, mtime_ns), more in rows]
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise UsageError(f"add-offsets: malformed: {error}") from error
     if len(files) > FILES_ASKED_MAX or not all(_is_plain(file) for file in files):
@@ -248,5 +288,7 @@ def _files(data: bytes) -> list[UploadFile]:
 
 
 def _is_plain(file: UploadFile) -> bool:
-    numbers_fit = all(type(number) is int for number in (file.size_bytes, file.mtime_ns))
-    return isinstance(file.origin, str) and numbers_fit and file.size_bytes >= 0
+    numbers_fit = all(
+        type(number) is int for number in (file.size_bytes, file.mtime_ns, file.inode, file.ctime_ns, file.lineage)
+    )
+    return isinstance(file.origin, str) and isinstance(file.path, str) and numbers_fit and file.size_bytes >= 0

@@ -14,14 +14,13 @@ from ralnode.api.paths import check_path
 from ralnode.core.files import HIDDEN
 from ralnode.dag.tree import DEPTH_MAX
 from ralnode.node.add.birth import birth_ns
-from ralnode.node.add.excludes import IGNORE_FILE, Excludes, is_litter
+from ralnode.node.add.excludes import IGNORE_FILE, Excludes, is_data_folder, is_litter
 from ralnode.node.add.file_index import FileIndex, IndexEntry, Presence, join_local, split_local
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item
 from ralnode.node.add.tree import local_item, stamp_of
 from ralnode.node.watch.events import ChangeFeed
 from ralnode.node.watch.model import Candidate, LeftOut, Reason, SavedState, WatchedFolder
 
-_DATA_FOLDER_NAMES: Final = (b"cluster.secret", b"storage.lock")
 _POOL_MOUNT: Final = "fuse.rclone"
 
 
@@ -116,7 +115,7 @@ class Scanner:
 
     def _enter(self, directory: bytes, parent: _Directory | None, found: Findings) -> list[bytes]:
         place = self._folder.local(directory)
-        if all(os.path.lexists(join_local(place, name)) for name in _DATA_FOLDER_NAMES):
+        if is_data_folder(place):
             raise _SkipError(Reason.EXCLUDED, "it is the data folder of a node")
         self._feed.watch(directory, place)  # before the listing, so that nothing falls between the two
         status, names = os.stat(place), sorted(os.listdir(place))

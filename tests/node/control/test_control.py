@@ -348,7 +348,10 @@ async def test_an_upload_that_breaks_off_publishes_nothing_and_goes_on_later(
         await off_loop(lambda: list(client.upload("/v1/add", sums, broken())))
     assert set(node.engine.files.entries) == {"film", "book"}
 
-    files = {"files": [[str(top), size, top.stat().st_mtime_ns]]}
+    files = {
+        "files": [[str(top), size, top.stat().st_mtime_ns]],
+        "stamps": [["", top.stat().st_ino, top.stat().st_ctime_ns, 0]],
+    }
     async with asyncio.timeout(30):  # the server may still be making durable what had come
         while not (offset := (await off_loop(lambda: client.post("/v1/add-offsets", {}, files)))["offsets"][0]):
             await asyncio.sleep(0.02)

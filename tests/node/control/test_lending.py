@@ -124,7 +124,10 @@ async def test_an_upload_goes_on_with_a_lent_file(
 
     with pytest.raises(OSError, match="cable"):
         await off_loop(lambda: send(client, broken(), found))
-    files = {"files": [[str(top), found.content_bytes, top.stat().st_mtime_ns]]}
+    files = {
+        "files": [[str(top), found.content_bytes, top.stat().st_mtime_ns]],
+        "stamps": [["", top.stat().st_ino, top.stat().st_ctime_ns, 0]],
+    }
     async with asyncio.timeout(30):
         while not (offset := (await off_loop(lambda: client.post("/v1/add-offsets", {}, files)))["offsets"][0]):
             await asyncio.sleep(0.02)

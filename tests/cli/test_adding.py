@@ -1,0 +1,204 @@
+"""`ralnode add` never loses, skips or overwrites a file silently. The command runs in this process, against a real node."""
+
+import json
+import os
+import shutil
+from types import SimpleNamespace
+
+import pytest
+
+from ralnode.cli import packing
+from ralnode.cli.client import NodeClient
+from ralnode.cli.commands import add as add_command
+from ralnode.cli.lending import FdSender
+from ralnode.cli.main import main
+from ralnode.node.add import lineage
+from ralnode.node.control.frames import Entry, Tag
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def lab(node, tmp_path, monkeypatch, capsys):
+    folder, client = tmp_path / tmp_path.name, NodeClient([node.socket])
+    monkeypatch.setenv("RALNODE_SOCKET", str(node.socket))
+
+    def write(files):
+        for name, text in files.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_text(text)
+
+    def run(*arguments, code=0):
+        monkeypatch.setattr("sys.argv", ["ralnode", "--json", *map(str, arguments)])
+        try:
+            ended = main()
+        except SystemExit as error:
+            ended = error.code
+        out, err = capsys.readouterr()
+        assert (ended or 0) == code, err
+        return json.loads(out or "{}")
+
+    def stored():
+        found = {}
+        for frame in client.frames("/v1/read", {"ref": folder.name}):
+            if frame.tag == Tag.ENTRY:
+                path = Entry.decode(frame.payload).path
+            elif frame.tag == Tag.DATA:
+                found[path] = found.get(path, "") + frame.payload.decode()
+        return found
+
+    def add(*options, code=0):
+        return run("add", folder, "--copies", "1", *options, code=code)
+
+    return SimpleNamespace(folder=folder, write=write, run=run, add=add, stored=stored)
+
+
+def kinds(answer):
+    return {each["path"]: each["kind"] for each in answer["left_out"]}
+
+
+@pytest.mark.parametrize("options", [(), ("--link",), ("--to", "inner", "--replace")])
+def test_other_content_with_the_same_size_and_date_is_stored(lab, options):
+    lab.write({"a": "one", "b": "same"})
+    os.utime(lab.folder / "a", (1e9, 1e9))
+    lab.add("--wait", *options)
+    lab.write({"a": "two"})
+    os.utime(lab.folder / "a", (1e9, 1e9))
+    answer = lab.add(*options)
+    assert (answer["changed_count"], answer["reused_bytes"]) == (1, 4)
+    assert lab.add("--checksum", *options)["reused_bytes"] == 0
+
+
+def test_a_recreated_folder_keeps_the_older_files_also_in_later_adds(lab):
+    lab.write({"1": "a", "2": "b"})
+    lab.add()
+    shutil.rmtree(lab.folder)
+    for files in ({"1": "c"}, {"2": "d"}):
+        lab.write(files)
+        assert len(lab.add()["moved_aside"]) == 1
+    assert sorted(lab.stored().values()) == list("abcd")
+    assert lab.stored()["2"] == "d"
+
+
+def test_a_recreated_single_file_keeps_the_older_one(lab):
+    for text in ("one", "two"):
+        lab.folder.write_text(text)
+        answer = lab.add()
+        lab.folder.unlink()
+    assert len(answer["moved_aside"]) == 1
+    assert lab.stored() == {"": "two"}
+
+
+def test_cards_that_look_alike_replace_nothing(lab, monkeypatch):
+    monkeypatch.setattr(lineage, "birth_ns", lambda _: 315_532_800 * 10**9)
+    for text in "ab":
+        lab.write({"1": text})
+        lab.add()
+    assert sorted(lab.stored().values()) == ["a", "b"]
+
+
+def test_saving_by_rename_makes_a_version_and_a_mode_changes_no_content(lab):
+    lab.write({"a": "one", "b": "b"})
+    lab.add()
+    lab.write({"new": "two"})
+    (lab.folder / "new").replace(lab.folder / "a")
+    (lab.folder / "b").chmod(0o600)
+    assert lab.add()["changed_count"] == 1
+    assert lab.stored() == {"a": "two", "b": "b"}
+
+
+def test_keep_both_can_be_repeated(lab):
+    lab.write({"a": "one"})
+    lab.add()
+    lab.write({"a": "two", "a (2)": "own"})
+    for _ in range(2):
+        lab.add("--keep-both")
+        assert lab.stored() == {"a": "one", "a (2)": "own", "a (3)": "two"}
+    lab.add()
+    assert "one" in lab.stored().values()
+
+
+def test_mirror_spares_what_is_left_out(lab):
+    lab.write(dict.fromkeys(["a", "gone", ".h/x", "b.o", "build/x", "pipe"], "x"))
+    lab.add("--hidden")
+    lab.write({".ralignore": "build/", "data/cluster.secret": "x", "data/storage.lock": ""})
+    (lab.folder / "gone").unlink()
+    (lab.folder / "pipe").unlink()
+    os.mkfifo(lab.folder / "pipe")
+    (lab.folder / "link").symlink_to("..")
+    found = kinds(lab.add("--mirror", "--exclude", "*.o", code=74))
+    assert [found[name] for name in (".h", "build", "data", "pipe", "link")] == [
+        "hidden",
+        "excluded",
+        "data folder",
+        "failed",
+        "link",
+    ]
+    assert set(lab.stored()) == {"a", ".h/x", "b.o", "build/x", "pipe"}
+
+
+def test_cid_leaves_out_what_add_does(lab):
+    lab.write({"a": "a", "b": "b", "c": "c", ".ralignore": "b"})
+    assert lab.add("--exclude", "c")["root"] == lab.run("cid", lab.folder, "--exclude", "c")["cid"]
+
+
+def test_a_missing_path_or_a_long_one_stops_no_other(lab):
+    lab.write({"a": "a", "/".join(["x" * 250] * 5): "deep"})
+    assert list(kinds(lab.run("add", lab.folder / "missing", lab.folder, code=66)).values()) == ["failed"]
+    assert lab.stored() == {"a": "a"}
+
+
+@pytest.mark.parametrize("is_lent", [True, False])
+def test_files_that_change_or_vanish_meanwhile_are_listed(lab, monkeypatch, is_lent):
+    lab.write({"a": "a", "busy": "x" * (6 << 20), "gone": "x", "z": "z"})
+    pieces_of = packing._item
+
+    def disturbed(item, *rest):
+        for number, piece in enumerate(pieces_of(item, *rest)):
+            if item.path == (b"busy",) and number == (0 if is_lent else 8):
+                lab.write({"busy": "y" * (6 << 20)})
+                (lab.folder / "gone").unlink()
+            yield piece
+
+    monkeypatch.setattr(packing, "_item", disturbed)
+    if not is_lent:
+        monkeypatch.setattr(FdSender, "lend", lambda *_: "")
+    assert kinds(lab.add(code=74)) == {"busy": "failed", "gone": "failed"}
+    assert lab.stored() == {"a": "a", "z": "z"}
+
+
+def test_move_removes_only_what_is_stored_and_unchanged(lab, node, monkeypatch):
+    lab.write({"sub/a": "a", "empty": "", "edited": "e", "removed": "r", ".h": "h", "b.o": "o"})
+    (lab.folder / "hard").hardlink_to(lab.folder / "sub/a")
+    (lab.folder / "link").symlink_to("b.o")
+    await_copies = add_command.await_copies
+
+    def disturbed(*arguments):
+        await_copies(*arguments)
+        lab.write({"edited": "E", "late": "l"})
+        node.cli.ok("rm", f"{lab.folder.name}/removed")
+
+    monkeypatch.setattr(add_command, "await_copies", disturbed)
+    assert lab.add("--move", "--exclude", "*.o", code=74)["originals_removed_count"] == 4
+    assert {each.name for each in lab.folder.iterdir()} == {"edited", "removed", "late", ".h", "b.o"}
+
+
+def test_move_after_link_leaves_a_real_copy(lab):
+    lab.write({"a": "linked" * 500_000})
+    lab.add("--link")
+    lab.add("--move")
+    assert not lab.folder.exists()
+    assert lab.stored() == {"a": "linked" * 500_000}
+
+
+def test_too_few_machines_leave_the_originals(lab, monkeypatch):
+    monkeypatch.setattr(add_command, "_STUCK_MAX", 0)
+    lab.write({"a": "alone"})
+    lab.run("add", lab.folder, "--move", code=69)
+    assert (lab.folder / "a").exists()
+
+
+@pytest.mark.parametrize("options", ["--move --link", "--move --mirror", "--keep-both --replace", "--move --from ipfs"])
+def test_contradictory_options_are_refused(lab, options):
+    lab.write({"a": "a"})
+    assert lab.add(*options.split(), code=64) == {}
