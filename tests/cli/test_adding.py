@@ -183,6 +183,14 @@ def test_move_removes_only_what_is_stored_and_unchanged(lab, node, monkeypatch):
     assert {each.name for each in lab.folder.iterdir()} == {"edited", "removed", "late", ".h", "b.o"}
 
 
+def test_a_moved_file_never_becomes_a_version_of_its_namesake(lab):
+    lab.write({"1": "first", "stays": "x"})
+    lab.add("--move", "--exclude", "stays")
+    lab.write({"1": "second"})
+    lab.add("--exclude", "stays")
+    assert sorted(lab.stored().values()) == ["first", "second"]
+
+
 def test_move_after_link_leaves_a_real_copy(lab):
     lab.write({"a": "linked" * 500_000})
     lab.add("--link")

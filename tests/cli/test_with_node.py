@@ -209,14 +209,13 @@ def names(cli: Cli) -> list[str]:
     return [entry["name"] for entry in cli.ok("ls", "--json").json["entries"]]
 
 
-def test_what_cannot_be_added_is_named_and_nothing_is_published(here: Cli) -> None:
-    before = names(here)
-    assert here("add", "nowhere").code == 66
-    (here.home / "d").mkdir()
-    subprocess.run(["mkfifo", here.home / "d" / "pipe"], check=True)
-    result = here("add", "d")
-    assert result.code == 64 and "pipe" in result.err
-    assert names(here) == before
+def test_what_cannot_be_added_is_named(here: Cli) -> None:
+    (here.home / "piped").mkdir()
+    os.mkfifo(here.home / "piped/fifo")
+    result = here("add", "piped")
+    assert result.code == 74 and "left out: fifo" in result.err
+    assert here("add", "piped/fifo").code == 64
+    assert here("add", "nothing").code == 66
 
 
 def test_more_than_fits_is_refused_with_the_ways_out(here: Cli) -> None:

@@ -64,10 +64,15 @@ class EarlierAdds:
             del self._folders[next(iter(self._folders))]
         return _unchanged(item, files)
 
-    async def are_stored(self, items: Sequence[Item]) -> list[bool]:
-        """Tell for each file whether `content` would find it now, without a cache. Raises LocalError."""
+    async def release(self, items: Sequence[Item]) -> list[bool]:
+        """Tell which originals may be removed, and record that a later file of such a name is another one.
+
+        Asks what `content` does, without a cache. Raises LocalError.
+        """
         entries = await asyncio.to_thread(self._index.with_paths, self._key, [b"/".join(item.path) for item in items])
         files = await self._stored(list(entries.values()))
+        released = [entry._replace(birth_ns=-abs(entry.birth_ns)) for entry in entries.values()]
+        await asyncio.to_thread(self._index.update, self._key, released)
         return [_unchanged(item, files) is not None for item in items]
 
     async def _stored(self, entries: Sequence[IndexEntry]) -> _Stored:

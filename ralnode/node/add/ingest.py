@@ -154,10 +154,10 @@ class Ingest:
         )
         return [await checkpoints.here_bytes(_asked_item(file)) for file in files]
 
-    async def are_stored(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
-        """Tell for each file whether it was added as it is, and its content is still live and whole in the pool."""
+    async def release(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
+        """Tell which originals may be removed: see `EarlierAdds.release`."""
         earlier = self.earlier(options)
-        return [False] * len(files) if earlier is None else await earlier.are_stored(list(map(_asked_item, files)))
+        return [False] * len(files) if earlier is None else await earlier.release(list(map(_asked_item, files)))
 
     def earlier(self, options: AddOptions) -> EarlierAdds | None:
         """Return the index of an explicit add from this machine's disks."""

@@ -176,7 +176,7 @@ class Uploads:
         asked = parse_query(AddQuery, query, "add-offsets")
         files = _files(await _whole(body))
         ingest, options = self._node.ingest, await self._options(asked)
-        found = await (ingest.are_stored(files, options) if asked.confirm else ingest.resume_offsets(files, options))
+        found = await (ingest.release(files, options) if asked.confirm else ingest.resume_offsets(files, options))
         await answer.begin(JSON)
         await answer.end(json.dumps({"stored" if asked.confirm else "offsets": found}).encode())
 

@@ -122,7 +122,7 @@ async def test_the_lent_file_is_read_and_refused_when_its_name_leads_elsewhere_b
     async def entries() -> AsyncIterator[UploadEntry]:
         yield entry
 
-    jobs = proven_jobs(entries(), V1_2025, Checkpoints(MemoryStorage(MIB), V1_2025, link=True), hashing)
+    jobs = proven_jobs(entries(), V1_2025, Checkpoints(MemoryStorage(MIB), V1_2025, link=True), hashing, failed={})
     with pytest.raises(LocalError, match="changed while it was being read"):
         [await job async for job in jobs]
     assert read == [[entry.lent]]
