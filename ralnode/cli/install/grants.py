@@ -45,7 +45,7 @@ class Service:
         if access.is_readable(self.layout, folder):
             return []
         return [
-            f"the user {USER} cannot read all of {folder}: it has other users' files, or its disk takes no ACLs and "
+            f"the user {USER} cannot read all of {folder}: it has keys or other users' files, or its disk takes no ACLs and "
             "needs other mount options. See: ralnode watch left-out"
         ]
 

@@ -18,6 +18,7 @@ from ralnode.dag.profile import Profile
 from ralnode.dag.tree import DEPTH_MAX
 from ralnode.node.add.excludes import IGNORE_FILE, Excludes, is_data_folder
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
+from ralnode.node.add.posix_acl import plain_mode
 from ralnode.node.commands.answers import SkippedFile
 
 
@@ -154,7 +155,7 @@ def brief_reason(error: Exception, name: str) -> str:
 
 def local_item(place: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:
     """Describe an entry on disk. Raises UsageError for a pipe, socket or device, and OSError."""
-    origin, mode = os.fsdecode(place), found.st_mode & 0o777
+    origin, mode = os.fsdecode(place), plain_mode(place, found.st_mode)
     if stat.S_ISREG(found.st_mode):
         return Item(path, FILE, stamp_of(found), origin, place, is_executable=bool(mode & 0o100), mode=mode)
     if stat.S_ISDIR(found.st_mode):
