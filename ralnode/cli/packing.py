@@ -149,6 +149,7 @@ def _entry(item: Item, offset: int = 0, token: str = "") -> Entry:
         ctime_ns=item.stamp.ctime_ns,
         lineage=item.lineage,
         since_ms=item.since_ms,
+        birth_ns=item.birth_ns,
         mode=item.mode,
     )
 

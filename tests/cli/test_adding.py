@@ -210,3 +210,36 @@ def test_too_few_machines_leave_the_originals(lab, monkeypatch):
 def test_contradictory_options_are_refused(lab, options):
     lab.write({"a": "a"})
     assert lab.add(*options.split(), code=64) == {}
+
+
+@pytest.mark.parametrize("options", [(), ("--link", "--wait")])
+@pytest.mark.parametrize("new", [{"day/1": "c", "day/2": "d"}, {"day/1": "c"}])
+def test_a_folder_that_was_emptied_and_filled_again_keeps_the_older_files(lab, options, new):
+    lab.write({"day/1": "a", "day/2": "b", "notes": "n"})
+    lab.add(*options)
+    for file in list(lab.folder.glob("day/*")):
+        file.unlink()
+    lab.write(new)
+    lab.add(*options)
+    assert sorted(lab.stored().values()) == sorted([*"abn", *new.values()])
+    assert new.items() <= lab.stored().items()
+
+
+def test_a_file_left_out_of_a_refilled_folder_replaces_nothing_later(lab):
+    lab.write({"1": "a", "2": "b", "3": "c"})
+    lab.add()
+    for name in "123":
+        (lab.folder / name).unlink()
+    lab.write({"1": "d", "2": "e", "3": "f"})
+    lab.add("--exclude", "3")
+    lab.add()
+    assert sorted(lab.stored().values()) == list("abcdef")
+
+
+def test_editing_every_file_in_place_or_saving_the_only_one_makes_versions(lab):
+    lab.write({"1": "a", "2": "b", "alone/3": "c"})
+    lab.add()
+    lab.write({"1": "d", "2": "e", "new": "f"})
+    (lab.folder / "new").replace(lab.folder / "alone/3")
+    assert lab.add()["changed_count"] == 3
+    assert lab.stored() == {"1": "d", "2": "e", "alone/3": "f"}

@@ -9,6 +9,7 @@ import asyncio
 import json
 import logging
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
@@ -19,7 +20,7 @@ from ralnode.api.filenames import escape_path
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.place import Outcome
 from ralnode.names.rows import NEVER, Content
-from ralnode.node.add.file_index import FileIndex, IndexEntry
+from ralnode.node.add.file_index import FileIndex, IndexEntry, split_local
 from ralnode.node.add.model import DIRECTORY, FILE, Added, AddOptions, Item
 from ralnode.node.namespace.db import NamespaceDb
 
@@ -50,6 +51,7 @@ class EarlierAdds:
         self._profile = options.profile.tag
         self._key = _KEY_PREFIX + json.dumps([options.origin.partition(":/")[2], options.place.path])
         self._folders: dict[bytes, _Stored] = {}
+        self._refilled: set[bytes] = set()
 
     async def content(self, item: Item) -> Content | None:
         """Return the content of a file that is unchanged, and live and whole in the pool; None if it must be read."""
@@ -93,7 +95,8 @@ class EarlierAdds:
         """Fill in `Place.newcomers`. Blocking."""
         try:
             is_indexed = bool(self._index.state(self._key))
-            lineages = {entry.path: entry.birth_ns for entry in self._entries()}
+            self._refilled = _refilled_folders(self._entries(), added)
+            lineages = {entry.path: entry.birth_ns for entry in self._entries() if not self._is_refilled(entry.path)}
         except LocalError:
             is_indexed, lineages = False, {}
         newcomers = {
@@ -110,11 +113,18 @@ class EarlierAdds:
             old = {entry.path: entry for entry in self._entries()}
             new = [entry for entry in _entries_of(added, outcome) if old.pop(entry.path, None) != entry]
             is_same_cut = self._index.state(self._key).get("profile") == self._profile
-            gone = [path for path in old if not (is_same_cut and added.place.leaves_out(escape_path(path)))]
+            gone = [
+                path
+                for path in old
+                if self._is_refilled(path) or not (is_same_cut and added.place.leaves_out(escape_path(path)))
+            ]
             self._index.update(self._key, new, gone, {"profile": self._profile, "used": now})
             self._index.forget_unused(_KEY_PREFIX, now - _UNUSED_SECONDS_MAX)
         except LocalError as error:
             _log.warning("the next add of %s will read every file again: %s", outcome.path, error)
+
+    def _is_refilled(self, path: bytes) -> bool:
+        return split_local(path)[0] in self._refilled
 
     def _entries(self) -> Iterator[IndexEntry]:
         if single := self._index.get(self._key, b""):
@@ -123,6 +133,22 @@ class EarlierAdds:
         while page := self._index.page(self._key, after, _PAGE_ENTRIES):
             yield from page
             after = page[-1].path
+
+
+def _refilled_folders(entries: Iterable[IndexEntry], added: Added) -> set[bytes]:
+    """Return the directories that had several files and have none of them left, as after `rm camera/*`.
+
+    An editor's save also makes a new file, but seldom of every file in a directory.
+    """
+    items = {b"/".join(made.item.path): made.item for made in added.files}
+    lost, with_survivor = Counter[bytes](), set[bytes]()
+    for entry in (each for each in entries if each.kind == FILE):
+        item, parent = items.get(entry.path), split_local(entry.path)[0]
+        if item and item.stamp.inode == entry.stamp.inode and item.birth_ns <= entry.stamp.ctime_ns:
+            with_survivor.add(parent)
+        elif item or not added.place.leaves_out(escape_path(entry.path)):
+            lost[parent] += 1
+    return {parent for parent, count in lost.items() if count > 1} - with_survivor
 
 
 def _unchanged(item: Item, files: _Stored) -> Content | None:

@@ -18,15 +18,16 @@ _FAT_TICK_NS: Final = 10_000_000
 
 
 def with_lineage(items: Iterable[Item]) -> Iterator[Item]:
-    """Fill in `lineage` and `since_ms` of items that come depth first. Blocking."""
+    """Fill in `lineage`, `since_ms` and `birth_ns` of items that come depth first. Blocking."""
     folders: list[tuple[int, int]] = []
     for item in items:
         del folders[len(item.path) :]
+        birth = birth_ns(item.local_path)
         is_inherited = item.kind != DIRECTORY and folders and folders[-1][1]
-        lineage, since_ms = folders[-1] if is_inherited else _identify(item)
+        lineage, since_ms = folders[-1] if is_inherited else _identify(item, birth)
         if item.kind == DIRECTORY:
             folders.append((lineage, since_ms))
-        yield replace(item, lineage=lineage, since_ms=since_ms)
+        yield replace(item, lineage=lineage, since_ms=since_ms, birth_ns=birth)
 
 
 def is_coarse(time_ns: int) -> bool:
@@ -34,8 +35,7 @@ def is_coarse(time_ns: int) -> bool:
     return time_ns % _FAT_TICK_NS == 0
 
 
-def _identify(item: Item) -> tuple[int, int]:
-    birth = birth_ns(item.local_path)
+def _identify(item: Item, birth: int) -> tuple[int, int]:
     if not is_coarse(birth):
         return _digest(item.stamp.inode, birth), birth // 1_000_000
     if not birth and not is_coarse(item.stamp.ctime_ns):  # NFS, for one

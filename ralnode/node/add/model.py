@@ -109,6 +109,8 @@ class Item:
     """Stays the same while a file is edited, and differs for another file of its name: see lineage.py. 0 if unknown."""
     since_ms: int = 0
     """When that lineage began; 0 if unknown."""
+    birth_ns: int = 0
+    """When the file itself was created; 0 if unknown."""
 
     @property
     def wire_path(self) -> str:
@@ -186,6 +188,7 @@ class UploadEntry:
     lineage: int = 0
     since_ms: int = 0
     mode: int | None = None
+    birth_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True)

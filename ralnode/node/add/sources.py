@@ -168,6 +168,7 @@ def item_of(entry: UploadEntry) -> Item:
         entry.mode,
         entry.lineage,
         entry.since_ms,
+        entry.birth_ns,
     )
 
 

@@ -58,6 +58,7 @@ class UploadStream:
                 ctime_ns=entry.ctime_ns,
                 lineage=entry.lineage,
                 since_ms=entry.since_ms,
+                birth_ns=entry.birth_ns,
                 chunks=self._chunks() if entry.kind == "file" else None,
                 lent=self._lent(entry.token) if entry.token else None,
             )

@@ -72,7 +72,8 @@ class Entry:
     ctime_ns: int = 0
     lineage: int = 0
     since_ms: int = 0
-    """Of what is added, as in `Item`; older clients send none of these four."""
+    birth_ns: int = 0
+    """Of what is added, as in `Item`; older clients send none of these five."""
 
     def encode(self) -> Frame:
         return Frame(Tag.ENTRY, json.dumps({name: getattr(self, name) for name in self.__slots__}).encode())
@@ -157,6 +158,7 @@ def _check(entry: Entry) -> None:
         entry.ctime_ns,
         entry.lineage,
         entry.since_ms,
+        entry.birth_ns,
     )
     if (
         not all(isinstance(text, str) for text in texts)
