@@ -131,9 +131,18 @@ class Revival:
         return is_unseen or note.born >= self._batch.rows.expired - DAY_MS
 
     def _has_successor(self, row: Row, added_ms: int) -> bool:
-        """Tell whether another version has had the path since the add. Copies made for the trash do not count."""
-        query = "SELECT 1 FROM rows WHERE parent = ? AND name = ? AND NOT beside AND (ended = ? OR (ended > ? AND born != ?))"
-        return bool(self._batch.table.db.execute(query, (*split(row.path), NEVER, added_ms, row.born)).fetchone())
+        """Tell whether another version has had the path since the add. Copies made for the trash do not count.
+
+        Other content that took the name after a removal is another file, and both are kept.
+        """
+        table = self._batch.table
+        rows, mine = [each for each in table.ever_at(row.path) if not each.is_beside], table.by_id(row.id)
+        was_removed = mine is not None and not mine.was_rewritten and all(each.born != mine.ended for each in rows)
+        return any(
+            each.ended == NEVER or (each.ended > added_ms and each.born != row.born)
+            for each in rows
+            if not (was_removed and row.content.root) or each.content.root in (b"", row.content.root)
+        )
 
     def _note_later_removals(self) -> None:
         added = self._notes(ADDED, min(first for _, first, _ in self._ended_twice))

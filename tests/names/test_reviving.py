@@ -98,3 +98,15 @@ def test_repeated_adds_leave_one_note(pool):
         add_files(pool.nodes[1], "xyz")
     pass_days(pool, 2, pool.nodes)
     assert len(list(pool.nodes[1].table.rows("r.parent = :parent", parent=ADDED))) == 1
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_an_add_outlives_a_removal_after_which_the_name_was_used_again(pool, seed):
+    a, b, _ = pool.nodes
+    a.delete("d/x")
+    a.put("d/x", content("another"))
+    add_files(b, "xyz")
+    gossip(pool, random.Random(seed))
+    pool.meet()
+    for node in pool.nodes:
+        assert {row.content for row in node.table.live_at("d/x")} == {content("x"), content("another")}
