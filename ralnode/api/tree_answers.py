@@ -154,6 +154,8 @@ class VersionLine:
     """Of what was renamed, the name before or after."""
     is_held: bool = False
     """It stays, even past its time, until a later version has its copies."""
+    is_mode_change: bool = False
+    """It has the content of the version before, and other permissions."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from typing import Final
 
 from ralnode.core.files import HIDDEN
 from ralnode.names.folders import IMPLIED, is_implied, is_vacant
-from ralnode.names.rows import NEVER, Kind, Row, entry_of, folders_above, is_within, joined, shown, split
+from ralnode.names.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, is_within, joined, shown, split
 from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table
 
 _TOGETHER_MS: Final = 60_000
@@ -42,6 +42,7 @@ class Version:
     what: str
     machine: str
     other: str = ""
+    is_mode_change: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,7 +254,8 @@ class ReadTransaction:
                 is_change = row.born in ends or bool(earlier and earlier.was_rewritten and earlier.ended < row.born)
                 before = "" if is_change else self._moved("r.ended = :time", row, row.born)
                 what = "changed" if is_change else "renamed" if before else "added"
-                found.append((row.born, Version(row, what, machine, before)))
+                is_mode_change = earlier is not None and _is_mode_change(earlier, row)
+                found.append((row.born, Version(row, what, machine, before, is_mode_change)))
                 became_rows = row.content.kind is Kind.DAG and row.ended in all_births
                 if row.ended != NEVER and row.ended not in births and not (became_rows or row.was_rewritten):
                     after = self._moved("r.born = :time", row, row.ended)
@@ -296,6 +298,14 @@ class ReadTransaction:
             "AND max(ended) < ?)", (NEVER, NEVER),
         ).fetchone()  # fmt: skip
         return int(found)
+
+
+def _is_mode_change(earlier: Row, row: Row) -> bool:
+    """Tell whether a row replaced another with the same content and other permissions."""
+    if earlier.ended != row.born or earlier.content != row.content:
+        return False
+    old, new = decode_facts(earlier.facts), decode_facts(row.facts)
+    return old.target == new.target and (old.mode, old.is_executable) != (new.mode, new.is_executable)
 
 
 def _comes_before(path: str, folder: str) -> bool:

@@ -87,9 +87,10 @@ def log(answer: LogAnswer) -> RenderableType:
     made = grid("WHEN", "WHAT", "NAME", "SIZE", "ON", right=("SIZE",))
     for line in answer.versions[:_CHANGES_SHOWN]:
         is_gone = not line.machine
+        what = "permissions" if line.is_mode_change else line.what
         other = f" ({'now' if is_gone else 'was'} {clean(line.other)})" if line.other else ""
         made.add_row(
-            when(line.ended_unix_ms if is_gone else line.born_unix_ms, "seconds"), line.what + ", held" * line.is_held, clean(line.path) + other,
+            when(line.ended_unix_ms if is_gone else line.born_unix_ms, "seconds"), what + ", held" * line.is_held, clean(line.path) + other,
             format_size(line.size_bytes), clean(line.machine),
         )  # fmt: skip
     left = len(answer.versions) - _CHANGES_SHOWN

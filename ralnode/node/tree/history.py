@@ -193,4 +193,5 @@ def _version(version: Version, policies: Policies) -> VersionLine:
         root=cid.to_text(row.content.root) if row.content.root else "",
         other=version.other,
         is_held=row.is_held,
+        is_mode_change=version.is_mode_change,
     )

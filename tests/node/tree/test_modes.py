@@ -129,3 +129,15 @@ async def test_a_download_reaches_the_disk_with_its_modes(node, tmp_path):
     unpack(list(FrameReader().feed(answer))[:-1], tmp_path / "d", lambda _: None)
     unusual = {name: mode for name, mode in MODES.items() if mode != 0o644}
     assert {name: (tmp_path / name).stat().st_mode & 0o777 for name in unusual} == unusual
+
+
+async def test_log_tells_new_permissions_from_new_content(tmp_path):
+    async with watch_lab(tmp_path) as lab:
+        for data, mode in ((b"one", 0o644), (None, 0o600), (b"other", 0o640)):
+            if data:
+                lab.write("f", data)
+            (lab.path / "f").chmod(mode)
+            await lab.settle()
+        answer = await lab.node.tree.history("f")
+    assert [each.what for each in answer.versions] == ["changed", "changed", "added"]
+    assert [each.is_mode_change for each in answer.versions] == [False, True, False]
