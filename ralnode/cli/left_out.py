@@ -82,11 +82,19 @@ def _pages(client: NodeClient, *, everything: bool) -> Iterator[LeftOutPage]:
 
 
 def _lines(machine: Machine, *, everything: bool) -> Iterator[str]:
+    files = machine.files
     for folder in machine.folders:
         skipped = f"; {folder.skipped_count:,} excluded or hidden{'' if everything else ' (see --all)'}"
         yield f"{machine.name} watches {folder.path}: {folder.state}{skipped if folder.skipped_count else ''}"
-    yield from (f"  {each.path}: {each.detail or each.reason}" for each in machine.files)
+        prefix = folder.path.rstrip("/") + "/"
+        yield from (_file_line(each) for each in files if f"{each.path}/".startswith(prefix))
+        files = [each for each in files if not f"{each.path}/".startswith(prefix)]
+    yield from map(_file_line, files)
     if machine.error:
         yield f"{machine.name} gave no full list: {machine.error}"
     elif not machine.folders:
         yield f"{machine.name} watches no folder"
+
+
+def _file_line(file: LeftOutFile) -> str:
+    return f"  {file.path}: {(file.detail or file.reason).replace(f'read {file.path}:', 'read it:')}"

@@ -10,6 +10,9 @@ from urllib.request import urlopen
 import pytest
 from cli_process import NodeProcess
 
+from ralnode.api.left_out import FolderSummary, LeftOutFile
+from ralnode.cli.left_out import Machine, _lines
+
 
 @pytest.mark.slow
 def test_what_is_left_out_shows_on_every_machine(new_node: Callable[..., NodeProcess], tmp_path: Path) -> None:
@@ -56,3 +59,10 @@ def test_what_is_left_out_shows_on_every_machine(new_node: Callable[..., NodePro
     assert hear("laptop is offline, and last reported") == "at risk"
     result = attic.cli("watch", "left-out")
     assert (result.code, "laptop gave no full list: it is offline" in result.out) == (69, True)
+
+
+def test_files_are_listed_under_their_own_folder():
+    folders = tuple(FolderSummary(path, "", "", False, 0) for path in ("/a", "/ab"))
+    files = [LeftOutFile(path, "", f"cannot read {path}: no", True) for path in ("/a/x", "/ab/y")]
+    lines = list(_lines(Machine("attic", "", folders, files), everything=False))
+    assert lines[1::2] == ["  /a/x: cannot read it: no", "  /ab/y: cannot read it: no"]
