@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -16,12 +17,14 @@ from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, ProfileName, RawLeaves
+from ralnode.cli.excluding import select_paths
 from ralnode.cli.moving import Originals, check_movable
+from ralnode.cli.pathargument import file_path
 from ralnode.cli.placing import Copies, Name, Priority, Replace, To, placed
 from ralnode.cli.progress import Meter
 from ralnode.cli.pulling import pull, refuse_with_from
 from ralnode.cli.sending import Sender
-from ralnode.cli.text import clean, count, quoted
+from ralnode.cli.text import argument, clean, count
 from ralnode.compat.cli.output import show_added
 from ralnode.dag.profile import V1_2025
 from ralnode.node.add.excludes import Excludes
@@ -36,7 +39,9 @@ _STUCK_MAX: Final = 20
 def command(
     ctx: typer.Context,
     *,
-    paths: Annotated[list[Path], typer.Argument(metavar="PATH…", help="Files and folders, or CIDs with --from.")],
+    paths: Annotated[
+        list[Path], typer.Argument(metavar="PATH…", parser=file_path, help="Files and folders, or CIDs with --from.")
+    ],
     places: Annotated[
         list[str] | None,
         typer.Option(
@@ -127,6 +132,7 @@ def command(
         return
     if insecure:
         raise UsageError("--insecure works with --from only; leave it out")
+    paths = select_paths(exclude or (), paths)
     _LocalAdd(ctx, given, Excludes.of(exclude or ()), hidden=hidden, link=link, wait=wait, move=move).run(paths)
 
 
@@ -163,6 +169,8 @@ class _LocalAdd:
             typer.echo(f"{len(answers):,} added, {format_size(sum(each.size_bytes for each in answers))} in total")
         if errors:
             messages = list(dict.fromkeys(map(str, errors)))
+            if answers:
+                messages = [re.sub(r"\. Nothing was (added|changed)", "", each) for each in messages]
             if len(paths) > 1:
                 messages[0] = f"{len(paths) - len(answers):,} of {len(paths):,} paths are not done: {messages[0]}"
             errors[0].args = ("; ".join(messages),)
@@ -296,7 +304,7 @@ def _changes(answer: AddedAnswer) -> Iterator[str]:
     if answer.changed_count or (answer.new_count and answer.same_count):
         counts = (("new", answer.new_count), ("changed", answer.changed_count), ("unchanged", answer.same_count))
         told = ", ".join(f"{number:,} {what}" for what, number in counts if number)
-        kept = f"; to see old versions: ralnode log {quoted(answer.path)}" if answer.changed_count else ""
+        kept = f"; to see old versions: ralnode log {argument(answer.path)}" if answer.changed_count else ""
         yield f"{told}{kept}" if answer.is_folder else kept.removeprefix("; ")
     if answer.removed_count:
         yield f"{count(answer.removed_count, 'file')} moved to the trash: no longer in your folder"

@@ -21,6 +21,7 @@ from ralnode.cli.context import global_options, load_config, load_plugins, node_
 from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.passphrase import read_passphrase
+from ralnode.cli.pathargument import file_path, local_path
 from ralnode.cli.text import clean, files
 from ralnode.compat.cli.backup import backup_keys
 from ralnode.node.control.frames import Tag
@@ -44,15 +45,21 @@ def command(
     ctx: typer.Context,
     output: Annotated[
         Path | None,
-        typer.Option("--output", "-o", metavar="FILE", help="File or folder to write to; - is standard output."),
+        typer.Option(
+            "--output", "-o", metavar="FILE", parser=file_path, help="File or folder to write to; - is standard output."
+        ),
     ] = None,
     encrypt: Annotated[bool, typer.Option("--encrypt", help="Ask for a passphrase and encrypt the file.")] = False,
     passphrase_file: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Encrypt with the passphrase on the first line of this file.")
+        Path | None,
+        typer.Option(
+            metavar="FILE", parser=file_path, help="Encrypt with the passphrase on the first line of this file."
+        ),
     ] = None,
     force: Annotated[bool, typer.Option("--force", "-f", help="Overwrite an existing file.")] = False,
     data: Annotated[
-        Path | None, typer.Option(metavar="FOLDER", help="Data folder of a node that is not running.")
+        Path | None,
+        typer.Option(metavar="FOLDER", parser=local_path, help="Data folder of a node that is not running."),
     ] = None,
 ) -> None:
     """Back up this node's identity and settings.
@@ -90,7 +97,7 @@ def _archive(ctx: typer.Context, data: Path | None) -> tuple[bytes, bool]:
         except UnavailableError:
             if global_options(ctx).socket or global_options(ctx).node:
                 raise
-    config = load_config(ctx, {"node.data_dir": str(data.expanduser().absolute()) if data else None})
+    config = load_config(ctx, {"node.data_dir": str(data.absolute()) if data else None})
     plugins = load_plugins()
     collect = load("ralnode.node.identity.backup.collecting", "collect_offline")
     contents: Contents = asyncio.run(collect(config, plugins, os.environ))

@@ -9,6 +9,7 @@ import typer
 
 from ralnode.api import UsageError
 from ralnode.cli.context import global_options, node_client
+from ralnode.cli.text import argument
 from ralnode.node.control.frames import Entry, Tag
 
 
@@ -34,5 +35,7 @@ def command(
         if frame.tag == Tag.DATA:
             out.write(frame.payload)
         elif frame.tag == Tag.ENTRY and Entry.decode(frame.payload).kind != "file":
-            raise UsageError(f"{reference!r} is a folder or a link, not a file; fetch it with: ralnode get {reference}")
+            raise UsageError(
+                f"{reference!r} is a folder or a link, not a file; fetch it with: ralnode get {argument(reference)}"
+            )
     out.flush()

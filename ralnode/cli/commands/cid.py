@@ -11,8 +11,10 @@ from rich.text import Text
 
 from ralnode.api import LocalError
 from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, ProfileName, RawLeaves, chosen
+from ralnode.cli.excluding import select_paths
 from ralnode.cli.hashing import built_of
 from ralnode.cli.output import show
+from ralnode.cli.pathargument import file_path
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean
 from ralnode.dag import cid
@@ -32,7 +34,7 @@ class CidOf:
 def command(
     ctx: typer.Context,
     *,
-    paths: Annotated[list[Path], typer.Argument(metavar="PATH…", help="Files and folders.")],
+    paths: Annotated[list[Path], typer.Argument(metavar="PATH…", parser=file_path, help="Files and folders.")],
     profile: ProfileName = V1_2025.name,
     chunk_size: ChunkSize = None,
     max_links: MaxLinks = None,
@@ -51,7 +53,7 @@ def command(
       ralnode cid disk.iso --profile unixfs-v0-2015      like a plain `ipfs add`
     """
     cut = chosen(profile, chunk_size, max_links, raw_leaves)
-    for path in paths:
+    for path in select_paths(exclude or (), paths):
         selection = Selection(Excludes.of(exclude or ()))
         with Meter(ctx, path.name, None) as meter:
             built = built_of(path, cut, meter.advance, hidden=hidden, selection=selection)

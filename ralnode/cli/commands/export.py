@@ -16,6 +16,7 @@ from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
+from ralnode.cli.pathargument import file_path
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean
 from ralnode.cli.unpacking import check_target, unpack
@@ -41,6 +42,7 @@ def command(
             "--output",
             "-o",
             metavar="FILE",
+            parser=file_path,
             help="File or folder to write to; - is standard output.",
             show_default="NAME.car",
         ),

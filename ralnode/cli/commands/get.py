@@ -16,6 +16,7 @@ from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
+from ralnode.cli.pathargument import file_path
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean, count
 from ralnode.cli.unpacking import check_target, unpack
@@ -38,7 +39,8 @@ def command(
     ctx: typer.Context,
     reference: Annotated[str, typer.Argument(metavar="NAME|CID[/PATH][@TIME]", help="The file or folder to fetch.")],
     output: Annotated[
-        Path | None, typer.Option("--output", "-o", metavar="PATH", help="Where to save it.", show_default="here")
+        Path | None,
+        typer.Option("--output", "-o", metavar="PATH", parser=file_path, help="Where to save it.", show_default="here"),
     ] = None,
     force: Annotated[bool, typer.Option("--force", "-f", help="Overwrite an existing file.")] = False,
 ) -> None:

@@ -15,6 +15,7 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.context import node_client
 from ralnode.cli.lazy import load
+from ralnode.cli.pathargument import file_path
 from ralnode.cli.placing import Copies, Name, Priority, Replace, To, placed
 from ralnode.cli.progress import Meter, results
 from ralnode.cli.secretargument import taken
@@ -30,7 +31,10 @@ def command(
     ctx: typer.Context,
     *,
     file: Annotated[
-        Path | None, typer.Argument(metavar="FILE.car", help="A CAR file; - is standard input.", show_default=False)
+        Path | None,
+        typer.Argument(
+            metavar="FILE.car", parser=file_path, help="A CAR file; - is standard input.", show_default=False
+        ),
     ] = None,
     kubo: Annotated[
         str, typer.Option("--from-kubo", metavar="URL", help="Take over all files and pins of this Kubo (ipfs).")

@@ -19,6 +19,7 @@ from ralnode.cli.install.placing import beside_package, check, placing
 from ralnode.cli.install.program import Program, build_of, this_program
 from ralnode.cli.install.step import Plan, Report, carry_out
 from ralnode.cli.output import show_json
+from ralnode.cli.pathargument import file_path
 from ralnode.cli.text import clean
 
 IN_WORDS = {"done": "done: ", "kept": "already done: ", "would": "would "}
@@ -36,11 +37,17 @@ def command(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
     now: Annotated[bool, typer.Option("--now", help="Start the service now and at every boot.")] = False,
     root: Annotated[
-        Path, typer.Option(metavar="FOLDER", help="Install into this folder, to build a disk image.")
+        Path, typer.Option(metavar="FOLDER", parser=file_path, help="Install into this folder, to build a disk image.")
     ] = Path("/"),
     source: Annotated[
         Path | None,
-        typer.Option("--from", metavar="FOLDER", help="Carry over the node in this folder.", show_default="yours"),
+        typer.Option(
+            "--from",
+            metavar="FOLDER",
+            parser=file_path,
+            help="Carry over the node in this folder.",
+            show_default="yours",
+        ),
     ] = None,
     new_node: Annotated[bool, typer.Option("--new-node", help="Carry no node over; start an empty one.")] = False,
     postinst: Annotated[bool, typer.Option("--postinst", hidden=True, help="For the Debian package.")] = False,

@@ -12,13 +12,16 @@ from ralnode.api import RefusedError
 from ralnode.cli.context import global_options
 from ralnode.cli.lazy import load
 from ralnode.cli.output import show
+from ralnode.cli.pathargument import local_path
 from ralnode.cli.text import clean
 
 
 def command(
     ctx: typer.Context,
-    source: Annotated[Path, typer.Argument(metavar="FROM", help="The data folder of a stopped node.")],
-    target: Annotated[Path, typer.Argument(metavar="TO", help="A new or empty folder.")],
+    source: Annotated[
+        Path, typer.Argument(metavar="FROM", parser=local_path, help="The data folder of a stopped node.")
+    ],
+    target: Annotated[Path, typer.Argument(metavar="TO", parser=local_path, help="A new or empty folder.")],
 ) -> None:
     """Move a stopped node to another data folder.
 
@@ -31,7 +34,7 @@ def command(
     """
     if global_options(ctx).node:
         raise RefusedError("a node is moved on its own machine; leave --node out")
-    folder = target.expanduser().absolute()
-    load("ralnode.node.identity.relocation", "move_node")(source.expanduser(), folder)
+    folder = target.absolute()
+    load("ralnode.node.identity.relocation", "move_node")(source, folder)
     text = Text(f"the node is now in {clean(str(folder))}. Start it with that folder as data_dir or --data")
     show(ctx, {"data_dir": str(folder)}, lambda _: text)

@@ -11,6 +11,7 @@ import typer
 from ralnode.api import PluginError, UnavailableError
 from ralnode.cli.context import global_options, load_config, node_client
 from ralnode.cli.output import show
+from ralnode.cli.pathargument import file_path, local_path
 from ralnode.cli.render import plugins as render
 from ralnode.compat.cli.skeleton import write_planner
 from ralnode.node.settings.choose import choose
@@ -24,10 +25,15 @@ def command(
     ctx: typer.Context,
     plugins_dir: Annotated[
         list[Path] | None,
-        typer.Option("--plugins-dir", metavar="FOLDER", help="Also look here, without asking the running node."),
+        typer.Option(
+            "--plugins-dir",
+            metavar="FOLDER",
+            parser=local_path,
+            help="Also look here, without asking the running node.",
+        ),
     ] = None,
     new: Annotated[list[str] | None, typer.Argument(hidden=True, metavar="", help="new planner NAME")] = None,
-    into: Annotated[Path | None, typer.Option(hidden=True, help="Where `new` writes.")] = None,
+    into: Annotated[Path | None, typer.Option(hidden=True, parser=file_path, help="Where `new` writes.")] = None,
 ) -> None:
     """List plugins, and why any were refused.
 

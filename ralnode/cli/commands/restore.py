@@ -19,6 +19,7 @@ from ralnode.cli.context import global_options, load_config, load_plugins
 from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.passphrase import read_passphrase
+from ralnode.cli.pathargument import file_path, local_path
 from ralnode.cli.text import clean, count, files
 from ralnode.compat.cli.backup import backup_keys
 
@@ -31,13 +32,18 @@ _FILE_BYTES_MAX: Final = GIB + 65_536
 
 def command(
     ctx: typer.Context,
-    file: Annotated[Path, typer.Argument(metavar="FILE", help="A backup from `ralnode backup`; - is standard input.")],
-    data: Annotated[Path | None, typer.Option(metavar="FOLDER", help="Data folder for the node.")] = None,
+    file: Annotated[
+        Path,
+        typer.Argument(metavar="FILE", parser=file_path, help="A backup from `ralnode backup`; - is standard input."),
+    ],
+    data: Annotated[
+        Path | None, typer.Option(metavar="FOLDER", parser=local_path, help="Data folder for the node.")
+    ] = None,
     force: Annotated[
         bool, typer.Option("--force", "-f", help="Replace a node that is already there; its folder is renamed.")
     ] = False,
     passphrase_file: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="File with the passphrase on its first line.")
+        Path | None, typer.Option(metavar="FILE", parser=file_path, help="File with the passphrase on its first line.")
     ] = None,
 ) -> None:
     """Restore a node from its backup.
@@ -53,7 +59,7 @@ def command(
     if global_options(ctx).node:
         raise RefusedError("a node is restored on its own machine; leave --node out")
     contents = _contents(file, passphrase_file)
-    config = load_config(ctx, {"node.data_dir": str(data.expanduser().absolute()) if data else None})
+    config = load_config(ctx, {"node.data_dir": str(data.absolute()) if data else None})
     plugins = load_plugins()
     restore = load("ralnode.node.identity.backup.restoring", "restore")
     done: Restored = asyncio.run(restore(contents, config, plugins, os.environ, force=force))

@@ -16,6 +16,7 @@ from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.removing import check, removing, what_stays
 from ralnode.cli.install.step import carry_out
 from ralnode.cli.output import show_json
+from ralnode.cli.pathargument import file_path
 
 
 def command(
@@ -27,9 +28,9 @@ def command(
     confirm: Annotated[
         str | None, typer.Option(metavar="NAME", help="This machine's name, to confirm --purge-data.")
     ] = None,
-    root: Annotated[Path, typer.Option(metavar="FOLDER", help="Uninstall from this folder, as in install.")] = Path(
-        "/"
-    ),
+    root: Annotated[
+        Path, typer.Option(metavar="FOLDER", parser=file_path, help="Uninstall from this folder, as in install.")
+    ] = Path("/"),
 ) -> None:
     """Undo `ralnode install`; your data is kept.
 

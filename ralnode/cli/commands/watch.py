@@ -17,9 +17,11 @@ from rich.console import Group, RenderableType
 from ralnode.api import NotFoundError, RefusedError, UsageError
 from ralnode.cli import left_out
 from ralnode.cli.context import global_options, node_client
+from ralnode.cli.excluding import check_patterns
 from ralnode.cli.install.grants import Service
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.output import grid, plain, show
+from ralnode.cli.pathargument import local_path
 from ralnode.cli.text import clean
 from ralnode.node.commands.jsonable import from_jsonable
 from ralnode.node.commands.watching import FolderLine, FoldersAnswer, UnwatchParams, WatchParams
@@ -69,6 +71,7 @@ def add(
       ralnode watch add ~/Pictures
       ralnode watch add ~/code --to laptop/code --exclude node_modules
     """
+    check_patterns(exclude or (), [local_path(folder)])
     _watch(ctx, WatchParams(_absolute(folder), to, tuple(exclude or ()), clear_excludes, hidden))
 
 
@@ -146,9 +149,7 @@ def _watch(ctx: typer.Context, params: WatchParams) -> None:
 
 
 def _absolute(text: str) -> str:
-    if not text:
-        raise UsageError("the folder's name is empty. Nothing was changed")
-    path = Path(os.path.expanduser(text)).absolute()  # noqa: PTH111 - pathlib raises for a name like ~draft
+    path = local_path(text).absolute()
     return os.path.realpath(path) if ".." in path.parts else str(path)
 
 
@@ -208,7 +209,12 @@ def _format(answer: FoldersAnswer) -> RenderableType:
     for line in answer.folders:
         counts = (f"{count:,}" for count in (line.waiting_count, line.left_out_count, line.excluded_count))
         table.add_row(*map(plain, (line.path, f"/{line.to}", line.state, *counts, _leaves_out(line))))
-    return Group(table, *(plain(f"! {line.problem}") for line in answer.folders if line.problem))
+    notes = [f"! {line.problem}" for line in answer.folders if line.problem]
+    if any(line.state == "missing" for line in answer.folders):
+        notes.append("If you have moved a folder: ralnode watch move OLD NEW")
+    if any(line.left_out_count for line in answer.folders):
+        notes.append("To see what is left out, and why: ralnode watch left-out")
+    return Group(table, *map(plain, notes))
 
 
 app.command("left-out")(left_out.command)
