@@ -232,7 +232,8 @@ class WriteBatch:
         for path in paths:
             parent, name = split(path)
             found = self.table.db.execute(
-                "SELECT writer, number FROM rows WHERE parent = ? AND name = ? AND shown IS NOT name AND ended = ? AND NOT beside",
+                "SELECT writer, number FROM rows WHERE parent = ? AND name = ? AND shown IS NOT name AND ended = ? "
+                f"AND NOT beside AND kind != {Kind.FOLDER}",  # several rows of a folder are one folder
                 (parent, name, NEVER),
             ).fetchall()
             self.table.db.executemany("UPDATE rows SET beside = 1 WHERE writer = ? AND number = ?", found)

@@ -110,3 +110,14 @@ def test_an_add_outlives_a_removal_after_which_the_name_was_used_again(pool, see
     pool.meet()
     for node in pool.nodes:
         assert {row.content for row in node.table.live_at("d/x")} == {content("x"), content("another")}
+
+
+def test_removals_on_two_nodes_leave_no_second_folder(pool):
+    a, b, _ = pool.nodes
+    a.delete("d/x")
+    b.delete("d/y")
+    pool.meet()
+    a.delete("d/z")
+    pool.meet()
+    for node in pool.nodes:
+        assert {node.table.shown_path(row) for row in node.table.live_at("d")} == {"d"}
