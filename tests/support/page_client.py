@@ -202,8 +202,8 @@ class RecordingNode(ToldNode):
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
         if name in ("metrics", "sources_page"):
             return await super().command(name, params)
-        if name == "foresee":
-            raise NotFoundError("there is no command 'foresee'")  # as a node of 636bb0d answers
+        if name in ("foresee", "left_out"):
+            raise NotFoundError(f"there is no command {name!r}")  # as a node of 636bb0d answers
         self.told.append(Told(name, dict(params), node))
         assert self.now is not None
         who = next((n.name for n in self.now.nodes if n.id == (node or params.get("node"))), "attic")

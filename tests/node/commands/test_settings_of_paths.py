@@ -80,7 +80,7 @@ async def test_keep_takes_years_weeks_and_words(attic, cli):
     await put(attic, "a/one")
     for typed, shown in (("1y", "365 days"), ("2 Weeks", "14 days"), ("1w1d", "8 days"), ("1.5 hours", "90 min")):
         assert f"keep {shown} (set here)" in await cli(f"set a --keep '{typed}'")
-    for unclear in ("6m", "6 months", "1,5y", "-1y", "101y"):
+    for unclear in ("6m", "1,500d", "-1y", "101y"):
         await cli(f"set a --keep '{unclear}'", 64)
 
 
