@@ -25,6 +25,7 @@ from ralnode.names.writing import WriteBatch
 from ralnode.node.add.file_index import FileIndex, IndexEntry, Presence, split_local
 from ralnode.node.add.hash import FileChangedError
 from ralnode.node.add.ingest import Ingest
+from ralnode.node.add.lineage import is_coarse
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, AddOptions, Item, Made
 from ralnode.node.add.publishing import new_file
 from ralnode.node.add.tree import ENTRY_BYTES, text_of
@@ -143,8 +144,12 @@ class Publisher:
         index, key, candidates = self.node.file_index, self.folder.index_key, {each.item.path: each for each in group}
         known = index.with_paths(key, [each.path for each in group])
         twins: dict[tuple[int, int], list[IndexEntry]] = {}
-        for entry in index.with_inodes(key, (each.item.stamp.inode for each in group)):
-            twins.setdefault((entry.stamp.inode, entry.birth_ns), []).append(entry)
+        on_disk = {(each.item.stamp.inode, each.birth_ns) for each in group}
+        inodes = {inode for inode, _ in on_disk} | {each.stamp.inode for each in known.values()}
+        for entry in index.with_inodes(key, inodes):
+            twins.setdefault(_identity(entry), []).append(entry)
+            if entry.presence is Presence.HERE and entry.path not in known:
+                on_disk.add(_identity(entry))
         files = []
         for made in stored:
             item, found = made.item, candidates[made.item.path]
@@ -155,8 +160,10 @@ class Publisher:
                 continue
             now = IndexEntry(found.path, item.kind, item.stamp, found.birth_ns, file.content.root or digest_of(item))
             before = known.get(now.path)
-            is_new = before is None or before.presence is not Presence.HERE
-            move = self._find_move(now, twins.get((item.stamp.inode, now.birth_ns), [])) if is_new else None
+            is_new = before is None or before.presence is not Presence.HERE or _identity(before) != _identity(now)
+            move = self._find_move(now, twins.get(_identity(now), [])) if is_new else None
+            if move and before and before.presence is Presence.HERE and not is_coarse(before.birth_ns):
+                move = replace(move, replaces=_identity(before) in on_disk)
             files.append(LocalFile(file, now, before, move, item.kind == DIRECTORY and is_empty(item.local_path)))
         return sorted(files, key=lambda each: (each.now.kind == DIRECTORY, each.move is None))
 
@@ -164,7 +171,7 @@ class Publisher:
         """Take from the entries with this file's inode and birth time the one whose name it has left."""
         for entry in twins:
             is_same = entry.kind == now.kind and (
-                now.birth_ns or (entry.digest, entry.stamp[:2]) == (now.digest, now.stamp[:2])
+                not is_coarse(now.birth_ns) or (entry.digest, entry.stamp[:2]) == (now.digest, now.stamp[:2])
             )
             if is_same and entry.path != now.path and self._has_left(entry):
                 twins.remove(entry)
@@ -235,6 +242,10 @@ def is_empty(directory: bytes) -> bool:
             return next(entries, None) is None
     except OSError:
         return False
+
+
+def _identity(entry: IndexEntry) -> tuple[int, int]:
+    return entry.stamp.inode, entry.birth_ns
 
 
 def _dag_folders(parents: set[str], names: ReadTransaction) -> list[str]:

@@ -27,6 +27,8 @@ class Move:
     pool_path: str
     vacated: Sequence[str]
     """The folders above it, innermost first, that have left the disk too."""
+    replaces: bool = False
+    """The file that had the new name is still on the disk, under another."""
 
 
 class LocalFile(NamedTuple):
@@ -51,7 +53,10 @@ class Reconciler:
         self._is_adopting = is_adopting
         self._parents: set[str] = set()
         self._vacated: set[str] = set()
-        self._notes: list[str] = []
+        self._notes: dict[str, str] = {}
+        """By the path that each tells of."""
+        self._set_aside: dict[Id, str] = {}
+        """Where this batch has put a version that was in the way. In a chain of renames, it moves on from there."""
 
     def apply(self, files: Sequence[LocalFile]) -> list[Id | RalnodeError]:
         """Return for each file the row that has its content, or why it was refused."""
@@ -65,7 +70,7 @@ class Reconciler:
             self._batch.set_origin(top, self._origin if self._to else f"{self._origin}/{top}")
         if self._notes:
             more = f"; likewise for {len(self._notes) - 1:,} more" if len(self._notes) > 1 else ""
-            self._batch.touched.notes.append(self._notes[0] + more)
+            self._batch.touched.notes.append(next(iter(self._notes.values())) + more)
         return results
 
     def _attempt(self, local: LocalFile) -> Id | RalnodeError:
@@ -137,13 +142,17 @@ class Reconciler:
     def _move(self, local: LocalFile, move: Move) -> Id | None:
         """Move the pool's file as the disk's has moved. Return None if the pool has changed or removed it."""
         source = self._published(move.entry, move.pool_path)
+        if (aside := self._set_aside.pop(move.entry.version, None)) and (there := self._table.shown_at(aside)):
+            source = aside, there
+            self._notes.pop(aside, None)
         if source is None or source[0] == local.file.path:
             return None
         (old, row), file = source, local.file
         self._clear_way(file.path)
         if self._table.shown_at(old) is None:  # it was itself in the way
             return None
-        new = self._make_room(local, self._published(local.before, file.path) if local.before else None)
+        own = self._published(local.before, file.path) if local.before else None
+        new = own[0] if own and move.replaces else self._make_room(local, own)
         if new == old:
             return self._put(new, file)
         self._batch.check_name(new)
@@ -173,10 +182,10 @@ class Reconciler:
         if has_content(there, file.content, file.facts) or folders.is_vacant(self._table, file.path, there):
             return file.path
         if own is not None and own[0] == file.path:
-            self._move_aside(file.path)
+            self._set_aside[own[1].id] = self._move_aside(file.path)
             return file.path
         path = free_path(self._table, with_remark(file.path, f"from {self._machine}"), file.content, file.facts)
-        self._notes.append(f"the pool has another {file.path}; the one from {self._machine} is called {path}")
+        self._notes[path] = f"the pool has another {file.path}; the one from {self._machine} is called {path}"
         return path
 
     def _put(self, path: str, file: NewFile) -> Id:
@@ -193,8 +202,10 @@ class Reconciler:
                     self._move_aside(folder)
             self._parents.add(parent)
 
-    def _move_aside(self, path: str) -> None:
-        self._notes.append(f"there is a new {path}; the earlier file is now called {move_aside(self._batch, path)}")
+    def _move_aside(self, path: str) -> str:
+        new = move_aside(self._batch, path)
+        self._notes[new] = f"there is a new {path}; the earlier file is now called {new}"
+        return new
 
 
 def _has_digest(row: Row, entry: IndexEntry) -> bool:

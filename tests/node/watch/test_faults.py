@@ -1,0 +1,32 @@
+"""Household faults: tangled renames, a frozen node, hard links, and disks that hang or go."""
+
+import pytest
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+@pytest.mark.parametrize("renames", ["cd bc ab", "a0 ba cb", "at ba tb", "at ba cb tc"])
+async def test_chains_and_swaps_of_renames_leave_the_pool_like_the_disk(lab, renames, is_stopped):
+    await lab.store({"a": b"a", "b": b"b", "c": b"c"})
+    for old, new in renames.split():
+        (lab.path / old).rename(lab.path / new)
+    if is_stopped:
+        lab.start()
+    await lab.settle()
+    assert await lab.pool() == {each.name: each.read_bytes() for each in lab.path.iterdir()}
+    assert not any("earlier file" in line.text for line in lab.node.engine.events)
+
+
+async def test_a_stored_file_that_is_renamed_over_another_keeps_both(lab):
+    await lab.store({"new/1.jpg": b"new", "all/1.jpg": b"old"})
+    (lab.path / "new/1.jpg").rename(lab.path / "all/1.jpg")
+    await lab.settle()
+    pool = await lab.pool()
+    assert (sorted(pool.values()), pool["all/1.jpg"]) == ([b"new", b"old"], b"new")
+
+
+async def test_an_editors_backups_do_not_pile_up(lab):
+    await lab.store({"plan": b"0"})
+    for text in (b"1", b"2", b"3"):
+        (lab.path / "plan").rename(lab.path / "plan~")
+        await lab.store({"plan": text})
+    assert await lab.pool() == {"plan": b"3", "plan~": b"2"}
