@@ -19,6 +19,8 @@ from ralnode.node.add.file_index import join_local
 
 MOMENT_SECONDS: Final = 1.0
 """An editor that saves by renaming leaves the name free for milliseconds. After this long, the file has gone."""
+_FROZEN_SECONDS: Final = 2 * MOMENT_SECONDS
+"""Events carry no time. After this long without a pulse, as under heavy swapping, their distances are unknown."""
 _PAUSE_SECONDS: Final = 0.05
 """Between two reads, so that the kernel merges the events of a busy file."""
 _LEFT: Final = int(flags.DELETE | flags.MOVED_FROM)
@@ -52,9 +54,12 @@ class ChangeFeed:
             self._inotify = INotify(nonblocking=True)
         except OSError as error:
             self.failure = _explain(error)
+        self._drained_at = now()
+        self._timer = self._loop.call_later(MOMENT_SECONDS, self._pulse)
         self._listen()
 
     def close(self) -> None:
+        self._timer.cancel()
         inotify, self._inotify = self._inotify, None
         if inotify is not None:
             self._loop.remove_reader(inotify.fileno())
@@ -96,11 +101,13 @@ class ChangeFeed:
     def drain(self) -> None:
         """Take in the events that the kernel has queued."""
         events = self._inotify.read(timeout=0) if self._inotify is not None else ()
+        before, self._drained_at = self._drained_at, self._now()
+        earliest = before if self._drained_at - before > _FROZEN_SECONDS else self._drained_at
         for handle, mask, _, name in events:
             self.has_gap |= bool(mask & (flags.Q_OVERFLOW | flags.UNMOUNT))
             for directory in self._directories.get(handle, ()):
                 if name:
-                    self._note(join_local(directory, os.fsencode(name)), mask)
+                    self._note(join_local(directory, os.fsencode(name)), mask, earliest)
                 elif mask & flags.DELETE_SELF and not directory:
                     self._gone.add(b"")
                     self.has_gap = True
@@ -110,18 +117,22 @@ class ChangeFeed:
         if events:
             self._wake()
 
-    def _note(self, path: bytes, mask: int) -> None:
+    def _note(self, path: bytes, mask: int, earliest: float) -> None:
         self.dirty.add(path)
         if mask & _LEFT and mask & flags.ISDIR:
             self._gone.add(path)
             if mask & flags.MOVED_FROM:
                 self.unwatch(path)
         elif mask & _LEFT:
-            self.vanished.setdefault(path, self._now())
+            self.vanished.setdefault(path, earliest)
         elif mask & _ARRIVED:
             now = self.arrived[path] = self._now()
             if now - self.vanished.pop(path, now) > MOMENT_SECONDS:
                 self._gone.add(path)
+
+    def _pulse(self) -> None:
+        self._timer = self._loop.call_later(MOMENT_SECONDS, self._pulse)
+        self.drain()
 
     def _listen(self) -> None:
         if self._inotify is not None:

@@ -30,3 +30,12 @@ async def test_an_editors_backups_do_not_pile_up(lab):
         (lab.path / "plan").rename(lab.path / "plan~")
         await lab.store({"plan": text})
     assert await lab.pool() == {"plan": b"3", "plan~": b"2"}
+
+
+async def test_a_name_that_is_reused_while_the_node_is_frozen_keeps_both(lab):
+    await lab.store({"1.jpg": b"old", "plan": b"draft"})
+    (lab.path / "1.jpg").unlink()
+    lab.seconds += 60
+    lab.save("plan", b"final")
+    await lab.store({"1.jpg": b"new"})
+    assert sorted((await lab.pool()).values()) == [b"final", b"new", b"old"]
