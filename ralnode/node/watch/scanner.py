@@ -35,6 +35,8 @@ class Findings:
     candidates: list[Candidate] = field(default_factory=list)
     replaced: list[bytes] = field(default_factory=list)
     """Candidates that are not the indexed file, by inode and birth time."""
+    linked: set[int] = field(default_factory=set)
+    """Inodes of candidates that have several names. The kernel reports a write under one of them only."""
     missing: list[bytes] = field(default_factory=list)
     left_out: list[LeftOut] = field(default_factory=list)
 
@@ -72,6 +74,17 @@ class Scanner:
         """Examine these paths, then queued directories until so many entries were seen. Raises LocalError."""
         found = Findings()
         self._forget(gone, found)
+        self._examine_paths(paths, found)
+        if found.linked:
+            links = {each.path for each in self._index.with_inodes(self._folder.index_key, found.linked)}
+            self._examine_paths(links.difference(found.examined), found)
+        while self.queue and entries_max > 0:
+            entries_max -= 1 + self._list(self.queue.popitem()[0], found)
+        self._forget([*found.missing, *(each.path for each in found.left_out)], found)
+        self.is_first &= bool(self.queue)
+        return found
+
+    def _examine_paths(self, paths: Iterable[bytes], found: Findings) -> None:
         for path in paths:
             parent, name = split_local(path)
             found.examined.append(path)
@@ -79,11 +92,6 @@ class Scanner:
                 self._examine(path, self._index.get(self._folder.index_key, path), found, recurses=False)
             if name == IGNORE_FILE:
                 self.queue[parent] = None
-        while self.queue and entries_max > 0:
-            entries_max -= 1 + self._list(self.queue.popitem()[0], found)
-        self._forget([*found.missing, *(each.path for each in found.left_out)], found)
-        self.is_first &= bool(self.queue)
-        return found
 
     def _forget(self, paths: Collection[bytes], found: Findings) -> None:
         tops = {path for path in paths if path in self._known}
@@ -202,6 +210,8 @@ class Scanner:
         if entry is not None and item.kind == entry.kind != FILE and entry.digest == digest_of(item):
             return
         found.candidates.append(candidate)
+        if item.kind == FILE and status.st_nlink > 1:
+            found.linked.add(status.st_ino)
         if entry is not None and self._is_another(candidate, entry):
             found.replaced.append(path)
 

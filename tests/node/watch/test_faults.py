@@ -1,5 +1,7 @@
 """Household faults: tangled renames, a frozen node, hard links, and disks that hang or go."""
 
+import os
+
 import pytest
 
 
@@ -39,3 +41,12 @@ async def test_a_name_that_is_reused_while_the_node_is_frozen_keeps_both(lab):
     lab.save("plan", b"final")
     await lab.store({"1.jpg": b"new"})
     assert sorted((await lab.pool()).values()) == [b"final", b"new", b"old"]
+
+
+async def test_a_write_reaches_every_hard_link(lab):
+    lab.write("a", b"old")
+    os.link(lab.path / "a", lab.path / "b")
+    await lab.settle()
+    await lab.store({"a": b"new"})
+    await lab.settle()
+    assert (await lab.pool(), lab.watcher.state().waiting_count) == ({"a": b"new", "b": b"new"}, 0)
