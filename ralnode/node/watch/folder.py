@@ -41,7 +41,8 @@ class FolderWatcher:
     def state(self) -> FolderState:
         """Return the counts as of the last step. Cheap."""
         state = self._session.state if self._session else self._failure
-        if self._asked_at is not None and self._clock.seconds() - self._asked_at > _HUNG_SECONDS:
+        since = self._session.scanning_since if self._session and self._asked_at is None else self._asked_at
+        if since is not None and self._clock.seconds() - since > _HUNG_SECONDS:
             return replace(state, problem=f"the disk of the watched folder {self.folder.path} does not answer")
         return state
 
@@ -133,7 +134,10 @@ class FolderWatcher:
             and saved.identity != disk.identity
             and await run(partial(is_empty, folder.local(b"")))
         ):
-            raise MissingError(f"the watched folder {folder.path} is empty: is its disk mounted? What was stored stays")
+            raise MissingError(
+                f"the watched folder {folder.path} is empty: is its disk mounted? If so, put any file into it. "
+                "What was stored stays"
+            )
         untouched = await Untouched.find(seeds, folder.path, self._node.namespace, self._thread)
         saved.top_names |= {} if folder.to else renamed_tops(seeds)
         await run(

@@ -18,7 +18,7 @@ from ralnode.node.watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECOND
 from ralnode.node.watch.events import ChangeFeed
 from ralnode.node.watch.model import FolderState, LeftOut, Reason, WatchedFolder
 from ralnode.node.watch.originals import Originals
-from ralnode.node.watch.publisher import Publisher
+from ralnode.node.watch.publisher import Publisher, is_empty
 from ralnode.node.watch.scanner import Scanner
 
 RESCAN_SECONDS: Final = 300.0
@@ -61,6 +61,8 @@ class Session:
         self.state = FolderState()
         self.backlog = Backlog()
         self.never_copied: Sequence[LeftOut] = ()
+        self.scanning_since: float | None = None
+        """When the part of a scan that is under way began."""
         self._publisher = publisher
         self._folder, self._saved, self._index = publisher.folder, publisher.saved, publisher.node.file_index
         self._run = publisher.disk.run
@@ -79,7 +81,9 @@ class Session:
         """Scan a little and publish one batch. Return the seconds until more is due."""
         self._queue_timed_scans()
         if self.feed.dirty or self._scanner.queue:
+            self.scanning_since = self._clock.seconds()
             await self._scan()
+            self.scanning_since = None
         if self.feed.has_gap:
             return 0
         await self.record_gone()
@@ -194,5 +198,10 @@ def disk_at(folder: WatchedFolder) -> Disk:
         ) from None
     except OSError as error:
         raise LocalError(f"cannot read the watched folder {folder.path}: {error.strerror}") from error
+    if not status.st_nlink and is_empty(folder.local(b"")):  # a service or container sees it through a bind mount
+        raise MissingError(
+            f"the watched folder {folder.path} was deleted. If there is a new one, restart the service or container. "
+            "What was stored stays"
+        )
     below = [point for point, _ in mounts() if point.is_relative_to(top)]
     return Disk(status.st_dev, [status.st_ino, birth_ns(folder.local(b""))], below)

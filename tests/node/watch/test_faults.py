@@ -1,6 +1,8 @@
 """Household faults: tangled renames, a frozen node, hard links, and disks that hang or go."""
 
+import asyncio
 import os
+import threading
 
 import pytest
 
@@ -50,3 +52,38 @@ async def test_a_write_reaches_every_hard_link(lab):
     await lab.store({"a": b"new"})
     await lab.settle()
     assert (await lab.pool(), lab.watcher.state().waiting_count) == ({"a": b"new", "b": b"new"}, 0)
+
+
+async def test_a_deleted_folder_that_a_bind_mount_still_shows_is_missing(lab, tmp_path):
+    real, descriptor = lab.path, os.open(lab.path, os.O_RDONLY)
+    try:
+        (tmp_path / "bound").symlink_to(f"/proc/self/fd/{descriptor}")  # holds on to the inode, as a mount does
+        lab.start(path=tmp_path / "bound")
+        await lab.settle()
+        assert not lab.watcher.state().problem
+        real.rmdir()
+        await lab.settle()
+        assert lab.watcher.state().is_missing
+    finally:
+        os.close(descriptor)
+
+
+async def test_a_disk_that_hangs_inside_the_folder_is_reported(lab, monkeypatch):
+    await lab.store({"nas/a": b"a"})
+    asked, answered, listdir = threading.Event(), threading.Event(), os.listdir
+
+    def hang(path):
+        if os.fsencode(path).endswith(b"/nas"):
+            asked.set()
+            answered.wait(20)
+        return listdir(path)
+
+    monkeypatch.setattr(os, "listdir", hang)
+    rescan = asyncio.create_task(lab.wait(400))
+    await asyncio.to_thread(asked.wait, 20)
+    lab.seconds += 100
+    problem = lab.watcher.state().problem
+    answered.set()
+    await rescan
+    assert "does not answer" in problem
+    assert not lab.watcher.state().problem
