@@ -16,12 +16,14 @@ from ralnode.dag.tree import DEPTH_MAX
 from ralnode.node.add.birth import birth_ns
 from ralnode.node.add.excludes import IGNORE_FILE, Excludes, is_data_folder, is_litter
 from ralnode.node.add.file_index import FileIndex, IndexEntry, Presence, join_local, split_local
+from ralnode.node.add.lineage import is_coarse
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item
 from ralnode.node.add.tree import local_item, stamp_of
 from ralnode.node.watch.events import ChangeFeed
 from ralnode.node.watch.model import Candidate, LeftOut, Reason, SavedState, WatchedFolder
 
 _POOL_MOUNT: Final = "fuse.rclone"
+_CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
 
 
 @dataclass(slots=True)
@@ -69,6 +71,8 @@ class Scanner:
         self._feed = feed
         self._given = excludes
         self._known: dict[bytes, _Directory] = {}
+        self._types: dict[int, str] = {}
+        """The file system of each device."""
 
     def scan(self, paths: Iterable[bytes], gone: Collection[bytes], entries_max: int) -> Findings:
         """Examine these paths, then queued directories until so many entries were seen. Raises LocalError."""
@@ -203,7 +207,7 @@ class Scanner:
     def _compare(self, path: bytes, status: os.stat_result, entry: IndexEntry | None, found: Findings) -> None:
         if entry is not None and entry.presence is not Presence.HERE:
             entry = None
-        if entry is not None and entry.kind == FILE and entry.stamp == stamp_of(status):
+        if entry and entry.kind == FILE and entry.stamp == stamp_of(status) and not self._may_be_swapped(path, status):
             return
         candidate = self._describe(path, status)
         item = candidate.item
@@ -215,10 +219,18 @@ class Scanner:
         if entry is not None and self._is_another(candidate, entry):
             found.replaced.append(path)
 
+    def _may_be_swapped(self, path: bytes, status: os.stat_result) -> bool:
+        """Tell whether a file may be on another FAT card: a camera without a clock repeats the whole stamp."""
+        if not (self.is_first and is_coarse(status.st_ctime_ns)):
+            return False
+        if status.st_dev not in self._types:
+            self._types[status.st_dev] = file_system_type(self._folder.path / os.fsdecode(path))
+        return self._types[status.st_dev] in _CARD_TYPES
+
     def _is_another(self, candidate: Candidate, entry: IndexEntry) -> bool:
         if candidate.item.kind != FILE or entry.kind != FILE:
             return candidate.item.kind != entry.kind
-        if self.is_first and not candidate.birth_ns:  # an inode alone proves nothing after a gap
+        if self.is_first and is_coarse(candidate.birth_ns):  # an inode alone proves nothing after a gap
             return True
         return (candidate.item.stamp.inode, candidate.birth_ns) != (entry.stamp.inode, entry.birth_ns)
 

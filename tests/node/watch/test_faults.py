@@ -87,3 +87,26 @@ async def test_a_disk_that_hangs_inside_the_folder_is_reported(lab, monkeypatch)
     await rescan
     assert "does not answer" in problem
     assert not lab.watcher.state().problem
+
+
+async def test_another_fat_card_with_the_same_names_sizes_and_dates_is_stored(lab, monkeypatch, tmp_path):
+    def without_clock(call):
+        def stat(path, **options):
+            found = call(path, **options)
+            if found.st_ino != inode:
+                return found
+            return os.stat_result(tuple(found), {"st_mtime_ns": 10**18, "st_ctime_ns": 10**18})
+
+        return stat
+
+    lab.write("1.raw", b"card 1")
+    inode = (lab.path / "1.raw").stat().st_ino
+    (tmp_path / "mounts").write_text(f"/dev/sdb1 {lab.path} exfat rw 0 0\n")
+    monkeypatch.setattr("ralnode.api.filesystem.MOUNTS", tmp_path / "mounts")
+    monkeypatch.setattr("ralnode.node.add.birth._STATX", None)
+    for name in ("stat", "lstat", "fstat"):
+        monkeypatch.setattr(os, name, without_clock(getattr(os, name)))
+    for content in (b"card 1", b"card 2", b"card 2"):
+        lab.start()
+        await lab.store({"1.raw": content})
+    assert sorted((await lab.pool()).values()) == [b"card 1", b"card 2"]
