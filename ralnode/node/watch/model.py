@@ -7,10 +7,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
+from typing import Final
 
 from ralnode.api.filenames import escape_path
 from ralnode.names.rows import joined
 from ralnode.node.add.model import Item
+
+DISPLACED: Final = b"\0"
+"""Follows the path in the index of a file whose name was reused before its copies were confirmed. No real name has it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import NEVER
 from ralnode.node.add.file_index import IndexEntry, Presence
 from ralnode.node.add.model import FILE
-from ralnode.node.watch.model import LeftOut, Reason, WatchedFolder
+from ralnode.node.watch.model import DISPLACED, LeftOut, Reason, WatchedFolder
 from ralnode.node.watch.publisher import Host
 
 _PAGE_ENTRIES: Final = 4096
@@ -46,7 +46,8 @@ class Originals:
             paths = await self._incomplete(stale | self._with_blocks(page, ABSENT))
             lost += [_never_copied(each, paths[each.digest]) for each in page if each.digest in paths]
             if safe := [each._replace(presence=Presence.GONE) for each in page if each.digest not in paths]:
-                await self.disk.run(partial(index.update, key, safe))
+                kept = [each for each in safe if DISPLACED not in each.path]
+                await self.disk.run(partial(index.update, key, kept, [each.path for each in safe]))
         return lost
 
     async def invalidate_incomplete(self) -> list[bytes]:
@@ -110,4 +111,4 @@ def _never_copied(entry: IndexEntry, pool_path: str) -> LeftOut:
         "it was deleted before it was copied, unless a machine that is offline has it. Put it back, or clear this with: "
         f"ralnode rm -- {shlex.quote(pool_path)}"
     )
-    return LeftOut(entry.path, Reason.NEVER_COPIED, detail)
+    return LeftOut(entry.path.partition(DISPLACED)[0], Reason.NEVER_COPIED, detail)

@@ -33,7 +33,7 @@ from ralnode.node.blocks.index import DagIndex
 from ralnode.node.blocks.listing import all_keys
 from ralnode.node.tree.access import NamespaceAccess
 from ralnode.node.upgrade.seeds import Untouched
-from ralnode.node.watch.model import Candidate, LeftOut, Reason, SavedState, WatchedFolder
+from ralnode.node.watch.model import DISPLACED, Candidate, LeftOut, Reason, SavedState, WatchedFolder
 from ralnode.node.watch.reconcile import LocalFile, Move, Reconciler
 from ralnode.node.watch.scanner import digest_of
 from ralnode.node.write.transaction import WritePath
@@ -124,7 +124,7 @@ class Publisher:
             if isinstance(result, RalnodeError):
                 failures.append(LeftOut(each.now.path, Reason.REFUSED, str(result)))
             else:
-                entries.append(each.now._replace(version=result))
+                entries += [each.now._replace(version=result), *_displaced(each)]
                 moved += [each.move.entry.path] if each.move else []
         await self.disk.run(
             partial(self.node.file_index.update, self.folder.index_key, entries, moved, asdict(self.saved))
@@ -242,6 +242,16 @@ def is_empty(directory: bytes) -> bool:
             return next(entries, None) is None
     except OSError:
         return False
+
+
+def _displaced(local: LocalFile) -> Iterator[IndexEntry]:
+    """Yield an entry for the earlier file of this name, if `Originals` has yet to confirm its copies."""
+    old = local.before
+    if old is None or old.kind != FILE or old.digest == local.now.digest:
+        return
+    if old.presence is Presence.GONE_UNCONFIRMED or (old.presence is Presence.HERE and local.move):
+        path = old.path + DISPLACED + old.digest.hex().encode()
+        yield old._replace(path=path, birth_ns=-1, presence=Presence.GONE_UNCONFIRMED)  # so it is no source of a move
 
 
 def _identity(entry: IndexEntry) -> tuple[int, int]:

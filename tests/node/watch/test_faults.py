@@ -2,9 +2,12 @@
 
 import asyncio
 import os
+import random
 import threading
 
 import pytest
+from home_nodes import until
+from watch_lab import watch_lab
 
 
 @pytest.mark.parametrize("is_stopped", [False, True])
@@ -110,3 +113,26 @@ async def test_another_fat_card_with_the_same_names_sizes_and_dates_is_stored(la
         lab.start()
         await lab.store({"1.raw": content})
     assert sorted((await lab.pool()).values()) == [b"card 1", b"card 2"]
+
+
+@pytest.mark.parametrize("how", ["written", "moved"])
+async def test_a_file_that_was_never_copied_stays_listed_when_its_name_is_reused(tmp_path, how):
+    async with watch_lab(tmp_path, "10 MB") as lab:
+        await lab.store({"film": random.Random(1).randbytes(12_000_000), "other": b"other"})
+        engine = lab.node.engine
+        await until(engine.is_listed)
+        if how == "moved":
+            (lab.path / "other").rename(lab.path / "film")
+        else:
+            (lab.path / "film").unlink()
+            await lab.wait(1.5)
+            lab.write("film", b"next")
+        await lab.settle()
+        await lab.wait(11)
+        assert lab.left_out() == {"film": "never copied"}
+        (lost,) = (path for path in await lab.rows() if path.startswith("film ("))
+        assert lost in lab.watcher.left_out()[0].detail
+        await lab.remove_in_pool(lost)
+        await lab.settle()
+        assert not lab.left_out()
+        assert lab.node.file_index.children(lab.folder.index_key, b"").keys() <= {b"film", b"other"}
