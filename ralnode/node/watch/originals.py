@@ -71,7 +71,9 @@ class Originals:
         """Count the files that the pool can read only in this folder."""
         index, key, after, count = self.node.file_index, self.folder.index_key, b"", 0
         while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
-            after, roots = page[-1].path, await self._incomplete(self._with_blocks(page, LINKED))
+            # References are dropped while the folder is away, and made again only a while after it is back.
+            suspects = self._with_blocks(page, LINKED) | self._with_blocks(page, ABSENT)
+            after, roots = page[-1].path, await self._incomplete(suspects)
             count += sum(each.digest in roots for each in page)
         return count
 

@@ -6,8 +6,10 @@ import random
 import threading
 
 import pytest
-from home_nodes import until
+from home_nodes import states, until
 from watch_lab import watch_lab
+
+from ralnode.core.blocktable import LINKED
 
 
 @pytest.mark.parametrize("is_stopped", [False, True])
@@ -136,3 +138,16 @@ async def test_a_file_that_was_never_copied_stays_listed_when_its_name_is_reused
         await lab.settle()
         assert not lab.left_out()
         assert lab.node.file_index.children(lab.folder.index_key, b"").keys() <= {b"film", b"other"}
+
+
+@pytest.mark.slow
+async def test_a_file_counts_as_uncopied_after_its_disk_was_away(tmp_path):
+    async with watch_lab(tmp_path, "10 MB") as lab:
+        await lab.store({"film": random.Random(1).randbytes(12_000_000)})
+        engine, away = lab.node.engine, lab.path.rename(tmp_path / "away")
+        await until(engine.is_listed)
+        (film,) = engine.files.all()
+        await lab.node.storage.get_many(list(await lab.node.dag.leaf_keys(film)))
+        await until(lambda: LINKED not in states(lab.node, film))
+        away.rename(lab.path)
+        assert await lab.watcher.count_uncopied() == 1
