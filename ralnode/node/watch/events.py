@@ -15,7 +15,7 @@ from typing import Final
 
 from inotify_simple import INotify, flags
 
-from ralnode.node.add.file_index import join_local
+from ralnode.node.add.file_index import join_local, split_local
 
 MOMENT_SECONDS: Final = 1.0
 """An editor that saves by renaming leaves the name free for milliseconds. After this long, the file has gone."""
@@ -44,6 +44,8 @@ class ChangeFeed:
         self.arrived: dict[bytes, float] = {}
         """Names that were seen to get a new file, and when."""
         self._gone: set[bytes] = set()
+        self._deleted: dict[tuple[bytes, bytes], bytes] = {}
+        """The settled file that was deleted last, by directory and extension."""
         self._now = now
         self._wake = wake
         self._lock = Lock()
@@ -96,6 +98,7 @@ class ChangeFeed:
         for path in gone:
             self.vanished.pop(path, None)
         self.dirty |= gone - {b""}
+        self._deleted = {kind: path for kind, path in self._deleted.items() if path in self.vanished or path in gone}
         return gone
 
     def drain(self) -> None:
@@ -125,10 +128,19 @@ class ChangeFeed:
                 self.unwatch(path)
         elif mask & _LEFT:
             self.vanished.setdefault(path, earliest)
+            if mask & flags.DELETE and path not in self.arrived:
+                self._note_deleted(path)
         elif mask & _ARRIVED:
             now = self.arrived[path] = self._now()
             if now - self.vanished.pop(path, now) > MOMENT_SECONDS:
                 self._gone.add(path)
+
+    def _note_deleted(self, path: bytes) -> None:
+        """Count files as gone at once when two of a kind are deleted together: that is `rm *`, not an editor's save."""
+        kind = split_local(path)[0], os.path.splitext(path)[1]
+        other, self._deleted[kind] = self._deleted.get(kind, path), path
+        if other != path and other not in self.arrived:
+            self._gone |= {path, other}
 
     def _pulse(self) -> None:
         self._timer = self._loop.call_later(MOMENT_SECONDS, self._pulse)

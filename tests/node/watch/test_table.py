@@ -172,3 +172,11 @@ async def test_two_machines_keep_their_different_directories_of_one_name_apart(t
         one.stop()
         other.stop()
         assert set(await other.rows()) == {"docs/a", "shared/a", "docs (from cellar)/a", "docs (from cellar)/b"}
+
+
+async def test_photos_that_a_script_deletes_and_refills_at_once_are_all_kept(lab):
+    await lab.store({"card/1.jpg": b"a", "card/2.jpg": b"b", "card/notes.txt": b"old"})
+    for file in (lab.path / "card").iterdir():
+        file.unlink()
+    await lab.store({"card/1.jpg": b"c", "card/2.jpg": b"d", "card/notes.txt": b"new"})
+    assert sorted((await lab.pool()).values()) == [b"a", b"b", b"c", b"d", b"new"]
