@@ -15,6 +15,9 @@ from ralnode.node.add.model import DIRECTORY, FILE, Item
 from ralnode.node.add.tree import local_item
 from ralnode.node.commands.answers import SkippedFile
 
+_GATEWAY_MOUNTS = frozenset({"fuse", "fuse.rclone", "fuse.s3fs", "fuse.gvfsd-fuse", "fuse.kio-fuse"})
+"""File system types that can reach a gateway; davfs2 calls itself only `fuse`."""
+
 
 def check_movable(path: Path) -> None:
     """Raise UsageError for a path whose removal would reach further than the user may expect."""
@@ -60,8 +63,8 @@ class Originals:
         found = path.lstat()
         if found.st_dev not in self._file_systems:
             self._file_systems[found.st_dev] = file_system_type(path.parent if item.target else path)
-        if self._file_systems[found.st_dev] == "fuse.rclone":
-            return "an rclone mount may be the pool itself"
+        if self._file_systems[found.st_dev] in _GATEWAY_MOUNTS:
+            return "a WebDAV, S3 or rclone mount may be the pool itself"
         if item.kind == DIRECTORY:
             if not path.samefile("."):
                 path.rmdir()
