@@ -50,4 +50,4 @@ def problems_of(watcher: FolderWatcher) -> Iterator[Problem]:
 
 def _example(first: LeftOut, count: int, folder: str) -> str:
     others = f" and {count - 1:,} more" if count > 1 else ""
-    return f"{escape_path(first.path)}{others} in {folder} could not be added: {first.detail}"
+    return f"{escape_path(first.path)}{others} in {folder} could not be added: {'as for the first, ' * (count > 1)}{first.detail}"
