@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import faulthandler
-import gc
 import os
 import signal
 import sys
@@ -56,7 +55,6 @@ def run_process(
     faulthandler.enable()  # systemd's watchdog ends us with SIGABRT: say where we hung
     keep_buffers()
     freeze_gc()
-    gc.set_threshold(20_000)  # at the default of 700, every batch of files sets off a full collection
     log, end = logs.logger("node"), HardEnd()
     try:
         with asyncio.Runner(loop_factory=new_event_loop) as runner:

@@ -42,6 +42,7 @@ def freeze_gc() -> None:
     """For the start, when everything is imported: collections look no longer through what stays for good. A full one took
     45 ms, in which all threads stand still, and the event loop with them."""
     gc.freeze()
+    gc.set_threshold(20_000)  # at the default of 700, every batch of files sets off a full collection
 
 
 class HeapTrimmer:
