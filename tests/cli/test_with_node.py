@@ -260,7 +260,7 @@ def test_a_folder_survives_as_a_car_file(here: Cli) -> None:
 
 def test_a_car_file_goes_through_a_pipe(here: Cli) -> None:
     (here.home / "f").write_bytes(Random("pipe").randbytes(2 * MIB))
-    here.ok("add", "f", "--name", "piped")
+    here.ok("add", "f", "--name", "through-a-pipe")
     program = " ".join(here.program)
     line = f"{program} export piped -o - | {program} import - --name piped-again --json"
     done = subprocess.run(
