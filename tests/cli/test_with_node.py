@@ -262,7 +262,7 @@ def test_a_car_file_goes_through_a_pipe(here: Cli) -> None:
     (here.home / "f").write_bytes(Random("pipe").randbytes(2 * MIB))
     here.ok("add", "f", "--name", "through-a-pipe")
     program = " ".join(here.program)
-    line = f"{program} export piped -o - | {program} import - --name piped-again --json"
+    line = f"{program} export through-a-pipe -o - | {program} import - --name piped-again --json"
     done = subprocess.run(
         line, shell=True, cwd=here.home, env=here.environment(), capture_output=True, text=True, check=True
     )
