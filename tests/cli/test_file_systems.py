@@ -77,7 +77,7 @@ def test_a_node_on_a_full_disk_stays_up_restarts_and_deletes(kind: str, disks: D
     node = node_on(place)
     assert add(node, "kept").code == add(node, "large", 30 * MIB).code == 0
     fill(place)
-    assert add(node, "refused").code == 74
+    assert add(node, "refused", 20 * MIB).code == 74  # more than XFS gives back in the background
     status, text = pin(node, place)
     assert status == 202 or "Make room" in text  # XFS has allocated ahead
 
