@@ -79,7 +79,7 @@ def _present(ctx: typer.Context) -> tuple[list[Machine], list[File]]:
         raise UnavailableError(f"{error}; or describe a cluster: --nodes 4TB,2TB,500GB") from error
     taken: set[str] = set()
     machines = [
-        Machine(node.id, scenes.free_name(name or node.id.hex()[:12], taken), node.room_bytes, node.zone)
+        Machine(node.id, scenes.free_name(name or node.id.hex()[:12], taken), node.room_bytes, node.zone, node.host)
         for node, name in zip(answer.nodes, answer.names, strict=True)
     ]
     files = [

@@ -24,6 +24,7 @@ class Machine:
     name: str
     room_bytes: int
     zone: str = ""
+    host: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +48,7 @@ class Scene:
 
     def view(self) -> View:
         """As nobody in particular sees it."""
-        nodes = [PlanNode(each.id, each.room_bytes, each.zone) for each in self.machines]
+        nodes = [PlanNode(each.id, each.room_bytes, each.zone, each.host) for each in self.machines]
         return View(b"", tuple(sorted(nodes, key=lambda node: node.id)), self.blocks)
 
 

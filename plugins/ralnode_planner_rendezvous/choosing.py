@@ -1,4 +1,4 @@
-"""The one rule by which a block finds its nodes: copy after copy it goes to the nearest node that has none of its earlier
+"""The one rule by which a block finds its nodes: copy after copy it goes to the nearest node whose machine has none of its earlier
 copies, is in none of their zones (when the phase spreads), and takes blocks from that distance.
 
 Used by the solver, which works out up to which distance each node takes blocks, and by the lookup.
@@ -55,8 +55,11 @@ def rows_at_once(nodes: Nodes) -> int:
     return max(64, PAIRS_AT_ONCE // len(nodes) & ~7)
 
 
-def exclude(found: Distances, owners: Owners) -> None:
-    """Puts the node that each block already is on out of its reach."""
+def exclude(nodes: Nodes, found: Distances, owners: Owners) -> None:
+    """Puts the machine that each block already is on out of its reach."""
+    if nodes.has_shared_hosts:
+        found[nodes.hosts[:, np.newaxis] == np.append(nodes.hosts, NOBODY)[owners]] = np.inf
+        return
     blocks = np.flatnonzero(owners != NOBODY)
     found[owners[blocks], blocks] = np.inf
 
@@ -72,7 +75,7 @@ def owners_of(nodes: Nodes, keys: Keys, copies: int, steps: Sequence[Step]) -> n
         chosen, _ = choose(nodes, found, terms, earlier if phase.spread else ())
         newly: Owners = np.where(owners[phase.copy] == NOBODY, chosen, np.int16(NOBODY))
         owners[phase.copy] = np.maximum(owners[phase.copy], newly)
-        exclude(found, newly)
+        exclude(nodes, found, newly)
     return owners
 
 

@@ -37,12 +37,11 @@ class Exchange:
         self, nodes: Nodes, weights: npt.NDArray[np.int64], owners: npt.NDArray[np.int16], rooms: npt.NDArray[np.int64]
     ) -> None:
         """The rows of `owners` are the copies, its columns and `weights` the blocks; `rooms` is what each node has left."""
-        self._zones = nodes.zones
+        self._zones, self._hosts, self._has_shared_hosts = nodes.zones, nodes.hosts, nodes.has_shared_hosts
         self._weights, self._owners, self._rooms = weights, owners, rooms
         self._has = np.stack([(owners == node).any(axis=0) for node in range(len(nodes))])
-        self._in_zone = np.zeros(
-            (nodes.zone_count if nodes.zone_count < len(nodes) else 0, len(weights)), dtype=np.int16
-        )
+        zone_count = int(nodes.zones.max()) + 1
+        self._in_zone = np.zeros((zone_count if zone_count < len(nodes) else 0, len(weights)), dtype=np.int16)
         """How many nodes of each zone have each block; nothing when every node is a zone of its own."""
         for node, zone in enumerate(nodes.zones if len(self._in_zone) else ()):
             self._in_zone[zone] += self._has[node]
@@ -71,7 +70,7 @@ class Exchange:
 
     def _chain(self, block: int) -> list[Move]:
         """The shortest sequence of moves that ends on a node with room; empty if there is none. Breadth first."""
-        open_nodes = [int(node) for node in np.flatnonzero(~self._has[:, block])]
+        open_nodes = [int(node) for node in np.flatnonzero(~np.isin(self._hosts, self._hosts[self._has[:, block]]))]
         reached = {node: [Move(block, NOBODY, node)] for node in open_nodes}
         waiting = list(open_nodes)
         for node in waiting:
@@ -82,7 +81,9 @@ class Exchange:
             if self.work_left < 0:
                 break
             for onward, moved in self._ways_out(node, lacking):
-                if onward not in reached:
+                # Two moves of one block could end on two nodes of one machine.
+                is_repeated = self._has_shared_hosts and any(move.block == moved for move in chain)
+                if onward not in reached and not is_repeated:
                     reached[onward] = [*chain, Move(moved, node, onward)]
                     waiting.append(onward)
         return []
@@ -92,9 +93,16 @@ class Exchange:
         heavy = self._has[node] & (self._weights >= lacking)
         for onward in range(len(self._has)):
             self.work_left -= len(heavy)
-            movable = np.flatnonzero(heavy & ~self._has[onward] & ~self._crowds(node, onward))
+            movable = np.flatnonzero(heavy & ~self._is_taken(node, onward) & ~self._crowds(node, onward))
             if movable.size:
                 yield onward, int(movable[self._weights[movable].argmin()])
+
+    def _is_taken(self, node: int, onward: int) -> npt.NDArray[np.bool_]:
+        """Blocks that `onward`, or its machine, has beside the copy on `node`."""
+        taken: npt.NDArray[np.bool_] = self._has[onward]
+        if self._has_shared_hosts and self._hosts[node] != self._hosts[onward]:
+            taken = np.logical_or.reduce(self._has[self._hosts == self._hosts[onward]])
+        return taken
 
     def _crowds(self, node: int, onward: int) -> npt.NDArray[np.bool_] | np.bool_:
         """Blocks that would be in fewer zones if they went from `node` to `onward`."""

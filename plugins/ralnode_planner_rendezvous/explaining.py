@@ -86,12 +86,16 @@ class _Why:
         owner, step = self._owners[copy], self._step(copy)
         zones, earlier = self._scheme.nodes.zones, self._owners[:copy]
         avoided = {zones[at]: at for at in earlier if at != NOBODY} if step.phase.spread else {}
+        hosts = self._scheme.nodes.hosts
+        taken = [hosts[at] if at != NOBODY else NOBODY for at in earlier]
         passed: dict[int, str] = {}
         for at in self._nearest_first(step.terms.bias):
             if at == owner:
                 break
             if at in earlier:
                 passed[at] = f"has copy {earlier.index(at) + 1}"
+            elif hosts[at] in taken:
+                passed[at] = f"is on the same machine as copy {taken.index(hosts[at]) + 1}"
             elif zones[at] in avoided:
                 passed[at] = f"is in zone {self._view.nodes[at].zone} like copy {earlier.index(avoided[zones[at]]) + 1}"
             elif self._scheme.nodes.rooms[at]:

@@ -12,6 +12,7 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Keys, View
+from ralnode.api.measures import host_numbers
 from ralnode.api.mixing import Distances, distances, node_salt, scales
 
 _ROOM_MAX: Final = 1 << 60
@@ -24,13 +25,18 @@ class Nodes:
 
     rooms: npt.NDArray[np.int64]
     zones: npt.NDArray[np.int64]
-    """A number per zone; a node without a label is a zone of its own."""
+    """A number per zone; a machine without a label is a zone of its own."""
     salts: Keys
     scales: Distances
+    hosts: npt.NDArray[np.int64]
+    """A number per machine."""
+    has_shared_hosts: bool
 
     @classmethod
     def of(cls, view: View) -> Nodes:
-        labels = [node.zone or f"\0{at}" for at, node in enumerate(view.nodes)]
+        hosts = host_numbers(view.nodes)
+        zone_of = {host: node.zone for host, node in zip(hosts, view.nodes, strict=True) if node.zone}
+        labels = [zone_of.get(host, f"\0{host}") for host in hosts]
         numbers = {label: at for at, label in enumerate(dict.fromkeys(labels))}
         rooms = [max(0, min(node.room_bytes, _ROOM_MAX)) for node in view.nodes]
         return cls(
@@ -38,6 +44,8 @@ class Nodes:
             zones=np.array([numbers[label] for label in labels], dtype=np.int64),
             salts=np.array([node_salt(node.id) for node in view.nodes], dtype=np.uint64),
             scales=scales(max(1, room) for room in rooms),
+            hosts=np.array(hosts, dtype=np.int64),
+            has_shared_hosts=len(set(hosts)) < len(hosts),
         )
 
     def distances(self, keys: Keys, among: npt.NDArray[np.int64] | slice = slice(None)) -> Distances:
@@ -49,7 +57,8 @@ class Nodes:
 
     @property
     def usable_count(self) -> int:
-        return int(np.count_nonzero(self.rooms))
+        """Of the machines with room: no block gets more copies."""
+        return len(np.unique(self.hosts[self.rooms > 0]))
 
     @property
     def zone_count(self) -> int:

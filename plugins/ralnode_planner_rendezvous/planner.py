@@ -17,7 +17,8 @@ VERSION: Final = 2
 
 
 class RendezvousPlanner:
-    """Every block to its nearest nodes by weighted hash, within every node's room, in distinct zones where possible.
+    """Every block to its nearest nodes by weighted hash, within every node's room, on distinct machines, and in distinct
+    zones where possible.
 
     With room to spare, and up to about a million blocks (fewer with more than eight nodes), the plan is exact to the byte.
     Beyond that it is solved on a sample and mended.
@@ -25,6 +26,7 @@ class RendezvousPlanner:
 
     name = NAME
     version = VERSION
+    ranks_by_host = True
 
     def plan(self, view: View) -> Plan:
         scheme = Scheme.of(view)

@@ -1,8 +1,8 @@
 """Finds out cheaply which blocks a node has no chance of: with a thousand nodes that is nearly all of them.
 
 A block is out of reach for its copy c (from 0) when c + 1 nodes are nearer to it than this one and would take it: the c
-earlier copies occupy at most c of them. In a phase that spreads, the c + 1 nodes must be in as many zones. The heaviest
-nodes are looked at first, since they are the likeliest to be nearer; each stage looks only at what is left.
+earlier copies occupy at most c of them. In a phase that spreads, the c + 1 nodes must be in as many zones, else on as many
+machines. The heaviest nodes are looked at first, since they are the likeliest to be nearer; each stage looks only at what is left.
 """
 
 from __future__ import annotations
@@ -74,13 +74,14 @@ class Sieve:
         mine: Distances,
         nearer: npt.NDArray[np.int32],
     ) -> None:
-        """Notes in `nearer` which nodes of the stage would take each block before me: their number, or, where the phase
-        spreads, the bits of their zones."""
+        """Notes in `nearer` which nodes of the stage would take each block before me: their number, or the bits of their
+        zones or machines."""
         limits, bias = hurdle.terms
         ours = (mine * bias[self.me])[np.newaxis, :]
         before = found * bias[stage, np.newaxis] < np.minimum(ours, limits[stage, np.newaxis])
-        if hurdle.spread:
-            bits = np.left_shift(1, self.nodes.zones[stage] % _ZONE_BITS).astype(np.int32)
+        if self._counts_groups(hurdle):
+            groups = self.nodes.zones if hurdle.spread else self.nodes.hosts
+            bits = np.left_shift(1, groups[stage] % _ZONE_BITS).astype(np.int32)
             nearer |= np.bitwise_or.reduce(before * bits[:, np.newaxis], axis=0)
         else:
             nearer += before.sum(axis=0, dtype=np.int32)
@@ -89,8 +90,11 @@ class Sieve:
         kept = np.zeros(len(mine), dtype=bool)
         for hurdle, seen in zip(self.hurdles, nearer, strict=True):
             i_take = mine * hurdle.terms.bias[self.me] < hurdle.terms.limits[self.me]
-            kept |= i_take & ((_BIT_COUNTS[seen] if hurdle.spread else seen) <= hurdle.copy)
+            kept |= i_take & ((_BIT_COUNTS[seen] if self._counts_groups(hurdle) else seen) <= hurdle.copy)
         return kept
+
+    def _counts_groups(self, hurdle: Hurdle) -> bool:
+        return hurdle.spread or self.nodes.has_shared_hosts
 
 
 def _stages(nodes: Nodes, me: int) -> tuple[npt.NDArray[np.int64], ...]:

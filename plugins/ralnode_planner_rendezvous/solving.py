@@ -154,7 +154,7 @@ class Assignment:
             rows = asking[start : start + step]
             found = nodes.distances(self._points.keys[rows])
             for owners in taken[:, rows]:
-                exclude(found, owners)
+                exclude(nodes, found, owners)
             avoided = taken[:, rows] if phase.spread else ()
             self.owner_of[rows], self._distances[rows] = choose(nodes, found, self.terms, avoided)
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
 
-from ralnode.api import Blocks, NodeId, Plan, Planner, PluginError, View
+from ralnode.api import Blocks, NodeId, Plan, Planner, PlanNode, PluginError, View
 
 Shares: TypeAlias = Mapping[NodeId, npt.NDArray[np.uint8]]
 """`Plan.mine` of each node."""
@@ -65,6 +65,21 @@ class Movement(NamedTuple):
         return cls(moved, bound)
 
 
+def host_numbers(nodes: Sequence[PlanNode]) -> list[int]:
+    """Number the machines from 0, and return the number of each node's."""
+    numbers: dict[str | int, int] = {}
+    return [numbers.setdefault(node.host or at, len(numbers)) for at, node in enumerate(nodes)]
+
+
+def host_rooms(nodes: Sequence[PlanNode]) -> list[int]:
+    """Return the room of each machine, by its number."""
+    numbers = host_numbers(nodes)
+    rooms = [0] * len(set(numbers))
+    for number, node in zip(numbers, nodes, strict=True):
+        rooms[number] += node.room_bytes
+    return rooms
+
+
 def wanted_bytes(blocks: Blocks, node_count: int) -> int:
-    """What all copies take, as far as there are nodes for them."""
+    """What all copies take, as far as there are machines for them."""
     return int((np.minimum(blocks.copies, node_count).astype(np.int64) * blocks.sizes).sum())

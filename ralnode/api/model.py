@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple, TypeAlias
 
@@ -123,6 +123,8 @@ class Source:
     added_unix_ms: int = 0
     entries: tuple[str, ...] = ()
     """Names at the top of the pool under which it can be found now; none when it is only in the trash."""
+    file_count: int = field(default=1, compare=False)
+    """How many files have this content now."""
 
     @property
     def block_bytes(self) -> int:
@@ -209,6 +211,10 @@ class NodeInfo:
     gateway_port: int = 0
     """Where its addresses serve IPFS tools over plain HTTP; 0 if they do not, or for that machine alone."""
     problems: tuple[Problem, ...] = ()
+    host: str = ""
+    """Equal for the nodes of one machine. Empty from release 0.1.0: such a node is a machine of its own."""
+    boot_id: str = ""
+    """Equal for nodes on one running kernel. Empty if the owner has chosen `host`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,6 +225,8 @@ class PlanNode:
     room_bytes: int
     """For the blocks of the view, and nothing else: a plan may use all of it."""
     zone: str = ""
+    host: str = ""
+    """Equal for nodes on one machine, whose copies of a block count as one. Empty: it counts as a machine of its own."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -294,6 +302,8 @@ class Usage:
     """0 when it is not known; then the free bytes are not, either."""
     read_only_reason: str = ""
     """Not empty when the store refuses writes (an fsync failed); it still serves."""
+    unreadable_reason: str = ""
+    """Not empty while the disk refuses reads."""
 
 
 restore(__name__)
