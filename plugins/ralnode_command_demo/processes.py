@@ -39,6 +39,7 @@ _KEPT_VARIABLES: Final = frozenset({"RALNODE_PLUGINS", "RALNODE_PLUGINS_DIR"})
 CONFIG: Final = """\
 [node]
 name = "{name}"
+host = "{name}"                    # each stands for a machine
 group = "{group}"
 data_dir = "{data}"
 {sources}capacity = "{capacity} B"

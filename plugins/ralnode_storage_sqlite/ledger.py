@@ -139,6 +139,7 @@ class Ledger:
     linked_count: int = 0
     linked_bytes: int = 0
     read_only_reason: str = ""
+    unreadable_reason: str = ""
 
     @property
     def used_bytes(self) -> int:
@@ -156,6 +157,7 @@ class Ledger:
             disk_free_bytes=max(0, self.disk_free_bytes - self.disk_floor_bytes) if self.disk_total_bytes else 0,
             disk_total_bytes=self.disk_total_bytes,
             read_only_reason=self.read_only_reason,
+            unreadable_reason=self.unreadable_reason,
         )
 
     def _content_room_bytes(self) -> int:

@@ -43,6 +43,7 @@ from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import pieces
 from ralnode_storage_sqlite.opening import Opened, open_store, start_store
 from ralnode_storage_sqlite.options import SqliteOptions
+from ralnode_storage_sqlite.probe import probe_reads
 from ralnode_storage_sqlite.rebuild import Rebuild, refuse
 from ralnode_storage_sqlite.scrub import scrub
 from ralnode_storage_sqlite.segments import UNACKNOWLEDGED_BYTES_MAX, segment_length_bytes
@@ -128,6 +129,7 @@ class SqliteStorage:
             ledger.beside_bytes = await threads.read(self._home.beside_bytes)
         except OSError as error:  # what was known before stays; writes will say what is wrong
             self._log.warning("cannot measure the disk: %s", error)
+        ledger.unreadable_reason = await threads.read(probe_reads, self._disk, self._home.segments)
         reclaimer.wake_if_due()
         return ledger.usage()
 

@@ -12,6 +12,14 @@ LEFT_OUT: Final = "left out"
 SCANNING: Final = "scanning"
 WAITING: Final = "waiting"
 WATCH_KINDS: Final = (WATCH_MISSING, WATCH_FAILED, NEVER_COPIED, LEFT_OUT, SCANNING, WAITING)
+READ_ONLY: Final = "disk refuses writes"
+UNREADABLE: Final = "disk refuses reads"
+DISK_FILLED: Final = "disk full"
+DISK_KINDS: Final = (READ_ONLY, UNREADABLE, DISK_FILLED)
+UNREACHABLE: Final = "peer unreachable"
+NAMES_STUCK: Final = "names not merging"
+RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK)
+"""These matter only while their node is online: afterwards its copies are replaced like those of any other."""
 
 _LIST: Final = "`ralnode watch left-out`"
 _WORDS: Final = {
@@ -21,6 +29,11 @@ _WORDS: Final = {
     LEFT_OUT: ("watched item is not stored", "watched items are not stored", f"{_LIST} says why; fix that, or exclude each in a .ralignore file"),
     SCANNING: ("watched folder is being scanned", "watched folders are being scanned", "keep that machine on until it is done"),
     WAITING: ("watched file waits to be stored", "watched files wait to be stored", "keep that machine on until it is done"),
+    READ_ONLY: ("disk refuses writes", "disks refuse writes", "check that disk (dmesg), then restart its node; the others replace its copies meanwhile"),
+    UNREADABLE: ("disk cannot be read", "disks cannot be read", "check that disk (dmesg) and its cable; the others replace its copies meanwhile"),
+    DISK_FILLED: ("disk is full", "disks are full", "make room on it; the others take its share meanwhile"),
+    UNREACHABLE: ("machine cannot be reached", "machines cannot be reached", "let TCP through to that machine's [node] transport_port (10090)"),
+    NAMES_STUCK: ("machine's changes cannot be taken in", "machines' changes cannot be taken in", "see the logs of both machines"),
 }  # fmt: skip
 """For each kind: singular, plural and advice."""
 KINDS: Final = tuple(_WORDS)

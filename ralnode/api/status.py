@@ -105,6 +105,8 @@ class NodeStatus:
     """What its owner should mend, as this node sees it: `its clock is 2 h behind`."""
     problems: tuple[Problem, ...] = ()
     """As it last reported them. Those of this node that need help also end its `warning`."""
+    host: str = ""
+    """Equal for the nodes of one machine; empty if it does not say."""
 
     @property
     def problem_warning(self) -> str:
@@ -241,6 +243,10 @@ class ClusterStatus:
     """In force on this node; see `Readers`."""
     health_without_problems: Health | None = None
     """What `health` would be if no node reported a problem; None when none does."""
+    unreadable_count: int = 0
+    """Files that cannot be read now; `ralnode ls --damaged` lists them."""
+    is_unreadable_count_exact: bool = True
+    """False while the machines are still being asked: there are at least so many."""
 
     @property
     def stored_health(self) -> Health:

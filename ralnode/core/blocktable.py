@@ -87,6 +87,8 @@ class Totals(NamedTuple):
     """What the sums of all nodes come to when every block has all its copies, or one on every node."""
     whole_bytes: int
     """What all those copies take."""
+    is_crowded: bool = False
+    """Some blocks lack a copy because the planner gives them to several nodes of one machine."""
 
 
 NO_TOTALS: Final = Totals((), (), 0)
@@ -465,17 +467,17 @@ class _Fresh(NamedTuple):
         )  # fmt: skip
 
 
-def totals_of(blocks: Blocks, node_count: int, plan: Plan) -> Totals:
+def totals_of(blocks: Blocks, machine_count: int, plan: Plan) -> Totals:
     """For whoever runs a planner, in the same thread: with millions of blocks this takes a while."""
     keys, ranks = blocks.keys, plan.mine
     most = int(ranks.max(initial=0))
-    if most != UNRANKED:  # copies beyond those asked for do not have to add up
+    if 0 < most < UNRANKED:  # copies beyond those asked for do not have to add up
         ranks = ranks * (ranks <= blocks.copies)
-        most = int(ranks.max(initial=0))
+        most = int(ranks.max(initial=1))
     sums = () if most == UNRANKED else tuple(_sum(keys[ranks == rank]) for rank in range(1, most + 1))
-    copies = np.minimum(blocks.copies, node_count)
+    copies = np.minimum(blocks.copies, machine_count)
     whole = tuple(_sum(keys[copies >= rank]) for rank in range(1, int(copies.max(initial=0)) + 1))
-    return Totals(sums, whole, wanted_bytes(blocks, node_count))
+    return Totals(sums, whole, wanted_bytes(blocks, machine_count))
 
 
 def add_sums(each: Iterable[Sequence[int]]) -> tuple[int, ...]:

@@ -2,14 +2,14 @@
 
 It joins the parts that each know one thing: gossip (who lives), membership (where they are), catalogue (what they say of themselves),
 files (what is to be kept), blocktable (its blocks, and what is here), placement (who counts), planning (what I should keep), interiors and fetching (what to
-get next), letting_go (what others keep), reports (whether all is well), rounds and exchange (with whom to share state). The shell
+get next), letting_go (what others keep), losses (what nobody has), reports (whether all is well), rounds and exchange (with whom to share state). The shell
 carries the effects out in order and reports back.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from random import Random
 from typing import Any, Final
@@ -42,7 +42,8 @@ from ralnode.api import (
     VersionHeard,
     limits,
 )
-from ralnode.api.problems import Problem
+from ralnode.api.measures import wanted_bytes
+from ralnode.api.problems import DISK_FILLED, NAMES_STUCK, READ_ONLY, UNREACHABLE, UNREADABLE, Problem
 from ralnode.api.quantities import format_duration
 from ralnode.core import dagcbor, questions
 from ralnode.core import events as ev
@@ -50,16 +51,20 @@ from ralnode.core.announcing import Announcing, told_free_bytes
 from ralnode.core.blocktable import ABSENT, CACHED, COPY, BlockTable
 from ralnode.core.border import Border
 from ralnode.core.catalogue import TOO_FAR_AHEAD, Catalogue, Merged
+from ralnode.core.damage import Damaged
 from ralnode.core.engine_options import EngineOptions
 from ralnode.core.events import Effect, Event
 from ralnode.core.exchange import Exchange, News
+from ralnode.core.failures import RETRY_SECONDS, Failures
 from ralnode.core.features import TURNED_AWAY
 from ralnode.core.fetching import Fetcher
 from ralnode.core.files import Files
-from ralnode.core.health import CHECKING_FILES, DRAINED, Facts, NodeFacts, StatusMaker
+from ralnode.core.health import CHECKING_FILES, DRAINED, Facts, NodeFacts, StatusMaker, has_left
+from ralnode.core.hosts import Machines, same_kernel
 from ralnode.core.idlers import Idlers
 from ralnode.core.interiors import Interiors
 from ralnode.core.letting_go import LettingGo
+from ralnode.core.losses import Losses
 from ralnode.core.membership import LIVE, Membership
 from ralnode.core.peerclocks import PeerClocks
 from ralnode.core.placement import Placement
@@ -68,7 +73,7 @@ from ralnode.core.planning import Made, Planning
 from ralnode.core.problem_status import with_problems
 from ralnode.core.problems import bounded, merge
 from ralnode.core.reports import DISK_FULL, FULL, Copies, Reports
-from ralnode.core.room import Room
+from ralnode.core.room import Intake, Room, has_failed, lacking_bytes
 from ralnode.core.rounds import Rounds
 from ralnode.core.runs import Runs
 from ralnode.core.sentence import listed
@@ -102,6 +107,7 @@ _LATELY_MS: Final = 600_000
 _COPY_TOLD_MS: Final = 86_400_000
 """How long the status of every node warns of a copied disk."""
 
+_SAME_KERNEL: Final = "it shares a computer with another node, but counts as a machine of its own: set [node] host"
 
 _LOST: Final = "The list of files was lost on this machine. It comes back from any machine that knows it, or from a backup (`ralnode restore`)."
 
@@ -147,6 +153,12 @@ class Engine:
         self._reports = Reports(self._table, self._files.is_trash)
         self._room = Room()
         self._interiors = Interiors(rng)
+        self._losses = Losses(
+            self._table, self._files, self._planning, self._membership, self._catalogue, self._interiors
+        )
+        self._failed_syncs, self._failed_pulls = Failures(), Failures()
+        self._machines: Machines | None = None
+        self._disagreeing_since: float | None = None
         self._rounds = Rounds(me.id, self._membership, options.rounds, rng)
         self._exchange = Exchange(gossip, self._catalogue, self._files, self._rounds)
         self._announcing = Announcing(
@@ -237,6 +249,29 @@ class Engine:
     def live(self) -> Sequence[NodeId]:
         """This node and the peers believed alive, sorted."""
         return self._membership.live()
+
+    def machines(self) -> Machines:
+        """Return the machines of all members, online or not."""
+        if self._machines is None:
+            self._machines = Machines([info for info in self.nodes() if not has_left(info, self.liveness(info.id))])
+        return self._machines
+
+    def damage(self, _now: Instant) -> Damaged:
+        """Return the contents that cannot be read now."""
+        return self._losses.damaged(lambda info: not has_left(info, self.liveness(info.id)))
+
+    def problems(self) -> Iterator[Problem]:
+        """Yield what is wrong with this node's disk and with its connections."""
+        if self.usage.unreadable_reason:
+            yield Problem(UNREADABLE, text=self.usage.unreadable_reason)
+        elif self.usage.read_only_reason:
+            yield Problem(READ_ONLY, text=self.usage.read_only_reason)
+        elif self._room.is_closed and (self._fetcher.is_disk_short or self._fetcher.room_bytes > 0):
+            yield Problem(DISK_FILLED)
+        if unreachable := self._failed_syncs.lasting():
+            yield Problem(UNREACHABLE, len(unreachable), listed(sorted(map(self._name, unreachable)), "and"))
+        if stuck := [each for each in self._failed_pulls.lasting().items() if each[0] not in unreachable]:
+            yield Problem(NAMES_STUCK, len(stuck), f"{self._name(stuck[0][0])}: {stuck[0][1]}")
 
     def peer(self, node: NodeId) -> Peer:
         return self._membership.peer(node)
@@ -356,13 +391,13 @@ class Engine:
         """Make the status. `problems` are this node's at this moment; its record follows them with a delay."""
         own = self.me.problems if problems is None else problems
         infos = [replace(info, problems=own) if info.id == self.me.id else info for info in self._all_nodes()]
-        is_urgent = self._planning.is_urgent()
+        is_urgent, twins = self._planning.is_urgent(), self._on_one_kernel()
         facts = Facts(
             me=self.me.id,
             group=self.options.group,
             version=self.options.version,
             now=now,
-            nodes=[self._node_facts(info, now, is_urgent=is_urgent) for info in infos],
+            nodes=[self._node_facts(info, now, twins, is_urgent=is_urgent) for info in infos],
             unlisted=self._files.entries_with(self._listing | self._interiors.wanted()),
             holders=self._planning.holders,
             digest=self._planning.digest,
@@ -371,6 +406,10 @@ class Engine:
             events=list(self.events),
             node_text=self.options.node_text,
             root_text=self.options.root_text,
+            machines=self.machines(),
+            damaged=self.damage(now),
+            is_damage_exact=self._losses.survey.is_exact,
+            disagreeing_seconds=0.0 if self._disagreeing_since is None else now.seconds - self._disagreeing_since,
             rates=rates or {},
             default_copies=self.options.default_copies,
             plan_changes=self._plan_changes.all(),
@@ -379,10 +418,18 @@ class Engine:
             alarm=self._alarm(now),
         )
         status = with_problems(self._status.make(facts))
+        if twins:
+            advice = (
+                f"{listed([info.name for info in twins], 'and')} run on one computer: give them the same `[node] host`."
+            )
+            status = replace(status, sentence=f"{status.sentence} {advice}")
         if names := sorted(map(self._name, self._turned_away)):
             advice = f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline."
             return replace(status, sentence=f"{status.sentence} {advice}")
         return status
+
+    def _on_one_kernel(self) -> Sequence[NodeInfo]:
+        return same_kernel(info for info in self.nodes() if self.liveness(info.id) in LIVE)
 
     def _alarm(self, now: Instant) -> str:
         if self._catalogue.is_outdated(self.me.id):
@@ -406,14 +453,15 @@ class Engine:
                 infos[node] = NodeInfo(node, name, 0, addresses=addresses, activity="online")
         return sorted(infos.values(), key=lambda info: (info.name, info.id))
 
-    def _node_facts(self, info: NodeInfo, now: Instant, *, is_urgent: bool) -> NodeFacts:
+    def _node_facts(self, info: NodeInfo, now: Instant, twins: Sequence[NodeInfo], *, is_urgent: bool) -> NodeFacts:
+        twin = _SAME_KERNEL if any(each.id == info.id for each in twins) else ""
         repair_at = self._placement.repair_at(info, now, is_urgent=is_urgent)
         return NodeFacts(
             info,
             self.liveness(info.id),
             self._membership.silent_seconds(info.id, now),
             None if repair_at is None else max(0.0, repair_at - now.seconds),
-            warning=self._warning_of(info, now) or self._upgrade_advice(info),
+            warning=self._warning_of(info, now) or twin or self._upgrade_advice(info),
         )
 
     def _checking(self) -> Activity | None:
@@ -464,7 +512,7 @@ class Engine:
             return CHECKING_FILES
         if not self._membership.live_others():
             return LOOKING_FOR_PEERS
-        if self._fetcher.full_reason or self._interiors.is_refused:
+        if self._fetcher.full_reason or self._interiors.is_refused or self._room.is_closed:
             return DISK_FULL if self._fetcher.is_disk_short else FULL
         if self._interiors.count:
             return "fetching metadata"
@@ -487,6 +535,7 @@ class Engine:
         records = {name: document for name, document in saved.items() if name != _ABSENCES}
         for unread in self._catalogue.load(records)[:3]:
             self._say(now, "warning", f"ignored a stored record: {unread}")
+        self._machines = None
         files = self._files.take(names).new
         self._usage_measured(ev.UsageMeasured(usage), now)  # what their interior nodes take is not offered
         transport_port = self.me.addresses[0].port if self.me.addresses else 0
@@ -554,7 +603,7 @@ class Engine:
             self._turned_away[member.id] = member
             member = replace(member, liveness=Liveness.DEAD)
         self._member_changed(member, now)
-        return [] if member.liveness in LIVE else self._requests_ended(member.id)
+        return [] if member.liveness in LIVE else self._requests_ended(member.id, now)
 
     def _review_admissions(self, now: Instant) -> list[Effect]:
         """Turn away the nodes that have become outdated, and admit those that were upgraded."""
@@ -570,6 +619,13 @@ class Engine:
         if before is member.liveness:
             return
         self._placement.observe(member.id, member.liveness, now)
+        self._machines = None
+        if member.liveness not in LIVE:
+            self._failed_syncs.clear(member.id)
+            self._failed_pulls.clear(member.id)
+            self._losses.went_offline(member.id, now)
+        elif before not in LIVE:
+            self._losses.came_online(member.id, now)
         if member.liveness is Liveness.ALIVE:
             self._rounds.news_at(member.id, now.seconds)
             if self.me.activity == LOOKING_FOR_PEERS:
@@ -585,10 +641,10 @@ class Engine:
         self._planning.again(now)
         self._fetch_again = True
 
-    def _requests_ended(self, peer: NodeId) -> list[Effect]:
+    def _requests_ended(self, peer: NodeId, now: Instant) -> list[Effect]:
         """Nothing more comes from a dead node: its place is free for another holder at once."""
         for number in [number for number, (asked, _) in self._asked.items() if asked.id == peer]:
-            self._question_ended(number)
+            self._question_ended(number, now)
         return [
             *(ev.CancelFetch(task) for task in self._fetcher.tasks_from(peer)),
             *([ev.CancelInterior(peer)] if self._interiors.is_asked(peer) else ()),
@@ -634,6 +690,7 @@ class Engine:
         if event.question:
             return self._question_answered(event, now)
         self._rounds.answered(event.asked, event.peer, now.seconds)
+        self._failed_syncs.clear(event.peer)
         if event.peer == self.me.id:
             return self._own_key_met(event.body, event.seen_at, now)
         effects: list[Effect] = []
@@ -648,9 +705,12 @@ class Engine:
 
     def _sync_failed(self, event: ev.SyncFailed, now: Instant) -> list[Effect]:
         if event.question:
-            self._question_ended(event.question)
-        else:
-            self._exchange.failed(event.asked, now)
+            self._question_ended(event.question, now)
+            return []
+        self._exchange.failed(event.asked, now)
+        if (peer := event.asked.id) is not None and self._membership.is_live(peer):
+            self._failed_syncs.failed(peer, event.reason, now.seconds)
+            self._exchange.has_more(peer, now._replace(seconds=now.seconds + RETRY_SECONDS))
         return []
 
     # --- questions about blocks -------------------------------------------------------------------------------------
@@ -675,7 +735,13 @@ class Engine:
         is_behind = any(number > self._files.seen.get(writer, 0) for writer, number in seen.items())
         if is_behind:
             self._exchange.has_more(event.peer, now)
-        return questions.encode_answer(self._letting_go.answer(question, event.peer, is_behind=is_behind))
+        answer = self._letting_go.answer(question, event.peer, is_behind=is_behind)
+        if has_failed(self.usage):
+            nothing = np.zeros_like(answer.copies)
+            answer = replace(answer, copies=nothing, there=nothing if self.usage.unreadable_reason else answer.there)
+        if self._unlisted and question.seen is None:  # it may have more than it knows yet
+            answer = replace(answer, is_behind=True)
+        return questions.encode_answer(answer)
 
     def _question_answered(self, event: ev.SyncAnswered, now: Instant) -> list[Effect]:
         peer, question = self._asked.get(event.question, (event.asked, None))
@@ -688,13 +754,15 @@ class Engine:
             self._complain(now, f"{event.seen_at}: {error}")
         else:
             (self._fetcher if question.seen is None else self._letting_go).answered(peer.id, question, answer)
-        self._question_ended(event.question)
+            self._losses.survey.answered(question, answer, now.seconds)
+        self._question_ended(event.question, now)
         return []
 
-    def _question_ended(self, number: int) -> None:
+    def _question_ended(self, number: int, now: Instant) -> None:
         peer, question = self._asked.pop(number, (None, None))
         if peer is not None and peer.id is not None and question is not None:
             (self._fetcher if question.seen is None else self._letting_go).unanswered(peer.id, question)
+            self._losses.survey.answered(question, None, now.seconds)
         self._fetch_again = True
 
     def _own_key_met(self, message: bytes, seen_at: Address, now: Instant) -> list[Effect]:
@@ -735,6 +803,8 @@ class Engine:
         self._runs.heard(peer, news.body.run, now.seconds)
         effects = self._catalogue_changed(news.merged, now)
         self._marks[peer] = news.body.names
+        if news.body.names == self._files.mark:
+            self._failed_pulls.clear(peer)
         return effects + self._pull(peer) + self._clock_compared(peer, news.body.unix_ms, now)
 
     def _pull(self, peer: NodeId) -> list[Effect]:
@@ -750,7 +820,10 @@ class Engine:
         mark = self._pulling.pop(event.peer, b"")
         if event.reason:
             self._complain(now, f"{self._name(event.peer)}: {event.reason}")
+            if self._membership.is_live(event.peer):
+                self._failed_pulls.failed(event.peer, event.reason, now.seconds)
             return []
+        self._failed_pulls.clear(event.peer)
         return self._pull(event.peer) if self._marks.get(event.peer) != mark else []
 
     def _clock_compared(self, peer: NodeId, unix_ms: int, now: Instant) -> list[Effect]:
@@ -794,13 +867,25 @@ class Engine:
             info = self._catalogue.node_info(node)
             if info is not None and self._starts.get(node, (-1, 0.0))[0] != info.started_unix_ms:
                 self._starts[node] = (info.started_unix_ms, now.seconds)
+            if info is not None and self._membership.is_live(node):
+                self._losses.reported(node, info.report.nowhere_count, now)
         if merged.nodes:
+            self._machines = None
+            self._compare_plans(now)
             self._letting_go.soon(now.seconds)
             self._membership.records_changed()
             self._planning.again(now)
         if merged.own_changed:
             self._announcing.announce_soon(now, 0.0)
         return self._review_admissions(now) if merged.nodes or merged.own_changed else []
+
+    def _compare_plans(self, now: Instant) -> None:
+        """Note since when some live node of the plan has had another one."""
+        infos = (self._catalogue.node_info(node) for node in self._planning.holders if self._membership.is_live(node))
+        if all(info is None or info.report.digest == self._planning.digest for info in infos):
+            self._disagreeing_since = None
+        elif self._disagreeing_since is None:
+            self._disagreeing_since = now.seconds
 
     # --- files ------------------------------------------------------------------------------------------------------
 
@@ -971,6 +1056,7 @@ class Engine:
         _, are_leaves = self._table.rows(event.keys)
         self._table.set_held(event.keys, ABSENT)
         self._fetcher.look_again()
+        self._losses.blocks_gone(now)
         self._fetch_again = True
         return [] if are_leaves.all() else self._list(s for s in self._files.all() if s.interior_count)
 
@@ -1007,13 +1093,25 @@ class Engine:
     def _usage_measured(self, event: ev.UsageMeasured, now: Instant) -> list[Effect]:
         self.usage = event.usage
         self._fetcher.usage_measured(event.usage)
-        if self._room.measured(event.usage, self._files.interior_bytes, now) != self.me.room_bytes:
+        fetcher = self._fetcher
+        is_refusing = bool(fetcher.full_reason) or self._interiors.is_refused
+        intake = Intake(self._table.figures().copy_bytes, fetcher.room_bytes, is_refusing, self._can_be_spared)
+        if self._room.measured(event.usage, self._files.interior_bytes, now, intake) != self.me.room_bytes:
             self._announcing.record_soon(now, 0.0)
             self._planning.again(now)
         if self._announcing.is_worth_telling(self.me, event.usage):
             self._announcing.record_soon(now, self._record_delay_seconds)
         self._fetch_again = True
         return []
+
+    def _can_be_spared(self) -> bool:
+        """Tell whether the other nodes that are online have room for as many copies as the plan has."""
+        made, machines, blocks = self._planning.made, self.machines(), self._table.blocks
+        if made is None:
+            return False
+        offers = zip(made.holders, made.view.nodes, strict=True)
+        rooms = machines.rooms({node: each.room_bytes for node, each in offers if self._membership.is_live(node)})
+        return not lacking_bytes(rooms, wanted_bytes(blocks, 1), wanted_bytes(blocks, machines.count(made.holders)))
 
     def _plan_computed(self, event: ev.PlanComputed, now: Instant) -> list[Effect]:
         """A failing planner leaves the old plan in force. What the new plan no longer gives this node is let go of once others have it."""
@@ -1027,6 +1125,8 @@ class Engine:
             entries, gained = dict(self._files.entries), (len(sizes), int(sizes.sum()))
             self._plan_changes.taken_over(self._planning.made, entries, self._table.figures(), now, gained)
             self._letting_go.soon(now.seconds)
+            self._losses.planned(now)
+            self._compare_plans(now)
         self._fetcher.look_again()
         self._fetch_again = True
         self._announcing.record_soon(now, _REPORT_SECONDS)
@@ -1054,6 +1154,7 @@ class Engine:
             return []
         self._say(now, "info", f"{self._name(event.node)} was forgotten")
         self._documents.update(self._catalogue.forget_node(event.node, now))
+        self._machines = None
         self._announcing.announce_soon(now, 0.0)
         self._planning.again(now)
         return []
@@ -1130,9 +1231,11 @@ class Engine:
             self._say_what_is_nowhere(now)
             is_certain = not self._listing and self._interiors.count <= len(self._interiors.nowhere())
             effects += self._letting_go.commit(now.seconds, is_certain=is_certain)
-            if now.seconds >= self._settled_at:
-                effects += self._ask(self._letting_go.begin(live, holders, self.seen(), now.seconds))
+            if now.seconds >= self._settled_at and not self.usage.read_only_reason:
+                effects += self._ask(self._letting_go.begin(live, holders, self.seen(), now.seconds, self.machines()))
+            effects += self._ask(self._losses.schedule(now))
         self._retry_at = min(
+            self._losses.survey.wake_at(now.seconds),
             self._fetcher.wake_at(now.seconds),
             self._interiors.wake_at(now.seconds),
             max(self._letting_go.wake_at(now.seconds), self._settled_at),
@@ -1145,6 +1248,7 @@ class Engine:
         """Once, when it is found that blocks are on no machine that can be reached."""
         count, before = len(self._fetcher.nowhere), self._nowhere_count
         self._nowhere_count = count
+        self._losses.reported(self.me.id, count, now)
         if not count or before or now.seconds < self._settled_at:
             return
         rows, _ = self._table.rows(self._fetcher.nowhere)

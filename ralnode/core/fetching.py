@@ -104,6 +104,8 @@ class Fetcher:
         self._refusal = ""
         """Of the store, which counts more exactly than we do."""
         self._refused_until = 0.0
+        self._shortage = ""
+        """Why no missing block fitted when they were looked at last."""
         self._free_bytes_least = 0
         """The least that the disk had free since that refusal."""
 
@@ -244,7 +246,7 @@ class Fetcher:
             self._is_new, self._not_now, self._look_again_at = True, self._not_now[:0], float("inf")
         if self._refusal and now_seconds >= self._refused_until:
             self._refusal, self._is_new = "", True
-        self.full_reason = self._refusal
+        self.full_reason = self._refusal or self._shortage
         if self._refusal or self._usage.read_only_reason:
             return [], []
         effects: list[Effect] = []
@@ -271,6 +273,7 @@ class Fetcher:
         self, live: Sequence[Peer], nodes: Sequence[NodeId], likely: Collection[NodeId], now_seconds: float
     ) -> tuple[list[Effect], list[tuple[Peer, Question]]]:
         self._is_new = False
+        self.full_reason = self._shortage = ""
         table, missing = self._table, self._table.missing()
         self.nowhere = self.nowhere[within(self.nowhere, table.blocks.keys[missing])]
         if not len(missing):
@@ -282,7 +285,7 @@ class Fetcher:
         peers = self._to_ask(live, likely)
         if not len(missing) or not peers:
             return effects, []
-        self.full_reason = self._lack(int(table.blocks.sizes[missing].min()))
+        self.full_reason = self._shortage = self._lack(int(table.blocks.sizes[missing].min()))
         if self.full_reason:
             return effects, []
         rows = self._next(missing, len(live) > len(peers), [_place(nodes, peer) for peer in peers])

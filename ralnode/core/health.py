@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 import numpy as np
@@ -29,12 +29,16 @@ from ralnode.api import (
     Root,
     Usage,
 )
-from ralnode.core.blocktable import ABSENT, BlockTable, Rows
+from ralnode.api.problems import RUNNING_KINDS, Problem
+from ralnode.core.blocktable import BlockTable
+from ralnode.core.damage import Damaged
+from ralnode.core.doubts import doubt
 from ralnode.core.files import Files
+from ralnode.core.hosts import Machines
 from ralnode.core.membership import LIVE
 from ralnode.core.reports import DISK_FULL, Copies
 from ralnode.core.room import storable_bytes
-from ralnode.core.sentence import Outlook, Rescue, sentence
+from ralnode.core.sentence import Outlook, sentence
 
 _COPYING_BYTES_PER_SECOND: Final = 10_000
 """Less than this is gossip, not copying: no time left can be told from it."""
@@ -74,6 +78,9 @@ class Facts:
     node_text: Callable[[NodeId], str]
     """Peer id as people see it."""
     root_text: Callable[[Root], str]
+    machines: Machines
+    damaged: Damaged
+    is_damage_exact: bool = True
     rates: Mapping[NodeId, tuple[float, float]] = field(default_factory=dict)
     """Bytes per second (received from, sent to) each node; under my own id the sums."""
     default_copies: int = 2
@@ -84,6 +91,8 @@ class Facts:
     """This node has just started: others may answer any moment."""
     alarm: str = ""
     """What makes this whole node unfit to tell the truth or to take changes; sentences."""
+    disagreeing_seconds: float = 0.0
+    """For how long some live node has had another plan."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,9 +102,12 @@ class _Away:
     nodes: tuple[NodeInfo, ...] = ()
     thinned: Set[str] = frozenset()
     """Files and folders with fewer copies until these are back."""
-    unreadable: Set[str] = frozenset()
-    """Of these all copies of some block are there."""
-    rescue: Rescue = field(default_factory=Rescue)
+
+
+@dataclass(frozen=True, slots=True)
+class _Unreadable:
+    entries: Set[str]
+    file_count: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,14 +135,21 @@ class StatusMaker:
         """Of the plan at that time."""
         self._whole_holders: Sequence[NodeId] = ()
         """The nodes that the plan had then."""
+        self._whole_machine_count = 0
+        """On how many machines they were."""
         self._away: tuple[object, _Away] = (None, _Away())
         self._lacks_room_since: float | None = None
 
     def make(self, facts: Facts) -> ClusterStatus:
+        planned = [node.info for node in facts.nodes if node.info.id in facts.holders and node.liveness in LIVE]
+        if facts.machines.count(self._whole_holders) < self._whole_machine_count:  # what was whole counted disks
+            self._whole_holders, self._whole_machine_count = (), 0
         if facts.copies.is_whole and facts.digest and self._table.is_planned and not facts.unlisted:
             self._whole_turn = self._files.turn
             self._whole_digest = facts.digest
             self._whole_holders = facts.holders
+            is_by_machine = all(info.host for info in planned)  # else the plan counts nodes
+            self._whole_machine_count = facts.machines.count(facts.holders) if is_by_machine else len(facts.holders)
         if not facts.copies.unplaced_bytes:
             self._lacks_room_since = None
         elif self._lacks_room_since is None:
@@ -139,8 +158,8 @@ class StatusMaker:
         is_unsure = bool(awaited) or not facts.copies.is_counted
         away = self._look_at_absent(facts)
         is_lossy = self._has_lost_nodes(facts)
-        missing, nowhere = map(self._files.entries_with, (facts.copies.missing_files, facts.copies.nowhere_files))
-        lacking = _Lacking(missing, nowhere, is_unsure=is_unsure, is_lossy=is_lossy)
+        missing, unreadable = self._files.entries_with(facts.copies.missing_files), self._unreadable(facts)
+        lacking = _Lacking(missing, unreadable.entries, is_unsure=is_unsure, is_lossy=is_lossy)
         entries = tuple(
             self._entry(facts, entry, self._health(facts, away, entry, lacking))
             for _, entry in sorted(self._files.entries.items())
@@ -155,9 +174,12 @@ class StatusMaker:
         nodes = tuple(self._node(facts, node, addresses[node.info.id]) for node in facts.nodes)
         seconds_left = _seconds_left(facts.copies.missing_bytes, nodes, sum(facts.rates.get(facts.me, ())))
         outlook = self._outlook(facts, away, health, entries, seconds_left)
+        outlook = replace(outlook, unreadable_count=unreadable.file_count)
         told = sentence(outlook, awaited=awaited, unanswered=unanswered)
-        if health is Health.CHECKING and not facts.copies.is_counted:
-            told = "The planner does not tell which copy it plans where, so how many there are is not known."
+        me = next(node.info for node in facts.nodes if node.info.id == facts.me)
+        if not facts.checking and (why := doubt(health, me, planned, facts.copies, facts.disagreeing_seconds)):
+            health, told = Health.CHECKING, why
+            entries = tuple(replace(entry, health=health) for entry in entries)
         if facts.alarm:
             health = health if health is Health.UNAVAILABLE else Health.AT_RISK
             told = f"{facts.alarm} {told}" if entries else facts.alarm
@@ -166,7 +188,7 @@ class StatusMaker:
             health=health,
             me=facts.node_text(facts.me),
             group=facts.group,
-            planner=next((n.info.planner for n in facts.nodes if n.info.id == facts.me), ""),
+            planner=me.planner,
             plan_digest=facts.digest.hex(),
             plan_agreement=not facts.copies.disagreeing,
             nodes=nodes,
@@ -182,6 +204,8 @@ class StatusMaker:
             activities=(facts.checking,) if facts.checking else (),
             trash_bytes=self._files.trash_bytes,
             awaited=tuple(unanswered or awaited) if health is Health.CHECKING else (),
+            unreadable_count=0 if facts.is_settling else unreadable.file_count,
+            is_unreadable_count_exact=facts.is_damage_exact and not (facts.is_settling and unreadable.file_count),
         )
 
     def _entry(self, facts: Facts, entry: Entry, health: Health) -> EntryStatus:
@@ -199,14 +223,16 @@ class StatusMaker:
 
     def _health(self, facts: Facts, away: _Away, entry: Entry, lacking: _Lacking) -> Health:
         name, copies, wanted = entry.name, facts.copies, max((entry.copies, *entry.other_copies))
-        was_whole = self._files.changed_at(name) <= self._whole_turn and wanted <= len(self._whole_holders)
-        if name in away.unreadable or name in lacking.nowhere:
+        was_whole = self._files.changed_at(name) <= self._whole_turn and wanted <= self._whole_machine_count
+        if name in lacking.nowhere:
             return Health.CHECKING if facts.is_settling else Health.UNAVAILABLE
         if facts.checking or (lacking.is_unsure and (was_whole or not copies.is_counted)):
             return Health.CHECKING
         if name in away.thinned or (
             lacking.is_lossy and was_whole and (copies.disagreeing or not copies.are_all_named)
         ):
+            return Health.REPAIRING
+        if was_whole and not copies.are_all_named and facts.digest == self._whole_digest:
             return Health.REPAIRING
         if name in lacking.missing:
             if not was_whole:
@@ -218,7 +244,7 @@ class StatusMaker:
         if copies.unplaced_bytes:
             is_certain = facts.now.seconds >= (self._lacks_room_since or 0.0) + _CERTAIN_SECONDS
             return Health.NO_ROOM if is_certain else Health.MOVING if was_whole else Health.UNCOPIED
-        return Health.TOO_FEW_MACHINES if wanted > len(facts.holders) else Health.HEALTHY
+        return Health.TOO_FEW_MACHINES if wanted > facts.machines.count(facts.holders) else Health.HEALTHY
 
     def _has_lost_nodes(self, facts: Facts) -> bool:
         """Whether nodes that had copies when all was well are dead now, or were forgotten."""
@@ -240,28 +266,18 @@ class StatusMaker:
 
     def _away_of(self, facts: Facts, off: tuple[NodeInfo, ...]) -> _Away:
         places = [facts.holders.index(info.id) for info in off]
-        table = self._table
-        rows = np.arange(len(table))
-        owners = table.owners(rows)
+        owners = self._table.owners(np.arange(len(self._table)))
         if not len(owners):  # the planner does not say who has what
             return _Away(off, self._files.entries.keys())
-        is_off = np.isin(owners, places)
-        thinned = is_off.any(axis=0)
-        lost = thinned & ((owners < 0) | is_off).all(axis=0) & (table.held == ABSENT)
-        return _Away(
-            off,
-            self._files.entries_with(table.all_files_with(np.flatnonzero(thinned))),
-            self._files.entries_with(table.all_files_with(np.flatnonzero(lost))),
-            self._rescue(off, places, np.flatnonzero(lost)),
-        )
+        thinned = np.flatnonzero(np.isin(owners, places).any(axis=0))
+        return _Away(off, self._files.entries_with(self._table.all_files_with(thinned)))
 
-    def _rescue(self, off: Sequence[NodeInfo], places: Sequence[int], lost: Rows) -> Rescue:
-        """Which of the machines that are off bring back what cannot be read now."""
-        owners = self._table.owners(lost)
-        has = {info.name: (owners == place).any(axis=0) for info, place in zip(off, places, strict=True)}
-        enough = [name for name, those in has.items() if len(lost) and those.all()]
-        needed = [name for name, those in has.items() if those.any()]
-        return Rescue(sorted(enough or needed), needs_all=not enough)
+    def _unreadable(self, facts: Facts) -> _Unreadable:
+        """Until the survey has ended, the few files that reports name count too."""
+        roots = set(facts.damaged) if facts.is_damage_exact else facts.damaged.keys() | facts.copies.nowhere_files
+        sources = [source for root in roots if (source := self._files.get(root)) is not None and source.entries]
+        names = {name for source in sources for name in source.entries}
+        return _Unreadable(names, sum(max(1, source.file_count) for source in sources))
 
     def _outlook(
         self, facts: Facts, away: _Away, health: Health, entries: Sequence[EntryStatus], seconds_left: float | None
@@ -269,9 +285,6 @@ class StatusMaker:
         staying = [node for node in facts.nodes if node.liveness in LIVE and node.info.id in facts.holders]
         gone = [node.info for node in facts.nodes if node.liveness is Liveness.DEAD]
         repairs = [node.repair_in_seconds or 0.0 for node in facts.nodes if node.info in away.nodes]
-        rescue = away.rescue
-        if not rescue.machines:  # blocks that nobody has who can be reached: who is off may have them
-            rescue = Rescue(maybe=sorted(info.name for info in gone if info.copy_bytes))
         leaving = [node.info for node in facts.nodes if node.info.draining and node.liveness in LIVE]
         return Outlook(
             health=health,
@@ -279,9 +292,10 @@ class StatusMaker:
             missing_bytes=facts.copies.missing_bytes,
             unplaced_bytes=facts.copies.unplaced_bytes,
             seconds_left=seconds_left,
-            machine_count=max(1, len(staying)),
+            machine_count=max(1, facts.machines.count(node.info.id for node in staying)),
             checking=facts.checking,
-            rescue=rescue,
+            damage=facts.damaged.overall(),
+            is_count_exact=facts.is_damage_exact,
             away=[info.name for info in away.nodes],
             repair_in_seconds=min(repairs, default=0.0),
             leaving=[info.name for info in leaving if info.activity != DRAINED],
@@ -289,12 +303,13 @@ class StatusMaker:
             taking=[node.info.name for node in staying if node.info.report.missing_bytes],
             full_disks=[node.info.name for node in staying if node.info.activity == DISK_FULL],
             offline=[info.name for info in gone],
+            is_one_host=facts.machines.is_one_host,
+            is_crowded=facts.copies.is_crowded,
         )
 
     def _node(self, facts: Facts, node: NodeFacts, address: str) -> NodeStatus:
         info, is_me, report = node.info, node.info.id == facts.me, node.info.report
         rates = facts.rates.get(info.id, (0.0, 0.0))
-        has_left = node.liveness is Liveness.LEFT or (node.liveness is Liveness.DEAD and info.activity == DRAINED)
         return NodeStatus(
             id=facts.node_text(info.id),
             name=info.name,
@@ -325,8 +340,20 @@ class StatusMaker:
             planner=info.planner,
             read_only_reason=facts.usage.read_only_reason if is_me else "",
             warning=node.warning,
-            problems=() if has_left else info.problems,
+            problems=_problems(node),
+            host=info.host,
         )
+
+
+def has_left(info: NodeInfo, liveness: Liveness) -> bool:
+    """Tell whether a node has gone for good."""
+    return liveness is Liveness.LEFT or (liveness is Liveness.DEAD and info.activity == DRAINED)
+
+
+def _problems(node: NodeFacts) -> tuple[Problem, ...]:
+    if has_left(node.info, node.liveness):
+        return ()
+    return tuple(each for each in node.info.problems if node.liveness in LIVE or each.kind not in RUNNING_KINDS)
 
 
 def shown_addresses(infos: Sequence[NodeInfo]) -> dict[NodeId, str]:
@@ -356,12 +383,12 @@ def _overall(entries: Sequence[EntryStatus], facts: Facts) -> Health:
 
 def _storable(facts: Facts, nodes: Sequence[NodeStatus]) -> int:
     """Return how much more content fits. Copies without a place have the first claim on the free room."""
-    free = [
-        max(0, min(shown.free_bytes, node.info.room_bytes - node.info.report.planned_bytes))
+    free = {
+        node.info.id: max(0, min(shown.free_bytes, node.info.room_bytes - node.info.report.planned_bytes))
         for node, shown in zip(facts.nodes, nodes, strict=True)
         if node.liveness in LIVE and not node.info.draining
-    ]
-    return max(0, storable_bytes(free, facts.default_copies) - facts.copies.unplaced_bytes)
+    }
+    return max(0, storable_bytes(facts.machines.rooms(free), facts.default_copies) - facts.copies.unplaced_bytes)
 
 
 def _seconds_left(missing_bytes: int, nodes: Sequence[NodeStatus], bytes_per_second: float) -> float | None:

@@ -2,7 +2,7 @@
 
 1. Own copies are marked as withdrawn, in memory. They go on being served, and whoever asks hears "no copy".
 2. Only then peers are asked. Answers to earlier questions do not count.
-3. With copies on enough others they become cache, in one commit; else the mark goes, and it is tried again later.
+3. With copies on enough machines, this one's other nodes included, they become cache, in one commit; else the mark goes, and it is tried again later.
 
 A node that has withdrawn a copy never vouches for it, so two can never rely on each other. When both want to let go of the same
 block, the one with the smaller id takes its mark back, unless its commit has begun. An exhaustive search over all orders of
@@ -23,6 +23,7 @@ from ralnode.api import Keys, NodeId, Peer
 from ralnode.core.blocktable import ABSENT, COPY, BlockTable, Rows
 from ralnode.core.events import DeleteBlocks, LetGo
 from ralnode.core.fetching import PEERS_ASKED_MAX
+from ralnode.core.hosts import NO_SHARING, Machines
 from ralnode.core.keysets import distinct, within
 from ralnode.core.questions import Answer, Flags, Question
 
@@ -39,11 +40,12 @@ class _Batch:
     copies: npt.NDArray[np.int64]
     """How many were wanted when it began."""
     needed: npt.NDArray[np.int64]
-    """How many others must have a copy."""
+    """On how many machines other nodes must have a copy."""
     marked: Flags
     """Withdrawn; the others were taken back."""
-    vouched: npt.NDArray[np.int64]
+    machines: Machines
     asked_at: float
+    vouched: dict[NodeId, Flags] = field(default_factory=dict)
     waiting: set[NodeId] = field(default_factory=set)
     is_committing: bool = False
 
@@ -83,7 +85,7 @@ class LettingGo:
         batch = self._batch
         if batch is not None and question is batch.question and peer in batch.waiting:
             batch.waiting.discard(peer)
-            batch.vouched += answer.copies
+            batch.vouched[peer] = answer.copies
 
     def unanswered(self, peer: NodeId, question: Question) -> None:
         if self._batch is not None and question is self._batch.question:
@@ -147,7 +149,12 @@ class LettingGo:
     # --- decisions --------------------------------------------------------------------------------------------------
 
     def begin(
-        self, live: Sequence[Peer], nodes: Sequence[NodeId], seen: Mapping[bytes, int], now_seconds: float
+        self,
+        live: Sequence[Peer],
+        nodes: Sequence[NodeId],
+        seen: Mapping[bytes, int],
+        now_seconds: float,
+        machines: Machines = NO_SHARING,
     ) -> list[tuple[Peer, Question]]:
         """Withdraws some copies and says whom to ask. `nodes`: those of the plan in force; `seen`: how far everybody's records are
         known at this moment."""
@@ -155,7 +162,7 @@ class LettingGo:
             return []
         rows = self._table.surplus()
         copies = self._table.blocks.copies[rows].astype(np.int64)
-        needed = np.minimum(copies, sum(node != self.me for node in nodes))
+        needed = np.minimum(copies, machines.count(node for node in nodes if node != self.me))
         if self.least_copies < 2 and len(owners := self._table.owners(rows)):  # not all copies have a place
             needed = np.minimum(needed, np.maximum((owners >= 0).sum(axis=0), 1))
         can_go = (needed > 0) & (needed >= np.minimum(copies, self.least_copies))
@@ -172,8 +179,7 @@ class LettingGo:
         rows, needed, copies = rows[part], needed[part], copies[part]
         question, number = Question(self._table.blocks.keys[rows], dict(seen)), self._next_number
         self._next_number += 1
-        marked, vouched = np.ones(len(rows), bool), np.zeros(len(rows), np.int64)
-        self._batch = _Batch(number, question, copies, needed, marked, vouched, now_seconds)
+        self._batch = _Batch(number, question, copies, needed, np.ones(len(rows), bool), machines, now_seconds)
         self._batch.waiting = {peer.id for peer in peers if peer.id is not None}
         return [(peer, question) for peer in peers]
 
@@ -184,7 +190,7 @@ class LettingGo:
         if batch is None or batch.is_committing or (batch.waiting and now_seconds < batch.asked_at + _ANSWER_SECONDS):
             return []
         rows, found = self._table.rows(batch.keys)
-        batch.marked &= found & (batch.vouched >= batch.needed)
+        batch.marked &= found & (batch.machines.copies(batch.vouched, len(found)) >= batch.needed)
         batch.marked[found] &= (
             self._table.blocks.copies[rows] <= batch.copies[found]
         )  # a new file may want more of them

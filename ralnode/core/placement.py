@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import Instant, Liveness, NodeId, NodeInfo, PlanNode
+from ralnode.core.hosts import with_hosts
 
 GRACE_SECONDS: Final = 600.0
 GRACE_LAST_COPY_SECONDS: Final = 60.0
@@ -79,7 +80,7 @@ class Placement:
     ) -> tuple[tuple[PlanNode, ...], tuple[NodeId, ...], float]:
         """(the planner's nodes, sorted by id; who each of them is; the monotonic time at which the next will drop out, inf: none).
         `is_urgent`: a last copy may be all that is left of a block."""
-        chosen: dict[NodeId, tuple[PlanNode, NodeId]] = {}
+        chosen: dict[NodeId, tuple[PlanNode, NodeInfo]] = {}
         next_change = float("inf")
         for info in infos:
             leaves_at = self.repair_at(info, now, is_urgent=is_urgent)
@@ -91,6 +92,7 @@ class Placement:
             next_change = min(next_change, leaves_at if leaves_at is not None else next_change)
             known_as = info.replaces or info.id
             if known_as not in chosen or info.replaces:
-                chosen[known_as] = (PlanNode(known_as, info.room_bytes, info.zone), info.id)
+                chosen[known_as] = (PlanNode(known_as, info.room_bytes, info.zone), info)
         ordered = [chosen[known_as] for known_as in sorted(chosen)]
-        return tuple(node for node, _ in ordered), tuple(node for _, node in ordered), next_change
+        planned = [info for _, info in ordered]
+        return with_hosts((node for node, _ in ordered), planned), tuple(info.id for info in planned), next_change

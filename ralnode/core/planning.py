@@ -172,4 +172,5 @@ class Planning:
     def _digest(self, nodes: Sequence[PlanNode], holders: Sequence[NodeId]) -> bytes:
         facts = [self._planner, *(f"{node.id.hex()} {node.room_bytes} {node.zone!a}" for node in nodes)]
         facts += [holder.hex() for holder in holders]
+        facts += [f"{node.id.hex()} {node.host!a}" for node in nodes if node.host]
         return hashlib.blake2b("\n".join(facts).encode() + self._table.files_sum, digest_size=16).digest()

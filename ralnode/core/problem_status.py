@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, NodeStatus
-from ralnode.api.problems import WATCH_KINDS, Problem
+from ralnode.api.problems import RUNNING_KINDS, WATCH_KINDS, Problem
 from ralnode.core.membership import LIVE
 
 _HEADLINES_MAX: Final = 2
@@ -38,5 +38,6 @@ def _needs_help(node: NodeStatus, problem: Problem) -> bool:
 
 def _headline(node: NodeStatus, problem: Problem) -> str:
     if node.liveness in LIVE:
-        return f"On {node.name}, {problem.summary}."
+        detail = f" ({problem.text})" if problem.text and problem.kind in RUNNING_KINDS else ""
+        return f"On {node.name}, {problem.summary}{detail}."
     return f"{node.name} is offline, and last reported: {problem.summary}."

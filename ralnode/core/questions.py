@@ -43,7 +43,8 @@ class Answer:
     there: Flags
     """What it can send: copies, cache and what lies in users' files."""
     is_behind: bool = False
-    """It does not know all records that the asker knows, and vouches for nothing yet."""
+    """It does not know all records that the asker knows, and vouches for nothing yet. Asked without `seen`: it is still
+    finding out what it has."""
 
 
 def is_question(body: bytes) -> bool:

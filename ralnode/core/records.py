@@ -172,6 +172,7 @@ def _pack(record: Record) -> list[Any]:
         list(record.sharing),
         [sorted(names) for names in record.features],
         problems.pack(info.problems),
+        [info.host, info.boot_id],
     ]  # fmt: skip
 
 
@@ -181,6 +182,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
     draining, away, gateway, machine, blocks, report, forgotten, sharing = items[14:22]
     total, free, started, copied = fields.array(machine, "the machine", 4)[:4]
     room, copies, cache, replaces = fields.array(blocks, "the room", 4)[:4]
+    host, boot_id = fields.array(items[24], "the host", 2)[:2] if items[24:] else ("", "")
     info = NodeInfo(
         id=fields.binary(author, "the author", NODE_ID_BYTES, NODE_ID_BYTES),
         name=fields.text(name, "the name", NAME_BYTES_MAX),
@@ -206,6 +208,8 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         replaces=fields.binary(replaces, "the node replaced", NODE_ID_BYTES),
         report=_read_report(report),
         problems=problems.unpack(items[23]) if items[23:] else (),
+        host=fields.text(host, "the host", SHORT_TEXT_BYTES_MAX),
+        boot_id=fields.text(boot_id, "the boot id", SHORT_TEXT_BYTES_MAX),
     )
     return Record(
         info,

@@ -13,6 +13,7 @@ from typing import Final
 import numpy as np
 
 from ralnode.api import NodeId, NodeInfo, Report, Root
+from ralnode.api.problems import DISK_KINDS
 from ralnode.core.blocktable import BlockTable, add_sums
 from ralnode.core.keysets import within
 
@@ -42,7 +43,9 @@ class Copies:
     is_nowhere: bool = False
     """Whether there are such blocks, named or not."""
     is_counted: bool = True
-    """False when the planner does not tell which copy it plans: then nobody knows whether all are planned."""
+    """False when a node of release 0.1.0 runs a planner without ranks: then nobody knows whether all copies are planned."""
+    is_crowded: bool = False
+    """See `Totals.is_crowded`."""
 
     @property
     def is_whole(self) -> bool:
@@ -105,7 +108,7 @@ class Reports:
         planned_bytes = sum(report.planned_bytes for report in reports.values())
         total = add_sums(report.sums for report in reports.values())
         totals = self._table.totals
-        is_counted = not planned_bytes or bool(total)
+        is_counted = all(report.sums for report in reports.values() if report.planned_bytes)
         unplaced_bytes = 0
         if not disagreeing and is_counted and total != totals.whole_sums:
             unplaced_bytes = max(1, totals.whole_bytes - planned_bytes)
@@ -125,8 +128,14 @@ class Reports:
             are_all_named=all(len(report.missing_files) < FILES_MAX for report in waiting),
             is_nowhere=any(report.nowhere_count for report in reports.values()),
             is_counted=is_counted,
+            is_crowded=totals.is_crowded,
         )
 
 
 def _is_full(info: NodeInfo) -> bool:
-    return info.activity in (FULL, DISK_FULL)
+    return info.activity in (FULL, DISK_FULL) or has_disk_problem(info)
+
+
+def has_disk_problem(info: NodeInfo) -> bool:
+    """Tell whether a node's disk takes nothing, so that its plan may lag."""
+    return any(problem.kind in DISK_KINDS for problem in info.problems)

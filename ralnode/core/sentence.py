@@ -3,22 +3,12 @@ what is waited for. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 
 from ralnode.api import Activity, EntryStatus, Health
 from ralnode.api.quantities import format_duration, format_size
-
-
-@dataclass(frozen=True, slots=True)
-class Rescue:
-    """Which machines, all of them off, have what is missing."""
-
-    machines: Sequence[str] = ()
-    needs_all: bool = False
-    """Else any one of them is enough."""
-    maybe: Sequence[str] = ()
-    """Instead: it is not known what these have."""
+from ralnode.core.damage import Damage
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +25,9 @@ class Outlook:
     machine_count: int = 1
     """Those that are here to stay."""
     checking: Activity | None = None
-    rescue: Rescue = field(default_factory=Rescue)
+    damage: Damage = field(default_factory=Damage)
+    unreadable_count: int = 0
+    is_count_exact: bool = True
     away: Sequence[str] = ()
     """They are off, and have copies."""
     repair_in_seconds: float = 0.0
@@ -49,6 +41,9 @@ class Outlook:
     """They do not have all yet that the plan gives them."""
     full_disks: Sequence[str] = ()
     """Other programs have filled their disks."""
+    is_one_host: bool = False
+    """The pool has several nodes, all on one machine."""
+    is_crowded: bool = False
 
 
 def sentence(outlook: Outlook, awaited: Sequence[str] = (), unanswered: Sequence[str] = ()) -> str:
@@ -58,7 +53,7 @@ def sentence(outlook: Outlook, awaited: Sequence[str] = (), unanswered: Sequence
         return "No files yet: add one with `ralnode add PATH`."
     concerned = [entry for entry in entries if entry.health is health]
     if health is Health.UNAVAILABLE:
-        return _unreadable(outlook.rescue, concerned)
+        return _unreadable(outlook)
     if health is Health.CHECKING:
         return _checking(outlook.checking, awaited, unanswered)
     if health is Health.TOO_FEW_MACHINES:
@@ -70,25 +65,41 @@ def sentence(outlook: Outlook, awaited: Sequence[str] = (), unanswered: Sequence
     if health in (Health.REPAIRING, Health.UNCOPIED):
         return _copying(outlook, _named(concerned), max(entry.most_copies for entry in concerned))
     if outlook.drained:
-        return f"Everything on {listed(outlook.drained, 'and')} is safe on other machines. You can switch it off."
+        others = "disks" if outlook.is_one_host else "machines"
+        return f"Everything on {listed(outlook.drained, 'and')} is safe on other {others}. You can switch it off."
     kinds = {copies for entry in entries for copies in (entry.copies, *entry.other_copies)}
-    where = _machines(kinds.pop()) if len(kinds) == 1 else "as many machines as you chose"
+    where = _where(kinds, is_one_host=outlook.is_one_host)
     whole = "All your files are" if len(entries) > 1 else f"Your {'folder' if entries[0].is_folder else 'file'} is"
-    return f"{whole} stored on {where}." + (" There is no room for more." if health is Health.FULL else "")
+    return f"{whole} stored {where}." + (" There is no room for more." if health is Health.FULL else "")
 
 
-def _unreadable(rescue: Rescue, concerned: Sequence[EntryStatus]) -> str:
-    what = f"{_files(concerned)} cannot be opened"
-    if rescue.machines:
-        are = "are" if rescue.needs_all and len(rescue.machines) > 1 else "is"
-        return f"{what} until {listed(rescue.machines, 'and' if rescue.needs_all else 'or')} {are} back online."
-    if rescue.maybe:
-        they = "it" if len(rescue.maybe) == 1 else "they"
-        return f"{what}. Switch on {listed(rescue.maybe, 'and')}: {they} may have the missing parts."
-    return f"{what}: no known machine has the missing parts."
+def _where(kinds: Set[int], *, is_one_host: bool) -> str:
+    """`kinds`: the numbers of copies that files ask for."""
+    if is_one_host and max(kinds) > 1:
+        often = "as often as you chose" if len(kinds) > 1 else "twice" if kinds == {2} else f"{max(kinds)} times"
+        return f"{often}, but on one machine only"
+    return f"on {_machines(max(kinds))}" if len(kinds) == 1 else "on as many machines as you chose"
+
+
+def _unreadable(outlook: Outlook) -> str:
+    damage, count = outlook.damage, outlook.unreadable_count
+    what = (
+        f"{'' if outlook.is_count_exact else 'At least '}{count:,} {'file' if count == 1 else 'files'} cannot be opened"
+    )
+    if not damage.machines:
+        told = f"{what}: no known machine has the missing parts."
+    elif damage.is_certain:
+        are = "are" if damage.needs_all and len(damage.machines) > 1 else "is"
+        told = f"{what} until {listed(damage.machines, 'and' if damage.needs_all else 'or')} {are} back online."
+    else:
+        they = "it" if len(damage.machines) == 1 else "they"
+        told = f"{what}. Switch on {listed(damage.machines, 'and')}: {they} may have the missing parts."
+    return f"{told} See `ralnode ls --damaged`."
 
 
 def _no_room(outlook: Outlook) -> str:
+    if outlook.is_crowded:
+        return "The planner puts copies of some blocks on disks of one machine. Use one that reads `PlanNode.host`."
     lack = f"There is no room for {format_size(outlook.unplaced_bytes)} of further copies"
     if outlook.full_disks:
         disks = listed(outlook.full_disks, "and")
@@ -102,7 +113,7 @@ def _too_few(outlook: Outlook, concerned: Sequence[EntryStatus]) -> str:
     count, copies = outlook.machine_count, max(entry.most_copies for entry in concerned)
     switch_on = f"Switch on {listed(outlook.offline, 'or')}, or add a machine." if outlook.offline else ""
     if count > 1:
-        only = f"Only {count} machines are online: {_named(concerned)} {'has' if len(concerned) == 1 else 'have'}"
+        only = f"Only {count} {'disks' if outlook.is_one_host else 'machines'} are online: {_named(concerned)} {'has' if len(concerned) == 1 else 'have'}"
         return f"{only} {count} copies for now, not {copies}. {switch_on}".rstrip()
     if outlook.leaving:
         return f"Add a machine before {listed(outlook.leaving, 'and')} goes, or only one copy is left."
@@ -139,7 +150,8 @@ def _copying(outlook: Outlook, what: str, copies: int) -> str:
         return f"Copying {what} again{amount}"
     if outlook.leaving:
         return f"Copying {what} from {listed(outlook.leaving, 'and')} to other machines{amount}"
-    return f"Copying {what} to {'a second machine' if copies == 2 else 'other machines'}{amount}"
+    kind = "disk" if outlook.is_one_host else "machine"
+    return f"Copying {what} to {f'a second {kind}' if copies == 2 else f'other {kind}s'}{amount}"
 
 
 def _amount(outlook: Outlook) -> str:

@@ -32,8 +32,8 @@ _ROOTS_PER_QUERY: Final = 400
 """Below what any SQLite allows of variables in one statement."""
 _SOURCES: Final = (
     "SELECT r.root, r.kind, r.parent, r.name, r.size, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, r.born, r.writer, "
-    f"max(r.born + iif(r.shown IS NULL, 0, {NEVER})) AS last, iif(r.parent = '', coalesce(r.shown, e.name), e.name), e.copies, e.priority "
-    "FROM {roots} CROSS JOIN entries e ON e.id = r.entry WHERE r.root != x'' GROUP BY r.root, r.entry ORDER BY r.root, last"
+    f"max(r.born + iif(r.shown IS NULL, 0, {NEVER})) AS last, iif(r.parent = '', coalesce(r.shown, e.name), e.name), e.copies, e.priority, "
+    "count(r.shown) FROM {roots} CROSS JOIN entries e ON e.id = r.entry WHERE r.root != x'' GROUP BY r.root, r.entry ORDER BY r.root, last"
 )
 """One for each entry that a content is in: of the latest row, those before that people see."""
 
@@ -242,7 +242,7 @@ class Names:
         query = "SELECT DISTINCT parent, name FROM rows INDEXED BY by_root WHERE root = ? AND root != x''"
         paths = (joined(*each) for each in self.table.db.execute(query, row[:1]))
         found = [policies.at(path, *row[13:15]) for path in paths if entry_of(path) == name]
-        return (*row[:13], max(each.copies for each in found), max(each.priority for each in found))
+        return (*row[:13], max(each.copies for each in found), max(each.priority for each in found), row[15])
 
     def _source(self, rows: Sequence[Any], shared: dict[tuple[str, ...], tuple[str, ...]]) -> Source:
         root, kind, parent, name, size, leaves, leaf_bytes, interiors, interior_bytes, born, writer = rows[-1][:11]
@@ -261,6 +261,7 @@ class Names:
             author=node_of(self.table.writer_of(writer)),
             added_unix_ms=born,
             entries=shared.setdefault(entries, entries),
+            file_count=sum(row[15] for row in rows if not row[12].startswith(HIDDEN)),
         )
 
     def _entries(self, number: int) -> list[tuple[str, Entry | None]]:

@@ -456,6 +456,7 @@ class Node:
             Address(settings.listen_host, self.udp.port),
             self.border,
         )
+        self.problems.sources.append(self.engine.problems)
         stored = self.usage.changed
         fetches = Fetches(self.storage, self.transport, self.inbox, self._tasks, stored)
         self.inventory = Inventory(

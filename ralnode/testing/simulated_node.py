@@ -31,10 +31,11 @@ from ralnode.api import (
     StorageFullError,
 )
 from ralnode.core import events as ev
-from ralnode.core.blocktable import ABSENT, CACHED, COPY, LINKED, Leaves, totals_of
+from ralnode.core.blocktable import ABSENT, CACHED, COPY, LINKED, Leaves
 from ralnode.core.engine import Engine
 from ralnode.core.engine_options import EngineOptions
 from ralnode.core.events import Effect, Event
+from ralnode.core.ranking import ranked
 from ralnode.dag import cid
 from ralnode.names.adding import NewFile, Place, add
 from ralnode.names.folders import is_implied
@@ -79,6 +80,7 @@ class SimulatedNode:
         capacity_bytes: int,
         *,
         zone: str = "",
+        host: str = "",
         options: EngineOptions,
         known: Sequence[Address] = (),
         planner: Callable[[Context], Planner] | None = None,
@@ -86,6 +88,7 @@ class SimulatedNode:
         self.world = world
         self.name = name
         self.zone = zone
+        self.host = host or name
         self.identity = FakeIdentity(name)
         self.id = self.identity.id
         self.take_address(number)
@@ -152,6 +155,7 @@ class SimulatedNode:
             zone=self.zone,
             addresses=(self.transport_address,),
             gossip_port=GOSSIP_PORT,
+            host=self.host,
         )
         self.names = SimulatedNames(self, self._rng("names"))
         self._engine = Engine(info, self.identity, gossip, self.options, self._rng("engine"), self.gossip_address)
@@ -302,7 +306,8 @@ class SimulatedNode:
             self.tell(ev.PlanComputed(effect.epoch, None, 0.0, str(error)))
             return
         self.world.watch.planned(self, f"{self._planner.name}/{self._planner.version}", effect.view, plan)
-        totals = totals_of(effect.view.blocks, len(effect.view.nodes), plan)
+        plan_for = None if getattr(self._planner, "ranks_by_host", False) else self._planner.plan
+        plan, totals = ranked(effect.view, plan, plan_for)
         self.tell(ev.PlanComputed(effect.epoch, plan, self.world.timings.plan_seconds, totals=totals))
 
     # --- what is here -----------------------------------------------------------------------------------------------

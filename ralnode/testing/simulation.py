@@ -44,6 +44,7 @@ class NodeSpec:
     capacity_bytes: int = GIB
     zone: str = ""
     name: str = ""
+    host: str = ""
 
 
 class Cluster:
@@ -99,6 +100,7 @@ class Cluster:
             number + 1,
             spec.capacity_bytes,
             zone=spec.zone,
+            host=spec.host,
             options=replace(self._options, planner=""),
             known=known,
             planner=planner,

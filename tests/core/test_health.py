@@ -23,9 +23,11 @@ from ralnode.api import (
     Usage,
 )
 from ralnode.core.blocktable import ABSENT, COPY, BlockTable, Leaves
+from ralnode.core.damage import Damaged
 from ralnode.core.events import NamesChanged
 from ralnode.core.files import Files
 from ralnode.core.health import DRAINED, Facts, NodeFacts, StatusMaker
+from ralnode.core.hosts import Machines
 from ralnode.core.reports import Copies
 from ralnode.core.sentence import listed
 
@@ -60,6 +62,13 @@ class Pool:
         self.table.take_plan(self.table.blocks, Plan(np.zeros(len(self.table), np.uint8), np.array(rows, np.int16)))
         self.maker = StatusMaker(self.table, self.files)
 
+    def damaged(self, nodes, holders):
+        """What a survey finds if every node has just what the plan gives it."""
+        owners, keys = self.table.owners(np.arange(len(self.table))), self.table.blocks.keys
+        off = {NODES.index(node.info.id): node.info for node in nodes if node.liveness is Liveness.DEAD}
+        offline = [(info, keys[(owners == at).any(axis=0)] if info.id in holders else None) for at, info in off.items()]
+        return Damaged(self.table, keys[np.isin(owners, [-1, *off]).all(axis=0)], offline=offline)
+
     def look(
         self,
         copies: Copies = WHOLE,
@@ -81,12 +90,15 @@ class Pool:
         made = Facts(
             me=ME, group="home", version="1", now=Instant(0, 0), nodes=nodes, unlisted=frozenset(), holders=list(holders), digest=b"plan", copies=copies, usage=Usage(10**9, 0),
             events=(), node_text=lambda node: NAMES[node], root_text=lambda root: root.decode(),
+            machines=Machines([node.info for node in nodes]), damaged=self.damaged(nodes, holders),
         )  # fmt: skip
         return self.maker.make(replace(made, **facts))  # type: ignore[arg-type]
 
 
 MISSING = Copies(missing_bytes=3_000_000, missing_files=frozenset([b"film"]))
 NOWHERE = replace(MISSING, nowhere_files=frozenset([b"film"]), is_nowhere=True)
+ASKING = {"copies": NOWHERE, "is_damage_exact": False}
+SEE = "See `ralnode ls --damaged`."
 CHECKING = {"checking": Activity("Checking this node's files", 3200, 11_000)}
 SILENT = {BOB: {"report": Report()}}
 LEAVING, GONE = {BOB: {"draining": True}}, {BOB: {"draining": True, "activity": DRAINED}}
@@ -123,14 +135,16 @@ LACK = "There is no room for 5.0 MB of further copies"
         ({"kept": [(ME, ANN)]}, {"records": GONE, "holders": [ME, ANN]}, Health.HEALTHY,
          "Everything on bob is safe on other machines. You can switch it off."),
         # Nobody can serve a block.
-        ({}, {"off": [ANN, BOB]}, Health.UNAVAILABLE, "1 file cannot be opened until ann or bob is back online."),
+        ({}, {"off": [ANN, BOB]}, Health.UNAVAILABLE, f"1 file cannot be opened until ann or bob is back online. {SEE}"),
         ({"kept": [(ANN, BOB), (BOB,)]}, {"off": [ANN, BOB]}, Health.UNAVAILABLE,
-         "1 file cannot be opened until bob is back online."),
+         f"1 file cannot be opened until bob is back online. {SEE}"),
         ({"kept": [(ANN,), (BOB,)]}, {"off": [ANN, BOB]}, Health.UNAVAILABLE,
-         "1 file cannot be opened until ann and bob are back online."),
-        ({}, {"copies": NOWHERE}, Health.UNAVAILABLE, "1 file cannot be opened: no known machine has the missing parts."),
-        ({}, {"copies": NOWHERE, "off": [BOB], "holders": [ME, ANN]}, Health.UNAVAILABLE,
-         "1 file cannot be opened. Switch on bob: it may have the missing parts."),
+         f"1 file cannot be opened until ann and bob are back online. {SEE}"),
+        ({"kept": [()]}, {}, Health.UNAVAILABLE, f"1 file cannot be opened: no known machine has the missing parts. {SEE}"),
+        ({"source": replace(FILM, file_count=3), "kept": [()]}, {}, Health.UNAVAILABLE,
+         f"3 files cannot be opened: no known machine has the missing parts. {SEE}"),
+        ({}, {**ASKING, "off": [BOB], "holders": [ME, ANN]}, Health.UNAVAILABLE,
+         f"At least 1 file cannot be opened. Switch on bob: it may have the missing parts. {SEE}"),
         # There is no place for all copies.
         ({}, {"copies": Copies(unplaced_bytes=5_000_000)}, Health.NO_ROOM,
          f"{LACK}. Add a machine, raise a capacity (`ralnode capacity`) or remove files (`ralnode rm`)."),
@@ -138,7 +152,7 @@ LACK = "There is no room for 5.0 MB of further copies"
          f"{LACK}: bob's disk is full of other data. Make room there, or add a machine."),
         # Not everything is known yet.
         ({}, CHECKING, Health.CHECKING, "Checking this node's files: 3,200 of 11,000."),
-        ({}, {"copies": NOWHERE, "is_settling": True}, Health.CHECKING, "Looking for the other machines."),
+        ({}, {**ASKING, "is_settling": True}, Health.CHECKING, "Looking for the other machines."),
         ({}, {"suspect": [ANN]}, Health.CHECKING, "Waiting for an answer from ann."),
         # This node cannot tell the truth.
         ({}, {"alarm": "The clock is wrong."}, Health.AT_RISK, "The clock is wrong. Your file is stored on 2 machines."),

@@ -152,7 +152,7 @@ class Cluster:
             batch = letting_go._batch
             assert batch is not None
             batch.marked[:], batch.is_committing = node.batch.is_marked, node.batch.is_committing
-            batch.vouched[:] = len(node.batch.vouchers)
+            batch.vouched = {self.ids[each]: np.ones(1, bool) for each in node.batch.vouchers}
             batch.waiting -= {self.ids[voucher] for voucher in node.batch.vouchers}
         return letting_go
 
@@ -162,7 +162,7 @@ class Cluster:
         if batch is None:
             return Node(held)
         vouchers = [node for node, each in enumerate(self.ids) if node != me and each not in batch.waiting]
-        assert len(vouchers) == batch.vouched[0]
+        assert len(vouchers) == batch.machines.copies(batch.vouched, 1)[0]
         is_open = bool(batch.marked[0]) and not batch.is_committing
         counted = frozenset(vouchers[: int(batch.needed[0])] if is_open else ())
         if len(counted) == batch.needed[0]:

@@ -25,6 +25,7 @@ STOP_SECONDS: Final = 15.0
 CONFIG: Final = """\
 [node]
 name = "{name}"
+host = "{name}"                    # each stands for a machine
 group = "testbed"
 data_dir = "{folder}/data"
 capacity = "{capacity} B"

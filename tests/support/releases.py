@@ -77,7 +77,7 @@ class Machine:
         self.ports, others = free_ports(2)
         self.gateway_url = f"http://127.0.0.1:{others.page}"
         self.client = NodeClient([folder / "sock"])
-        self.program, self.process = CURRENT, None
+        self.program, self.process, self.host = CURRENT, None, self.name
         self.watched.mkdir(parents=True)
         lines = [
             f'[node]\nname = "{self.name}"\ndata_dir = "{self.data}"\nsources_dir = "{self.watched}"',
@@ -95,7 +95,9 @@ class Machine:
 
     def _invocation(self, *arguments):
         command = [*self.program, "--config", self.config, "--socket", self.folder / "sock", *arguments]
-        return {"args": command, "cwd": self.folder, "env": {"HOME": str(self.folder), "PATH": os.environ["PATH"]}}
+        host = {"RALNODE_HOST": self.host} if self.program in (CURRENT, SOURCE) else {}
+        environ = {"HOME": str(self.folder), "PATH": os.environ["PATH"], **host}
+        return {"args": command, "cwd": self.folder, "env": environ}
 
     def start(self, program=CURRENT):
         self.program = program

@@ -61,6 +61,8 @@ class Settings:
     capacity_bytes: int
     disk_floor_bytes: int
     known_peers: tuple[Address, ...]
+    host: str = ""
+    """As configured; empty for the default."""
 
 
 def _discard(_line: str) -> None:

@@ -13,6 +13,7 @@ from ralnode.api.limits import KEYS_MAX
 from ralnode.core.blocktable import COPY
 from ralnode.core.engine import Engine
 from ralnode.core.keysets import union
+from ralnode.core.room import has_failed
 from ralnode.node import limits
 from ralnode.node.blocks.finder import BlockFinder
 
@@ -26,7 +27,7 @@ class Copies:
         self._finder = finder
 
     async def of(self, roots: Iterable[Root], seen: Mapping[bytes, int] | None = None) -> Mapping[Root, int]:
-        """Count the copies of each content's rarest block. Contents that are not known here are left out.
+        """Count the machines with a copy of each content's rarest block. Contents that are not known here are left out.
 
         Only peers count that answer and have `seen` these changes of names: by default, all that this node has.
         """
@@ -36,11 +37,12 @@ class Copies:
         if not leaves:
             return {}
         keys = union(*leaves.values())
-        counts = (table.held_of(keys) == COPY).astype(np.int64)
+        counts = np.zeros(len(keys), np.int64)
         for start in range(0, len(keys), KEYS_MAX):
-            part = slice(start, start + KEYS_MAX)
-            for answer in (await self._finder.who_has(keys[part], seen)).values():
-                counts[part] += answer.copies
+            part = keys[start : start + KEYS_MAX]
+            has = {node: answer.copies for node, answer in (await self._finder.who_has(part, seen)).items()}
+            has[self._engine.me.id] = (table.held_of(part) == COPY) & (not has_failed(self._engine.usage))
+            counts[start : start + KEYS_MAX] = self._engine.machines().copies(has, len(part))
         starts = np.cumsum([0, *(len(each) for each in leaves.values())])[:-1]
         found = np.minimum.reduceat(counts[np.searchsorted(keys, np.concatenate(list(leaves.values())))], starts)
         return dict(zip(leaves, found.tolist(), strict=True))

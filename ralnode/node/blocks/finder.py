@@ -126,8 +126,8 @@ class BlockFinder:
         here = [self._engine.me.id] if is_here != "no" or self._folders.can_make(short).any() else []
         return here + [node for node, answer in there.items() if answer.there[0]]
 
-    async def count_peers_with(self, key: BlockKey) -> int:
-        """Count the peers that have a block in their store. Unlike `who_has`, this covers interior nodes."""
+    async def peers_with(self, key: BlockKey) -> list[NodeId]:
+        """Return the peers that have a block in their store. Unlike `who_has`, this covers interior nodes."""
 
         async def has_it(peer: Peer) -> bool:
             try:
@@ -136,7 +136,9 @@ class BlockFinder:
             except (PeerError, UnavailableError, LocalError, TimeoutError):
                 return False
 
-        return sum(await asyncio.gather(*map(has_it, self._everybody())))
+        peers = self._everybody()
+        answers = await asyncio.gather(*map(has_it, peers))
+        return [peer.id for peer, is_there in zip(peers, answers, strict=True) if is_there and peer.id]
 
     async def who_has(self, keys: Keys, seen: Mapping[bytes, int] | None = None) -> Mapping[NodeId, Answer]:
         """What each peer that answers in time has of these blocks. `keys` ascending. `seen`: only who knows as much may speak of copies."""

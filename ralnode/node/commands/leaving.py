@@ -95,13 +95,13 @@ def lacking_room(engine: Engine, room_bytes: int) -> tuple[str, bool]:
     if made is None:
         return "", True
     rooms = {holder: node.room_bytes for holder, node in zip(made.holders, made.view.nodes, strict=True)}
-    after = rooms | {engine.me.id: room_bytes}
+    before, after = map(engine.machines().rooms, (rooms, rooms | {engine.me.id: room_bytes}))
     blocks = engine.table.blocks
-    block_bytes, copy_bytes = int(blocks.sizes.sum()), wanted_bytes(blocks, min(2, len(rooms)))
-    lacking = lacking_bytes(list(after.values()), block_bytes, copy_bytes)
-    if lacking <= lacking_bytes(list(rooms.values()), block_bytes, copy_bytes):
+    block_bytes, copy_bytes = int(blocks.sizes.sum()), wanted_bytes(blocks, min(2, len(before)))
+    lacking = lacking_bytes(after, block_bytes, copy_bytes)
+    if lacking <= lacking_bytes(before, block_bytes, copy_bytes):
         return "", True
-    if (homeless := block_bytes - sum(after.values())) > 0:
+    if (homeless := block_bytes - sum(after)) > 0:
         return f"{format_size(homeless)} would have no place: the other machines have no room for it", False
     return f"{format_size(lacking)} would be on one machine only: the others have no room for it", True
 

@@ -7,6 +7,7 @@ import asyncio
 import numpy as np
 
 from ralnode.api import Entry, ExplainingPlanner, Keys, Root, UnavailableError, UsageError
+from ralnode.api.measures import host_rooms
 from ralnode.core.blocktable import COPY
 from ralnode.core.engine import Engine
 from ralnode.core.keysets import distinct
@@ -27,7 +28,10 @@ async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:
         agreement=status.plan_agreement,
         share=share,
         node_count=len(made.holders),
-        entries=tuple(_line(engine, entry, roots, share, len(made.holders)) for entry, roots in _roots(engine).items()),
+        entries=tuple(
+            _line(engine, entry, roots, share, len(host_rooms(made.view.nodes)))
+            for entry, roots in _roots(engine).items()
+        ),
     )
 
 

@@ -10,8 +10,8 @@ from collections.abc import Callable
 import numpy as np
 
 from ralnode.api import Plan, Planner, View
-from ralnode.core.blocktable import totals_of
 from ralnode.core.events import ComputePlan, PlanComputed
+from ralnode.core.ranking import ranked
 from ralnode.node.limits import PLAN_SECONDS_BUDGET, PLAN_SECONDS_MAX
 from ralnode.node.loop.inbox import Inbox
 from ralnode.node.loop.tasks import Tasks
@@ -80,17 +80,26 @@ def _settle(done: asyncio.Future[PlanComputed], outcome: PlanComputed) -> None:
         done.set_result(outcome)
 
 
+class _BadPlanError(Exception):
+    """The planner's answer cannot be used."""
+
+
 def _call(planner: Planner, effect: ComputePlan) -> PlanComputed:
+    def plan_for(view: View) -> Plan:
+        plan = planner.plan(view)
+        if reason := _fault(plan, view):
+            raise _BadPlanError(reason)
+        return plan
+
     began = time.monotonic()
     try:
-        plan = planner.plan(effect.view)
-        reason = _fault(plan, effect.view)
+        plan = plan_for(effect.view)
+        seconds = time.monotonic() - began
+        plan, totals = ranked(effect.view, plan, None if getattr(planner, "ranks_by_host", False) else plan_for)
     except BaseException as error:  # a planner may call sys.exit(); the node lives on
-        plan, reason = None, f"{type(error).__name__}: {error}"
-    seconds = time.monotonic() - began
-    if plan is None or reason:
-        return PlanComputed(effect.epoch, None, seconds, reason)
-    return PlanComputed(effect.epoch, plan, seconds, totals=totals_of(effect.view.blocks, len(effect.view.nodes), plan))
+        reason = str(error) if isinstance(error, _BadPlanError) else f"{type(error).__name__}: {error}"
+        return PlanComputed(effect.epoch, None, time.monotonic() - began, reason)
+    return PlanComputed(effect.epoch, plan, seconds, totals=totals)
 
 
 def _fault(plan: object, view: View) -> str:

@@ -62,9 +62,11 @@ class NodeOptions:
     repair_grace_last_copy_seconds: float = GRACE_LAST_COPY_SECONDS
     """… and after this long when one is left."""
     log_level: Literal["debug", "info", "warning", "error"] = "info"
+    host: str = ""
+    """Nodes with one host count as one machine. Left out: a hash of the machine id and the host name."""
 
     def __post_init__(self) -> None:
-        for key in ("name", "group", "zone"):
+        for key in ("name", "group", "zone", "host"):
             _check_word(key, getattr(self, key))
         if self.capacity_bytes is not None and self.capacity_bytes < CAPACITY_BYTES_MIN:
             raise ValueError(

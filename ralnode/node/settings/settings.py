@@ -1,4 +1,4 @@
-"""From the configuration to the values that the engine and the plugins are given. No IO."""
+"""From the configuration to the values that the engine and the plugins are given."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from ralnode.api import Address, NodeId, NodeInfo, Planner, Settings
 from ralnode.core.engine_options import EngineOptions
 from ralnode.core.planning import PlanOptions
 from ralnode.dag import cid
+from ralnode.node.identity.host import boot_id, default_host
 from ralnode.node.settings.node_options import NodeOptions
 
 
@@ -28,6 +29,7 @@ def settings_of(node: NodeOptions, data_dir: Path, capacity_bytes: int, invited_
         capacity_bytes=capacity_bytes,
         disk_floor_bytes=node.disk_floor_bytes,
         known_peers=tuple(known),
+        host=node.host,
     )
 
 
@@ -41,6 +43,8 @@ def info_of(me: NodeId, settings: Settings, addresses: tuple[Address, ...], goss
         addresses=addresses,
         gossip_port=gossip_port,
         version=__version__,
+        host=settings.host or default_host(),
+        boot_id="" if settings.host else boot_id(),
     )
 
 

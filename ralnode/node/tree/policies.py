@@ -64,12 +64,12 @@ class PathPolicies:
         members = [
             each.id for each in engine.nodes() if not each.draining and engine.liveness(each.id) is not Liveness.LEFT
         ]
-        online_count = len(set(members).intersection(engine.live()))
+        count, online_count = map(engine.machines().count, (members, set(members).intersection(engine.live())))
         need = f"{policy.copies} copies need {policy.copies} machines"
         if policy.sync and online_count < policy.copies:
             yield f"{need}, and the pool has {online_count} online. With sync, writes here are refused until it has enough."
-        elif len(members) < policy.copies:
-            yield f"{need}, and the pool has {len(members)}. `ralnode invite` adds one."
+        elif count < policy.copies:
+            yield f"{need}, and the pool has {count}. `ralnode invite` adds one."
         for use in answer.quotas:
             if use.used_bytes > use.quota_bytes:
                 advice = retention.trash_advice(use.trash_bytes, use.folder)

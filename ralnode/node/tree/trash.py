@@ -10,8 +10,9 @@ from typing import Final
 import numpy as np
 
 from ralnode.api import Instant, Liveness, RalnodeError, Root
-from ralnode.api.measures import wanted_bytes
+from ralnode.api.measures import host_rooms, wanted_bytes
 from ralnode.core.engine import Engine
+from ralnode.core.reports import has_disk_problem
 from ralnode.core.room import storable_bytes
 from ralnode.names import retention
 from ralnode.names.rows import Content, Kind
@@ -83,11 +84,14 @@ class Trash:
         if not holds:
             return
         engine = self._engine
-        members = sum(not each.draining and engine.liveness(each.id) is not Liveness.LEFT for each in engine.nodes())
+        count = engine.machines().count
+        members = count(
+            each.id for each in engine.nodes() if not each.draining and engine.liveness(each.id) is not Liveness.LEFT
+        )
         sources = (engine.files.get(row.content.root) for hold in holds for row in hold.versions)
         wanted = {source.root: max(1, min(source.copies, members)) for source in sources if source}
         confirmed = await self._confirm(
-            {root: copies for root, copies in wanted.items() if copies <= len(engine.live())}
+            {root: copies for root, copies in wanted.items() if copies <= count(engine.live())}
         )
         if rows := [row for hold in holds for row in hold.released_by(confirmed)]:
             await self._keeper.remove(lambda writing: writing.release(rows))
@@ -141,18 +145,25 @@ class Trash:
 
     def _freed_by(self, victims: Sequence[retention.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
         made = self._engine.made
-        return self._engine.table.freed_by([each.root for each in victims], max(1, len(made.holders)) if made else 1)
+        return self._engine.table.freed_by(
+            [each.root for each in victims], max(1, len(host_rooms(made.view.nodes))) if made else 1
+        )
 
     async def _make_room_for_repair(self) -> None:
         """Free the room that copies have lacked for two looks. Nodes that do so at once choose the same rows."""
         engine = self._engine
         made, copies = engine.made, engine.copies()
         lacks_room = bool(copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
+        # What is lacking because of the planner, or of a disk that may be back in a minute, is not worth the trash.
+        lacks_room &= not copies.is_crowded and not any(
+            map(has_disk_problem, filter(None, map(engine.node, engine.live())))
+        )
         is_lasting, self._lacked_room = lacks_room and self._lacked_room, lacks_room
         if is_lasting and made is not None and len(blocks := made.view.blocks):
             self._lacked_room = False
             # Where one disk is much larger than the others, a byte less on it helps no copy to a place.
-            total_bytes = wanted_bytes(blocks, len(made.holders))
+            rooms = host_rooms(made.view.nodes)
+            total_bytes = wanted_bytes(blocks, len(rooms))
             mean_copies = total_bytes / wanted_bytes(blocks, 1)
-            fitting_bytes = mean_copies * storable_bytes([node.room_bytes for node in made.view.nodes], mean_copies)
+            fitting_bytes = mean_copies * storable_bytes(rooms, mean_copies)
             await self.make_room(max(copies.unplaced_bytes, total_bytes - int(fitting_bytes)))

@@ -11,12 +11,12 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, Protocol
 
 from ralnode.api import Block, Blocks, Held, Keys, Reservation, Storage, StorageFullError
 from ralnode.api.limits import MIB
-from ralnode.api.measures import wanted_bytes
+from ralnode.api.measures import host_rooms, wanted_bytes
 from ralnode.api.quantities import format_size
 from ralnode.core.engine import Engine
 from ralnode.core.room import lacking_bytes, storable_bytes
@@ -114,7 +114,7 @@ class Admission:
         return self._overcommitted[1]
 
     def note_offers(self) -> list[int]:
-        """Record the room that each node offers to the plan, and return the most that each has offered lately.
+        """Record the room that each node offers to the plan, and return the most that each machine has offered lately.
 
         An offer dips between deleting blocks and getting their space back. That must not refuse a write or cost trash.
         """
@@ -125,7 +125,10 @@ class Admission:
             higher = [each for each in self._offers.get(key, ()) if each[0] > node.room_bytes and each[1] > now]
             offers[key] = [*higher, (node.room_bytes, now + _FREEING_SECONDS)]
         self._offers = offers
-        return [each[0][0] for each in offers.values()]
+        nodes = made.view.nodes if made else ()
+        return host_rooms(
+            [replace(node, room_bytes=each[0][0]) for node, each in zip(nodes, offers.values(), strict=True)]
+        )
 
     def _has_peers(self) -> bool:
         return self._engine.made is not None and len(self._engine.made.view.nodes) > 1

@@ -8,6 +8,7 @@ import numpy as np
 
 from ralnode.api import Root
 from ralnode.core.engine import Engine
+from ralnode.core.reports import has_disk_problem
 from ralnode.node.blocks.copies import Copies
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.index import DagIndex
@@ -22,7 +23,8 @@ class CopyCheck:
 
     def machine_count(self) -> int:
         """Return how many machines are online and take copies."""
-        return sum(node is not None and not node.draining for node in map(self._engine.node, self._engine.live()))
+        infos = filter(None, map(self._engine.node, self._engine.live()))
+        return self._engine.machines().count(each.id for each in infos if not (each.draining or has_disk_problem(each)))
 
     async def have_all_seen(self, seen: Mapping[bytes, int]) -> bool:
         """Tell whether every peer that answers has merged these changes of names."""
@@ -32,7 +34,7 @@ class CopyCheck:
     async def count(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int]) -> tuple[int, bool]:
         """Return the fewest copies of any leaf, and whether each content has those `wanted`, on peers that have `seen`."""
         found = await self._copies.of(wanted, seen)
-        least = min((found.get(root, 0) for root in wanted), default=len(self._engine.live()))
+        least = min((found.get(root, 0) for root in wanted), default=self.machine_count())
         has_leaves = all(found.get(root, 0) >= copies for root, copies in wanted.items())
         return least, has_leaves and await self._have_interiors(wanted)
 
@@ -46,7 +48,10 @@ class CopyCheck:
 
     def _plans_agree(self) -> bool:
         """Tell whether all nodes have made the same plan, which takes the interior nodes of the same files."""
-        return self._engine.table.is_planned and not self._engine.copies().disagreeing
+        engine = self._engine
+        reports = (engine.node(node) for node in (engine.made.holders if engine.made else ()) if node != engine.me.id)
+        digest = engine.made.digest if engine.made else None
+        return engine.table.is_planned and all(each and each.report.digest == digest for each in reports)
 
     async def _have_interiors(self, wanted: Mapping[Root, int]) -> bool:
         """Check the interior nodes: a peer may have the leaves from a spill, and no way yet to put them together."""
@@ -57,6 +62,7 @@ class CopyCheck:
             source = engine.files.get(root)
             if source is not None and source.interior_count and copies > 1:
                 interior = (await self._index.dag(source)).interior
-                if 1 + await self._finder.count_peers_with(interior[len(interior) - 1]) < copies:  # the last one sent
+                peers = await self._finder.peers_with(interior[len(interior) - 1])  # the last one sent
+                if engine.machines().count([engine.me.id, *peers]) < copies:
                     return False
         return True

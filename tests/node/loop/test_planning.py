@@ -16,7 +16,7 @@ from ralnode.node.loop.planning import Planning
 SIZES = np.array([7, 7, 7], np.uint32)
 BLOCKS = Blocks(SIZES.astype(np.uint64), SIZES, np.array([2, 2, 2], np.uint8), np.zeros(3, np.int8))
 VIEW = View(bytes(32), (PlanNode(bytes(32), 100),), BLOCKS)
-MINE = np.array([1, 0, 255], np.uint8)
+MINE = np.array([1, 0, 1], np.uint8)
 PLAN = Plan(MINE, np.array([[0, -1, 0]], np.int16))
 
 

@@ -1,0 +1,111 @@
+"""When to look for lost blocks, among which, and what the answer means for the files. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import numpy as np
+
+from ralnode.api import Instant, Keys, NodeId, NodeInfo, Peer
+from ralnode.core.blocktable import ABSENT, BlockTable
+from ralnode.core.catalogue import Catalogue
+from ralnode.core.damage import Damaged, LastShares
+from ralnode.core.files import Files
+from ralnode.core.interiors import Interiors
+from ralnode.core.keysets import within
+from ralnode.core.membership import Membership
+from ralnode.core.planning import Planning
+from ralnode.core.questions import Question
+from ralnode.core.survey import Survey
+
+
+class Losses:
+    """Asks nobody while the plan names a live node for every block and no node searches in vain."""
+
+    def __init__(
+        self,
+        table: BlockTable,
+        files: Files,
+        planning: Planning,
+        membership: Membership,
+        catalogue: Catalogue,
+        interiors: Interiors,
+    ) -> None:
+        self.survey = Survey()
+        self._table = table
+        self._files = files
+        self._planning = planning
+        self._membership = membership
+        self._catalogue = catalogue
+        self._interiors = interiors
+        self._shares = LastShares(table)
+        self._nowhere: dict[NodeId, int] = {}
+        """For how many blocks each live node searches in vain."""
+        self._damaged: tuple[object, Keys, Damaged] | None = None
+
+    def went_offline(self, node: NodeId, now: Instant) -> None:
+        self._nowhere.pop(node, None)
+        self._note_shares()
+        self.survey.again(now.seconds, may_be_worse=True)
+
+    def came_online(self, node: NodeId, now: Instant) -> None:
+        self._shares.drop(node)
+        self.survey.restart(now.seconds)
+        if (info := self._catalogue.node_info(node)) is not None:
+            self.reported(node, info.report.nowhere_count, now)
+
+    def reported(self, node: NodeId, nowhere_count: int, now: Instant) -> None:
+        """Take a live node's report, or this node's own count."""
+        before = self._nowhere.pop(node, 0)
+        if nowhere_count:
+            self._nowhere[node] = nowhere_count
+        if nowhere_count != before:
+            self.survey.again(now.seconds, may_be_worse=nowhere_count > before)
+
+    def blocks_gone(self, now: Instant) -> None:
+        self.survey.again(now.seconds, may_be_worse=True)
+
+    def planned(self, now: Instant) -> None:
+        is_anybody_off = self._note_shares()
+        if is_anybody_off or self._nowhere or len(self.survey.lost) or not self._membership.live_others():
+            self.survey.again(now.seconds)
+        elif self.survey.is_exact:
+            self._shares.keep_only(())
+
+    def schedule(self, now: Instant) -> list[tuple[Peer, Question]]:
+        return self.survey.schedule(self._suspects, self._membership.live_peers(), now.seconds)
+
+    def damaged(self, is_member: Callable[[NodeInfo], bool]) -> Damaged:
+        """Return the unreadable contents. `is_member` tells which offline nodes may come back."""
+        lost, is_alone = self.survey.lost, not self._membership.live_others()
+        unlisted = frozenset(self._interiors.wanted() if is_alone else self._interiors.nowhere())
+        offline = [
+            info
+            for info in self._catalogue.node_infos()
+            if info.id != self._membership.me and not self._membership.is_live(info.id) and is_member(info)
+        ]
+        stamp = (self._files.turn, self._table.figures(), unlisted, offline)
+        if self._damaged is None or self._damaged[0] != stamp or self._damaged[1] is not lost:
+            shares = [(info, self._shares.of(info.id)) for info in offline]
+            self._damaged = (stamp, lost, Damaged(self._table, lost, unlisted, shares))
+        return self._damaged[2]
+
+    def _note_shares(self) -> bool:
+        """Return whether the plan counts on a node that is offline."""
+        places = self._offline_places()
+        for place in places:
+            if (info := self._catalogue.node_info(self._planning.holders[place])) is not None:
+                self._shares.note(info, place, self._planning.digest)
+        return bool(places)
+
+    def _offline_places(self) -> list[int]:
+        me, is_live = self._membership.me, self._membership.is_live
+        return [place for place, node in enumerate(self._planning.holders) if node != me and not is_live(node)]
+
+    def _suspects(self) -> Keys:
+        absent = np.flatnonzero(self._table.held == ABSENT)
+        keys, owners = self._table.blocks.keys[absent], self._table.owners(absent)
+        if self._nowhere or not len(owners) or not self._membership.live_others():
+            return keys
+        has_no_owner = np.isin(owners, [-1, *self._offline_places()]).all(axis=0)
+        return keys[has_no_owner | within(keys, self.survey.lost)]
