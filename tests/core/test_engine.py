@@ -518,3 +518,30 @@ def test_a_node_that_left_for_good_is_tried_all_the_same() -> None:
     for effect in driven.of(ev.SyncWith):
         driven.tell(ev.SyncFailed(effect.peer, "it has left"))
     assert ANN.id in {effect.peer.id for effect in driven.of(ev.SyncWith, driven.wait(80))}
+
+
+def test_a_live_peer_that_cannot_be_reached_for_long_is_a_problem_until_it_answers() -> None:
+    driven, address = Driven(), Address("10.0.0.2", 9090)
+    driven.tell(ev.DatagramReceived(b"alive", address))
+    ann = driven.engine.peer(ANN.id)
+    for _ in range(5):
+        assert not list(driven.engine.problems())
+        driven.tell(ev.SyncFailed(ann, "timed out"))
+        driven.tell(ev.NamesPulled(ANN.id, "timed out"))
+        assert any(each.peer.id == ANN.id for each in driven.of(ev.SyncWith, driven.wait(4.5))), "it is tried again"
+    assert [(each.kind, each.text) for each in driven.engine.problems()] == [("peer unreachable", "ann")]
+    driven.tell(ev.SyncAnswered(ann, ANN.id, address, encode_sync(SyncBody(names=b"other"))))
+    assert [(each.kind, each.text) for each in driven.engine.problems()] == [("names not merging", "ann: timed out")]
+    driven.tell(ev.NamesPulled(ANN.id, ""))
+    assert not list(driven.engine.problems())
+
+
+@pytest.mark.parametrize("fault", ["read_only_reason", "unreadable_reason"])
+def test_a_failed_disk_offers_no_room_and_vouches_for_nothing_until_it_works(fault: str) -> None:
+    driven, usage = Driven(), Usage(10**9, 0, room_bytes=10**9)
+    driven.add(held=COPY)
+    driven.tell(ev.UsageMeasured(replace(usage, **{fault: "Input/output error"})))
+    assert (driven.engine.me.room_bytes, driven.ask({}).copies.any()) == (0, False)
+    assert [each.text for each in driven.engine.problems()] == ["Input/output error"]
+    driven.tell(ev.UsageMeasured(usage))
+    assert driven.engine.me.room_bytes > 0 and driven.ask({}).copies.all()

@@ -265,3 +265,11 @@ def test_a_file_whose_blocks_are_not_known_yet_is_not_called_safe() -> None:
     """As on a machine whose disk is too full to learn them."""
     (film,) = Pool().look(unlisted=frozenset({"film"})).entries
     assert film.health is Health.UNCOPIED
+
+
+def test_a_machine_that_has_long_had_another_plan_is_no_evidence() -> None:
+    pool = Pool()
+    pool.look()
+    assert pool.look(Copies((BOB,)), disagreeing_seconds=2.0).health is Health.HEALTHY
+    made = pool.look(Copies((BOB,)), disagreeing_seconds=12.0)
+    assert made.health is Health.CHECKING and "bob" in made.sentence

@@ -1,0 +1,25 @@
+"""Real nodes, two of them on one host."""
+
+import random
+
+import pytest
+from releases import FORMAT_2, release, wait_for
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+
+
+def test_files_of_a_pool_with_two_disks_in_one_machine_outlive_that_machine_after_the_upgrade(pool):
+    one, two, desk = (pool.machine(name) for name in ("one", "two", "desk"))
+    one.host = two.host = "nas"
+    one.start(), two.start(), desk.start(release(FORMAT_2))
+    files = {"old": {f"{number}.bin": random.Random(number).randbytes(50_000) for number in range(40)}}
+    one.add("old", files["old"])
+    wait_for(lambda: "upgrade ralnode on desk" in one.status()["sentence"], explain=lambda: one.status()["sentence"])
+    assert one.status()["health"] != "healthy"
+    desk.stop()
+    desk.start()
+    pool.settle(1)
+    files["new"] = {f"{number}.bin": random.Random(-number).randbytes(50_001) for number in range(40)}
+    one.add("new", files["new"], "--wait")
+    one.kill(), two.kill()
+    assert {name: desk.read(name) for name in files} == files
