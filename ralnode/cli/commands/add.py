@@ -261,7 +261,10 @@ def await_copies(ctx: typer.Context, client: NodeClient, added: AddedAnswer, ask
             status, top = client.ask(ClusterStatus, "status"), added.path.partition("/")[0]
             health = next((entry.health for entry in status.entries if entry.name == top), None)
             wanted = max(least, found.wanted_copies)
-            is_short = health in (Health.TOO_FEW_MACHINES, Health.NO_ROOM) or _count_expected(status) < wanted
+            is_lost = health is Health.UNAVAILABLE and not found.copies
+            is_short = (
+                is_lost or health in (Health.TOO_FEW_MACHINES, Health.NO_ROOM) or _count_expected(status) < wanted
+            )
             has_no_place = is_short and not 0 < status.deficit_bytes < left_bytes
             is_unplanned = found.is_complete or (found.is_complete is None and health is Health.HEALTHY)
             stuck, left_bytes = stuck + 1 if has_no_place or is_unplanned else 0, status.deficit_bytes
