@@ -140,3 +140,8 @@ def test_the_write_path_imports_nothing_above_it(package: str, above: tuple[str,
     for path in (ROOT / "ralnode/node" / package).rglob("*.py"):
         found = [name for name in _imports(path) if name.startswith("ralnode.node.") and name.split(".")[2] in above]
         assert not found, f"{_module(path)} imports {found}: the direction is tree -> add -> write -> blocks"
+
+
+def test_sql_has_no_numbered_placeholders() -> None:
+    found = [str(path) for path in SOURCES if re.search(r"[ (]\?\d\b", path.read_text())]
+    assert not found, "Python 3.12.0 to 3.12.3, as in Ubuntu 24.04, take ?1 for a named parameter and warn"

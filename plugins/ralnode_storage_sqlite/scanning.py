@@ -31,8 +31,9 @@ _ENTER: Final = (
 )
 """A block of our own is better than one in a user's file; of two of our own the first is as good."""
 _COUNT: Final = (
-    "INSERT INTO segments(id, end, live_count, live_bytes, punched_bytes) VALUES(?1, ?2, ?3, ?4, ?5)"
-    " ON CONFLICT(id) DO UPDATE SET end = ?2, live_count = live_count + ?3, live_bytes = live_bytes + ?4"
+    "INSERT INTO segments(id, end, live_count, live_bytes, punched_bytes) VALUES(?, ?, ?, ?, ?)"
+    " ON CONFLICT(id) DO UPDATE SET end = excluded.end, live_count = live_count + excluded.live_count,"
+    " live_bytes = live_bytes + excluded.live_bytes"
 )
 
 Progress: TypeAlias = Callable[[int, int], None]

@@ -221,8 +221,9 @@ class Transaction:
             changes = (change.live_count, change.live_bytes, change.punched_bytes)
             if change.end is not None:
                 self.rows(
-                    "INSERT INTO segments VALUES(?1, ?2, ?3, ?4, ?5) ON CONFLICT(id) DO UPDATE SET end = excluded.end,"
-                    " live_count = live_count + ?3, live_bytes = live_bytes + ?4, punched_bytes = punched_bytes + ?5",
+                    "INSERT INTO segments VALUES(?, ?, ?, ?, ?) ON CONFLICT(id) DO UPDATE SET end = excluded.end,"
+                    " live_count = live_count + excluded.live_count, live_bytes = live_bytes + excluded.live_bytes,"
+                    " punched_bytes = punched_bytes + excluded.punched_bytes",
                     (segment, change.end, *changes),
                 )
             else:
