@@ -103,6 +103,8 @@ def _disagreement(home: Home, index: sqlite3.Connection, sizes: Mapping[int, int
         return "index.db is older than the segments"
     if noted.removals < generation.removals and any(sizes.get(row[0], 0) < row[1] for row in _live_ends(index)):
         return "index.db is newer than the segments"  # what they lack may still lie where it was moved from
+    if index.execute("PRAGMA quick_check(1)").fetchone()[0] != "ok":
+        return "index.db is damaged"
     return "" if _adds_up(index) else "index.db contradicts itself"
 
 

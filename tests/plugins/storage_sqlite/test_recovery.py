@@ -563,3 +563,33 @@ async def test_a_long_recovery_says_how_far_it_is(
         "there is no index.db: reading all blocks again; you can interrupt it; the next start begins again"
     )
     assert any(line.startswith("reading all blocks again: 32 of 66 MiB") for line in said)
+
+
+async def test_any_zeroed_page_of_the_index_is_mended_at_the_start(open_store: Open, tmp_path: Path) -> None:
+    store, blocks = await open_store(), make_blocks(3, 20_000)
+    await store.put(blocks)
+    await store.save_state({b"catalogue/x": b"x"})
+    await store.close()
+    index = (tmp_path / "store/index.db").read_bytes()
+    page_bytes = int.from_bytes(index[16:18])
+    for start in range(page_bytes, len(index), page_bytes):
+        folder = shutil.copytree(tmp_path / "store", tmp_path / str(start))
+        (folder / "index.db").write_bytes(index[:start] + bytes(page_bytes) + index[start + page_bytes :])
+        store = await open_store(data_dir=folder)
+        await store.save_state({b"catalogue/y": b"y"})
+        assert await store.held(keys_of(blocks)) == [Held.COPY] * 3
+        assert (await store.load_state(b"catalogue/"))[b"catalogue/y"] == b"y"
+        await store.close()
+
+
+async def test_a_disk_that_refuses_reads_is_noticed_without_a_reader(open_store: Open, monkeypatch: Any) -> None:
+    def refuse(*_: object) -> bytes:
+        raise OSError(errno.EIO, "Input/output error")
+
+    store, blocks = await open_store(), make_blocks(3, 20_000)
+    await store.put(blocks)
+    with monkeypatch.context() as broken:
+        broken.setattr(Disk, "read", refuse)
+        assert "Input/output error" in (await store.measure()).unreadable_reason
+    assert (await store.measure()).unreadable_reason == ""
+    assert await store.get_many(keys_of(blocks)) == [block.data for block in blocks]
