@@ -18,7 +18,7 @@ _PATIENCE_SECONDS: Final = 600.0
 REFUSAL_SECONDS: Final = 10.0
 """But a node that cannot take what the plan gives it says so after this long: new files are waiting for their copies."""
 _CLOSED_SECONDS: Final = (20.0, 600.0)
-"""Least and most for which it then offers nothing; doubled each time."""
+"""Least and most for which it then offers nothing, if the store refuses although it seems to have room; doubled each time."""
 
 
 class Intake(NamedTuple):
@@ -86,7 +86,8 @@ class Room:
             self._refusing = (now_seconds, intake.copy_bytes) if is_stuck else None
         if self._refusing is not None and now_seconds >= self._refusing[0] + REFUSAL_SECONDS and intake.can_be_spared():
             self._refusing, self._is_limited = None, True
-            self._closed_until = now_seconds + self._closed_seconds
+            is_explained = intake.free_bytes < SWAP_BYTES_MIN  # then the figures also tell when it is over
+            self._closed_until = now_seconds + (0.0 if is_explained else self._closed_seconds)
             self._closed_seconds = min(2 * self._closed_seconds, _CLOSED_SECONDS[1])
         if self._closed_until is not None:
             if now_seconds < self._closed_until or intake.free_bytes < SWAP_BYTES_MIN:

@@ -12,6 +12,8 @@ from typing import Final
 import numpy as np
 
 from ralnode.api import BlockKey, Held, Liveness, Source
+from ralnode.core.reports import DISK_FULL, FULL
+from ralnode.core.room import SWAP_BYTES_MIN
 from ralnode.testing.simulated_node import Lie, SimulatedNode
 from ralnode.testing.world import World
 
@@ -81,6 +83,12 @@ def unfinished(world: World, nodes: Sequence[SimulatedNode]) -> str:
         engine, table = node.engine, node.engine.table
         if engine.made is None or not table.is_planned:
             return f"{node.name} has no plan for what is there now"
+        if (
+            not engine.me.room_bytes
+            and engine.me.activity in (FULL, DISK_FULL)
+            and room_bytes(node) > 2 * SWAP_BYTES_MIN
+        ):
+            return f"{node.name} has room again, and does not offer it yet"
         for source in engine.files.all():
             interior = world.contents.of(source.root).interior
             if source.root not in table and servable.issuperset(interior):
