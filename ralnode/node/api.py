@@ -41,6 +41,7 @@ from ralnode.core.questions import is_question
 from ralnode.dag import cid
 from ralnode.names.adding import NewFile, Place, add
 from ralnode.names.looking import ReadTransaction
+from ralnode.names.pool_settings import read_settings, write_settings
 from ralnode.names.rows import split
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add import Added, AddOptions, UploadFile
@@ -277,6 +278,12 @@ class Api:
     async def save_state(self, owner: str, changes: Mapping[bytes, bytes | None]) -> None:
         scope = _state_scope(owner)
         await self._node.storage.save_state({scope + key: value for key, value in changes.items()})
+
+    async def pool_settings(self, owner: str) -> Mapping[str, str]:
+        return await self._node.namespace.look(partial(read_settings, owner=owner))
+
+    async def change_pool_settings(self, owner: str, changes: Mapping[str, str | None]) -> None:
+        await self._node.namespace.change(partial(write_settings, owner=owner, changes=changes))
 
 
 class Peers:

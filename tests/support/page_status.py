@@ -106,6 +106,7 @@ class ToldNode:
         self.tree = ToldTree(self)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._changed = asyncio.Event()
+        self.settings: dict[str, str] = {}
 
     def tell(self, now: ClusterStatus) -> None:
         self.now = now
@@ -133,6 +134,12 @@ class ToldNode:
 
     def metrics(self) -> Sequence[Metric]:
         return ()
+
+    async def pool_settings(self, _owner: str) -> Mapping[str, str]:
+        return self.settings
+
+    async def change_pool_settings(self, _owner: str, changes: Mapping[str, str | None]) -> None:
+        self.settings = {key: value for key, value in {**self.settings, **changes}.items() if value is not None}
 
     def note(self, level: str, text: str) -> None:
         return

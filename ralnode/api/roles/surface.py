@@ -178,6 +178,19 @@ class NodeApi(Protocol):
         """Save small values durably on this node, all or none; None deletes a key. Raises StorageError."""
         ...
 
+    async def pool_settings(self, owner: str) -> Mapping[str, str]:
+        """Read what `owner`, a provider's name, has set for the whole pool, as far as this node has heard.
+
+        Cheap enough to ask every second. Raises RalnodeError."""
+        ...
+
+    async def change_pool_settings(self, owner: str, changes: Mapping[str, str | None]) -> None:
+        """Set values for the whole pool, all or none; None deletes a key. Durable on this node on return.
+
+        Keys have letters, digits, `.`, `-` and `_`; a value has up to 2,000 bytes. Of concurrent values the latest
+        counts, and a value outlives a concurrent deletion. Only members and backups hold them. Raises RalnodeError."""
+        ...
+
     def note(self, level: str, text: str) -> None:
         """A line for the event log; `level` is info, warning or error."""
         ...
