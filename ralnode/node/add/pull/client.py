@@ -24,6 +24,7 @@ from ralnode.api import BadBlockError, Document, NotFoundError, PeerError, Refus
 from ralnode.api.credentials import DENIED, access_denied
 from ralnode.api.httpaddress import GatewayAddress
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB
+from ralnode.api.trust import client_context
 from ralnode.dag import cid as cids
 from ralnode.node.process.address_filter import connect_hint
 
@@ -248,7 +249,7 @@ class BlockingClient:
 @lru_cache(2)
 def _tls(*, insecure: bool) -> ssl.SSLContext:
     """Reads the machine's authorities, which takes a while."""
-    context = ssl.create_default_context()
+    context = client_context()
     if insecure:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
