@@ -95,6 +95,13 @@ groups:
           description: "Raise LimitNOFILE: systemctl edit ralnode."
   - name: ralnode-cluster
     rules:
+      - alert: RalnodeMachineOffline
+        expr: max by (node, id) (ralnode_node_up) == 0 and max by (node, id) (ralnode_node_copy_bytes) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} is offline"
+          description: "Switch it on. If it is gone for good: `ralnode forget {{ $labels.node }}`."
       - alert: RalnodePlansFail
         expr: increase(ralnode_plans_total{outcome="failed"}[15m]) > 2
         labels: {severity: warning}

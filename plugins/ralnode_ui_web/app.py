@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -16,6 +17,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
 from ralnode.api import Metric, NodeApi, RalnodeError
+from ralnode.api.safety import is_safe
 from ralnode_ui_web import metrics
 from ralnode_ui_web.actions import Changing
 from ralnode_ui_web.compat import OldRoutes
@@ -68,6 +70,7 @@ class Site:
             Route("/", self.root),
             Route("/healthz", self.healthz),
             Route("/readyz", self.readyz),
+            Route("/safez", self.safez),
             Route("/metrics", self.metrics),
             *(route for part in parts for route in part.routes()),
             Mount("/static", StaticFiles(directory=Path(__file__).parent / "static")),
@@ -101,6 +104,13 @@ class Site:
         except RalnodeError:
             return PlainTextResponse("not ready\n", 503, NO_STORE)
         return PlainTextResponse("ready\n", headers=NO_STORE)
+
+    async def safez(self, _request: Request) -> Response:
+        """All files are known to be safe. No detail, since anybody may ask."""
+        with suppress(RalnodeError):
+            if is_safe(self._node.status().health):
+                return PlainTextResponse("safe\n", headers=NO_STORE)
+        return PlainTextResponse("not safe\n", 503, NO_STORE)
 
     async def metrics(self, _request: Request) -> Response:
         try:

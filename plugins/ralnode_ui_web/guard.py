@@ -33,7 +33,7 @@ HEADERS: Final = {
     "Cross-Origin-Resource-Policy": "same-origin",
     "Permissions-Policy": "camera=(), geolocation=(), microphone=()",
 }
-_PUBLIC: Final = frozenset({"/healthz", "/readyz", "/sign-in", "/sign-in/link", "/sign-out", "/favicon.ico"})
+_PUBLIC: Final = frozenset({"/healthz", "/readyz", "/safez", "/sign-in", "/sign-in/link", "/sign-out", "/favicon.ico"})
 _UPLOADS: Final = frozenset({"/actions/upload", "/api/v1/upload"})
 _STREAMS: Final = frozenset({"/live"})
 """What must end when its session does."""

@@ -7,8 +7,9 @@ from typing import Annotated
 import typer
 from rich.live import Live
 
-from ralnode.api import ClusterStatus, UnavailableError, UsageError
-from ralnode.cli.context import global_options
+from ralnode.api import ClusterStatus, Health, UnavailableError, UsageError
+from ralnode.api.safety import is_safe
+from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import console, show_json
 from ralnode.cli.render import status as render
 from ralnode.compat.cli.output import ask_and_show, watch_status
@@ -18,6 +19,7 @@ from ralnode.node.commands.jsonable import from_jsonable
 def command(
     ctx: typer.Context,
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Keep showing changes.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Print one line, and exit with 1 unless all is safe.")] = False,
 ) -> None:
     """Show whether your files are safe, and how each machine is doing.
 
@@ -27,13 +29,31 @@ def command(
       ralnode status --watch
       ralnode status --node attic     as seen from attic
       ralnode status --json | jq .sentence
+      ralnode status --check          for scripts: 0 safe, 1 not safe or not known yet, 69 no node answers
     """
+    if check and watch:
+        raise UsageError("--check answers once, and --watch goes on; choose one")
+    if check:
+        _check(ctx)
+        return
     if not watch:
         ask_and_show(ctx, ClusterStatus, "status", {}, render.whole)
         return
     if global_options(ctx).node:
         raise UsageError("--watch shows the node on this machine; leave --node out, or leave --watch out")
     _watch(ctx)
+
+
+def _check(ctx: typer.Context) -> None:
+    as_json = global_options(ctx).json
+    answer = node_client(ctx).command("status", {}, old_keys=as_json)
+    safe = is_safe(Health(answer["health"]))
+    if as_json:
+        show_json({**answer, "is_safe": safe})
+    else:
+        console().print(f"{'safe' if safe else 'NOT SAFE'}: {answer['sentence']}")
+    if not safe:
+        raise typer.Exit(1)
 
 
 def _watch(ctx: typer.Context) -> None:

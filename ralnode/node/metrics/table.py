@@ -140,7 +140,7 @@ scrape_configs:
 ```
 
 Import the [dashboard](grafana-dashboard.json) into Grafana, and list the [alerts](prometheus-alerts.yml) under `rule_files:`. `/healthz` and `/readyz`
-are health checks."""
+are health checks of the process; `/safez` fails when files are not safe. See [monitoring](../ralnode/docs/monitoring.md)."""
 
 
 def markdown() -> str:
