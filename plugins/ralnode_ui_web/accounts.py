@@ -1,5 +1,8 @@
 """Who may sign in: passwords of the two roles, tokens of programs, one-time links. Keeps only hashes, in a file for its owner alone.
 
+Passwords belong to the pool, and the file has a copy. A password that only the file has, as earlier releases wrote
+it, counts on this machine until that role's password is set or removed in the pool. Tokens and links stay per machine.
+
 Sessions, which come of it, are sessions.py's; what a role may do is visitors.py's.
 """
 
@@ -14,7 +17,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode.api import ConfigError, LocalError, NotFoundError, RefusedError, UsageError
+from ralnode.api import ConfigError, LocalError, NodeApi, NotFoundError, RefusedError, UsageError
 from ralnode.api.files import atomic_write, read_private
 from ralnode_ui_web import hashing
 from ralnode_ui_web.bounds import (
@@ -31,6 +34,8 @@ SCOPES: Final = ("view", "add", "admin", "metrics")
 TOKEN_PREFIX: Final = "ral_"  # noqa: S105  not a secret: it tells scanners of leaked secrets what they found
 _DAY_MS: Final = 86_400_000
 _FILE: Final = "page.json"
+_OWNER: Final = "web"
+"""Of the pool's settings: a role's hash as JSON, or `null` once its password was removed."""
 _FILE_BYTES_MAX: Final = 256 * 1024
 
 
@@ -57,9 +62,12 @@ class Link:
 
 
 class Accounts:
-    """Changes are durable on return. One per page."""
+    """Changes are durable on return. One per page. Without a `pool`, passwords stay on this machine."""
 
-    def __init__(self, folder: Path, now_ms: Callable[[], int] = wall_ms) -> None:
+    def __init__(self, folder: Path, now_ms: Callable[[], int] = wall_ms, pool: NodeApi | None = None) -> None:
+        self._pool = pool
+        self._adopted: frozenset[str] = frozenset()
+        """Roles that have a password here only because another machine set one."""
         self._path = folder / _FILE
         self._now_ms = now_ms
         self._passwords: dict[str, dict[str, Any]] = {}
@@ -74,6 +82,7 @@ class Accounts:
         try:
             table = json.loads(data or b"{}")
             self._passwords = {role: dict(table["passwords"][role]) for role in table.get("passwords", {})}
+            self._adopted = frozenset(table.get("adopted", ()))
             self._tokens = [Token(**{**each, "scopes": tuple(each["scopes"])}) for each in table.get("tokens", [])]
             self._links = [Link(**each) for each in table.get("links", [])]
         except (TypeError, ValueError, KeyError, AttributeError, RecursionError) as error:
@@ -87,6 +96,11 @@ class Accounts:
         """Those that have a password."""
         return tuple(role for role in ROLES if role in self._passwords)
 
+    @property
+    def has_own_password(self) -> bool:
+        """Whether somebody gave this very machine a password, even if another machine has changed it since."""
+        return any(role not in self._adopted for role in self.roles)
+
     async def set_password(self, role: str, password: str) -> None:
         """Raises UsageError for a password or role that cannot be."""
         _check_role(role)
@@ -95,15 +109,35 @@ class Accounts:
                 f"a password needs at least {PASSWORD_CHARS_MIN} characters (at most {PASSWORD_BYTES_MAX} bytes). "
                 "Nothing was changed"
             )
-        made = await self._in_turn(hashing.password_hash, password)
-        async with self._changing:
-            await self._save(passwords=self._passwords | {role: made})
+        await self._change_password(role, await self._in_turn(hashing.password_hash, password))
 
     async def remove_password(self, role: str) -> None:
         """The last admin can go too: then one-time links are the only way in."""
         _check_role(role)
+        await self._change_password(role, None)
+
+    async def _change_password(self, role: str, made: dict[str, Any] | None) -> None:
         async with self._changing:
-            await self._save(passwords={key: value for key, value in self._passwords.items() if key != role})
+            if self._pool is not None:
+                await self._pool.change_pool_settings(_OWNER, {role: json.dumps(made)})
+            self._adopted -= {role}
+            await self._save(passwords=_with_password(self._passwords, role, made))
+
+    async def adopt(self, role: str, changed: Callable[[str], None]) -> None:
+        """Take over the pool's password of a role, and call `changed(role)` if it is another. Raises RalnodeError.
+
+        It is in force even if the file cannot be written: a failing disk must not keep an old password alive."""
+        if self._pool is None:
+            return
+        async with self._changing:
+            text = (await self._pool.pool_settings(_OWNER)).get(role)
+            if text is None or (made := _parse_password(role, text)) == self._passwords.get(role):
+                return
+            if role not in self._passwords:
+                self._adopted |= {role}
+            self._passwords = _with_password(self._passwords, role, made)
+            changed(role)
+            await self._save()
 
     async def is_password(self, role: str, password: str) -> bool:
         """As slow when there is no such role."""
@@ -189,6 +223,7 @@ class Accounts:
         links = self._links if links is None else links
         table = {
             "passwords": passwords,
+            "adopted": sorted(self._adopted),
             "tokens": [asdict(token) for token in tokens],
             "links": [asdict(link) for link in links],
         }
@@ -197,6 +232,22 @@ class Accounts:
         except OSError as error:
             raise LocalError(f"cannot write {self._path}: {error.strerror}. What was there is unchanged") from error
         self._passwords, self._tokens, self._links = passwords, tokens, links
+
+
+def _with_password(
+    passwords: dict[str, dict[str, Any]], role: str, made: dict[str, Any] | None
+) -> dict[str, dict[str, Any]]:
+    return passwords | {role: made} if made else {key: value for key, value in passwords.items() if key != role}
+
+
+def _parse_password(role: str, text: str) -> dict[str, Any] | None:
+    try:
+        made: dict[str, Any] | None = json.loads(text)
+        if made is not None:
+            hashing.parse_record(made)
+    except (ValueError, RecursionError):
+        raise ConfigError(f"the pool's {role} password cannot be read; set it again (ralnode password)") from None
+    return made
 
 
 def _check_role(role: str) -> None:

@@ -27,11 +27,20 @@ def password_hash(password: str) -> dict[str, Any]:
 
 def is_password(password: str, known: Mapping[str, Any]) -> bool:
     """Takes a third of a second; call it in a thread. Raises ValueError for an invalid record."""
-    n, r, p = (int(known[key]) for key in "nrp")
-    if not (1 < n <= _N_MAX and 0 < r <= _R_MAX and 0 < p <= _P_MAX):
+    n, r, p, salt, wanted = parse_record(known)
+    return hmac.compare_digest(_scrypt(password, salt, n, r, p), wanted)
+
+
+def parse_record(known: Mapping[str, Any]) -> tuple[int, int, int, bytes, bytes]:
+    """Return scrypt's n, r and p, the salt and the hash. Raises ValueError."""
+    try:
+        n, r, p = (int(known[key]) for key in "nrp")
+        salt, wanted = bytes.fromhex(known["salt"]), bytes.fromhex(known["hash"])
+    except (KeyError, TypeError, OverflowError) as error:
+        raise ValueError("this is not the hash of a password") from error
+    if not (1 < n <= _N_MAX and n.bit_count() == 1 and 0 < r <= _R_MAX and 0 < p <= _P_MAX):
         raise ValueError(f"scrypt with n = {n}, r = {r}, p = {p}")
-    found = _scrypt(password, bytes.fromhex(known["salt"]), n, r, p)
-    return hmac.compare_digest(found, bytes.fromhex(known["hash"]))
+    return n, r, p, salt, wanted
 
 
 NOBODY: Final = {"n": _N, "r": _R, "p": _P, "salt": "00" * 16, "hash": "00" * 32}

@@ -9,9 +9,9 @@ import ssl
 from collections.abc import Mapping
 from typing import Any
 
-from ralnode.api import ConfigError, Context, LocalError, RalnodeError, UsageError
+from ralnode.api import ConfigError, Context, LocalError, RalnodeError, UnavailableError, UsageError
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port, load_tls
-from ralnode_ui_web.accounts import Accounts
+from ralnode_ui_web.accounts import ROLES, Accounts
 from ralnode_ui_web.app import Site
 from ralnode_ui_web.bounds import CLOSE_SECONDS, CONNECTIONS_MAX, LINK_SECONDS, TOKEN_DAYS
 from ralnode_ui_web.hosts import Hosts
@@ -19,6 +19,8 @@ from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.visitors import Authenticator
 
 _LOOPBACK = "127.0.0.1"
+_FOLLOW_SECONDS = 1.0
+"""How often the page looks for a password that was changed on another machine."""
 
 
 class Listener:
@@ -65,13 +67,17 @@ class WebUi:
     def __init__(self, context: Context, options: WebOptions) -> None:
         self._context = context
         self._options = options
-        self._accounts = Accounts(context.settings.data_dir)
+        self._accounts = Accounts(context.settings.data_dir, pool=context.node)
         self._auth = Authenticator(self._accounts, options, lambda: self._listener.port)
         hosts = Hosts(options.hosts, socket.gethostname())
         self._site = Site(context.node, options, self._auth, hosts, self._password_changed)
         self._listener = Listener(self._site.app)
         self._ended = asyncio.Event()
         self._moving: asyncio.Task[None] | None = None
+        self._following: asyncio.Task[None] | None = None
+        self._move_lock = asyncio.Lock()
+        self._complaints: dict[str, str] = {}
+        """By role: why the pool's password was not taken over, so that the event log says it once."""
 
     @property
     def url(self) -> str:
@@ -82,19 +88,26 @@ class WebUi:
     async def start(self) -> None:
         """Raises LocalError when the port is taken, ConfigError when the accounts cannot be read."""
         self._accounts.load()
+        await self._adopt_passwords()
         self._ended.clear()
         tls = await asyncio.to_thread(_tls, self._options)
         await self._listener.open(self._wanted_host(), self._context.settings.page_port, tls)
         await self._site.start()
+        self._following = asyncio.create_task(self._follow_passwords(), name="the pool's passwords")
 
     async def wait(self) -> None:
-        await self._ended.wait()
+        if self._following is None:
+            await self._ended.wait()
+            return
+        await asyncio.wait([self._following])
+        if not self._following.cancelled():
+            self._following.result()
 
     async def stop(self) -> None:
         self._ended.set()
-        if self._moving is not None:
-            self._moving.cancel()
-            await asyncio.gather(self._moving, return_exceptions=True)
+        for task in filter(None, (self._following, self._moving)):
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
         await self._site.stop()
         await self._listener.close()
 
@@ -136,7 +149,10 @@ class WebUi:
         """This machine alone until there is a password, unless the configuration says where."""
         if self._options.listen_host:
             return self._options.listen_host
-        return self._context.settings.listen_host if self._accounts.roles else _LOOPBACK
+        # A page that asks nobody to sign in would be open to the whole network: only this machine may decide that.
+        is_unguarded = self._options.view_without_sign_in == "always"
+        may_leave = self._accounts.has_own_password if is_unguarded else bool(self._accounts.roles)
+        return self._context.settings.listen_host if may_leave else _LOOPBACK
 
     def _shown_host(self) -> str:
         """An address that others can use, when it listens on all of them."""
@@ -150,13 +166,39 @@ class WebUi:
         address = next((node.address for node in status.nodes if node.is_me), "")
         return address.rpartition(":")[0].strip("[]") or socket.gethostname()
 
+    async def _follow_passwords(self) -> None:
+        while True:
+            await asyncio.sleep(_FOLLOW_SECONDS)
+            before = self._wanted_host()
+            await self._adopt_passwords()
+            if self._wanted_host() != before:
+                await self._move()
+
+    async def _adopt_passwords(self) -> None:
+        for role in ROLES:
+            try:
+                await self._accounts.adopt(role, self._password_adopted)
+                self._complaints.pop(role, None)
+            except UnavailableError:
+                return  # the node is starting or stopping
+            except RalnodeError as error:
+                if self._complaints.get(role) != str(error):
+                    self._context.node.note("error", f"the status page: {error}")
+                self._complaints[role] = str(error)
+
+    def _password_adopted(self, role: str) -> None:
+        self._auth.sessions.end_role(role)
+        what = "set" if role in self._accounts.roles else "removed"
+        self._context.node.note("info", f"the {role} password of the status page was {what} for all machines")
+
     def _password_changed(self) -> None:
         """Called from a page that is being answered: the page moves after that."""
         self._moving = asyncio.get_running_loop().create_task(self._move(), name="the page moves")
 
     async def _move(self) -> None:
         try:
-            await self._listener.move(self._wanted_host())
+            async with self._move_lock:
+                await self._listener.move(self._wanted_host())
         except RalnodeError as error:
             self._context.node.note("error", f"the status page still listens at its old address: {error}")
 

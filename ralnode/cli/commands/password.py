@@ -16,17 +16,19 @@ from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import PageAnswer
 
 _CHARS_MAX: Final = 4096
+_OLDER_VERSIONS: Final = "0.1."
+"""These know only passwords of their own."""
 
 
 def command(
     ctx: typer.Context,
     role: Annotated[str, typer.Option(help="admin (full control) or viewer (look only).")] = "admin",
-    remove: Annotated[bool, typer.Option("--remove", help="Remove the password.")] = False,
+    remove: Annotated[bool, typer.Option("--remove", help="Remove the password, on every machine.")] = False,
 ) -> None:
     """Set the password for the status page.
 
-    Asks for it, or reads one line from standard input. Without a password the page opens on this machine only; with one, also
-    from the rest of your network.
+    Asks for it, or reads one line from standard input. It counts on every machine of the pool, and replaces those that
+    they had. Without a password each page opens on its own machine only; with one, also from the rest of your network.
 
     \b
     Examples:
@@ -41,7 +43,9 @@ def command(
     else:
         client.command("page", {"action": "show"})  # refuses early when the node has no page with sign-in
         params = {"action": "password", "role": role, "password": _read()}
-    ask_and_show(ctx, PageAnswer, "page", params, lambda found: _format(found, role, removed=remove))
+    nodes = client.command("status")["nodes"]
+    older = [node["name"] for node in nodes if node["version"].startswith(_OLDER_VERSIONS)]
+    ask_and_show(ctx, PageAnswer, "page", params, lambda found: _format(found, role, older, removed=remove))
 
 
 def _read() -> str:
@@ -59,7 +63,13 @@ def _read() -> str:
     return found
 
 
-def _format(answer: PageAnswer, role: str, *, removed: bool) -> Text:
-    if removed:
-        return Text(f"the {clean(role)} password was removed. Status page: {clean(answer.page_url)}")
-    return Text(f"the {clean(role)} password is set. Status page: {clean(answer.page_url)}")
+def _format(answer: PageAnswer, role: str, older: list[str], *, removed: bool) -> Text:
+    lines = [
+        f"the {role} password {'was removed' if removed else 'is set'}. Status page: {answer.page_url}",
+        "This counts for every machine of the pool."
+        if removed
+        else "It opens the page of every machine in the pool, from your whole network.",
+    ]
+    if older:
+        lines.append(f"Not yet on {', '.join(older)}: upgrade ralnode there.")
+    return Text("\n".join(map(clean, lines)))
