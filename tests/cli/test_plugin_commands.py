@@ -15,6 +15,7 @@ LINES = {
     "ralnode_command_simulate": ["plan", "simulate", "--help"],
     "ralnode_command_kubo": ["import", "--from-kubo", "no-repository"],
     "ralnode_service_lists": ["sources", "--help"],
+    "ralnode_service_notify": ["notify", "--help"],
 }
 
 

@@ -12,6 +12,7 @@ import pytest
 from ralnode.api.limits import STOP_SECONDS
 from ralnode.node.control.socket_path import SYSTEM_SOCKET
 from ralnode.node.identity.joining import CREDENTIAL
+from ralnode_service_notify.relay import RELAY_VARIABLE
 
 UNITS = Path(__file__).parents[2] / "systemd"
 SERVICES = ("ralnode.service", "ralnode@.service")
@@ -112,3 +113,17 @@ def test_the_unit_agrees_with_the_program() -> None:
 
 def test_nobody_but_root_may_write_where_plugins_lie() -> None:
     assert "d /etc/ralnode/plugins 0755 root root -" in (UNITS / "ralnode.tmpfiles").read_text()
+
+
+@needs_analyze
+def test_the_relay_is_where_the_nodes_look_and_is_as_closed_as_they_are(tmp_path: Path) -> None:
+    (path,) = [line.partition("=")[2] for line in settings("ralnode-notify.socket") if line.startswith("Listen")]
+    wanted = {"Wants=ralnode-notify.socket", f"Environment={RELAY_VARIABLE}={path}", "IPAddressDeny=any"}
+    assert wanted <= set(settings("ralnode.service"))
+    assert {"DynamicUser=yes", "SocketBindDeny=any"} <= set(settings("ralnode-notify@.service"))
+    tree = installed("ralnode-notify@.service", tmp_path)
+    shutil.copy(UNITS / "ralnode-notify.socket", tree / "etc/systemd/system")
+    for name in ("ralnode-notify.socket", "ralnode-notify@.service"):
+        done = verify(name, tree)
+        assert (done.returncode, done.stderr) == (0, "")
+    test_a_broken_into_node_could_do_little("ralnode-notify@.service")

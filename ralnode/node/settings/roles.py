@@ -19,7 +19,7 @@ DEFAULTS: Final[Mapping[str, tuple[str, ...]]] = {
     "discovery": ("static", "mdns"),
     "gateway": ("ipfs", "libp2p", "s3", "webdav"),
     "ui": ("web",),
-    "service": ("lists",),
+    "service": ("lists", "notify"),
 }
 """Preferences, not names the node depends on: each applies only when a plugin provides it."""
 

@@ -248,7 +248,7 @@ async def test_a_provider_whose_object_cannot_play_its_role_is_refused(lab: Lab)
 
 
 def test_what_is_loaded_is_what_was_named_and_the_built_in_service(lab: Lab) -> None:
-    assert [plugin.name for plugin in lab.load().plugins] == ["service_lists", "t_fakes"]
+    assert [plugin.name for plugin in lab.load().plugins] == ["service_lists", "service_notify", "t_fakes"]
     assert lab.load("").plugins == []
 
 

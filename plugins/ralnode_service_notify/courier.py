@@ -1,0 +1,129 @@
+"""`Courier`: delivers to one target what it is owed, so that of all machines only one does.
+
+There is no fixed sender, since any machine may be dead, older or unable to reach the target. Each waits for its turn,
+writes a claim to the pool, and sends only if that claim still stands a moment later and the message is still due.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from ralnode.api import Context, RalnodeError
+from ralnode_service_notify.incidents import LIVE, Due, one_line
+from ralnode_service_notify.ledger import Ledger
+from ralnode_service_notify.model import DeliveryError, Message, NotifyOptions
+from ralnode_service_notify.relay import DELIVERY_SECONDS_MAX, deliver
+from ralnode_service_notify.targets import Target
+
+_RETRY_SECONDS_MAX: Final = 900.0
+_CLAIM_SECONDS_MAX: Final = 2 * DELIVERY_SECONDS_MAX
+"""After this, a claim's node has been restarted or cannot write."""
+_TURNS_MAX: Final = 4
+"""Machines beyond so many share the last turn, and their claims decide."""
+_ASK_SECONDS_MAX: Final = 10.0
+
+
+class Courier:
+    """`run` works until it is cancelled."""
+
+    def __init__(self, context: Context, options: NotifyOptions, ledger: Ledger, target_id: str) -> None:
+        self._context = context
+        self._node = context.node
+        self._options = options
+        self._ledger = ledger
+        self._id = target_id
+        self._target: Target = ledger.targets[target_id]
+        self.heartbeat_failure = ""
+        """Of this machine only: every machine calls a heartbeat URL by itself."""
+
+    async def run(self, due: Callable[[], Due | None]) -> None:
+        if self._target.kind == "heartbeat":
+            await self._beat()
+        pause_seconds = self._options.settle_seconds
+        while True:
+            await asyncio.sleep(self._options.step_seconds)
+            if due() is None:
+                pause_seconds = self._options.settle_seconds
+            elif not await self._take_turn(due):
+                await asyncio.sleep(pause_seconds)
+                pause_seconds = min(2 * pause_seconds, _RETRY_SECONDS_MAX)
+
+    async def _beat(self) -> None:
+        while True:
+            failure = await self._send(Message("heartbeat"), self.heartbeat_failure)
+            self.heartbeat_failure = failure or ""
+            pause_seconds = self._options.heartbeat_seconds
+            await asyncio.sleep(min(pause_seconds, self._options.settle_seconds) if failure else pause_seconds)
+
+    async def _take_turn(self, due: Callable[[], Due | None]) -> bool:
+        """Deliver what is due, unless another machine does. Return False to pause before the next attempt."""
+        nodes = self._node.status().nodes
+        me = next(node.id for node in nodes if node.is_me)
+        rank = sorted(node.id for node in nodes if node.liveness in LIVE).index(me)
+        await asyncio.sleep(2 * self._options.step_seconds * min(rank, _TURNS_MAX))
+        await self._wait_for_claim(me)
+        if due() is None:
+            return True
+        claim = f"{me} {secrets.token_hex(4)}"
+        if not await self._ledger.set_claim(self._id, claim):
+            return not await self._can_another_record() and await self._deliver(due())
+        await asyncio.sleep(self._options.step_seconds)
+        await self._refresh()
+        if self._ledger.claim(self._id) != claim:
+            return True
+        is_done = await self._deliver(due())
+        await self._ledger.set_claim(self._id, None)
+        return is_done
+
+    async def _wait_for_claim(self, me: str) -> None:
+        """Wait while another machine that is online has a claim, but not for a claim that has stood too long."""
+        clock, known, since = asyncio.get_running_loop().time, "", 0.0
+        while True:
+            await self._refresh()
+            claim = self._ledger.claim(self._id)
+            if claim != known:
+                known, since = claim, clock()
+            others = {node.id for node in self._node.status().nodes if node.liveness in LIVE} - {me}
+            if claim.partition(" ")[0] not in others or clock() - since > _CLAIM_SECONDS_MAX:
+                return
+            await asyncio.sleep(self._options.step_seconds)
+
+    async def _refresh(self) -> None:
+        with suppress(RalnodeError):  # the service's warning says so
+            await self._ledger.load()
+
+    async def _can_another_record(self) -> bool:
+        """Tell whether a machine is online that sends notifications, and can note that in the pool."""
+        for node in self._node.status().nodes:
+            if node.liveness in LIVE and not node.is_me:
+                with suppress(RalnodeError, TimeoutError):
+                    async with asyncio.timeout(_ASK_SECONDS_MAX):
+                        answer = await self._node.command("notify_list", {}, node.id)
+                    if answer.get("can_record"):
+                        return True
+        return False
+
+    async def _deliver(self, due: Due | None) -> bool:
+        if due is None:
+            return True
+        before = self._ledger.failure(self._id)
+        failure = await self._send(due.message, before) if due.message else None
+        await self._ledger.record(self._id, {} if failure else due.changes, failure if due.message else before or None)
+        return not failure
+
+    async def _send(self, message: Message, failure_before: str) -> str | None:
+        """Return why it failed, or None."""
+        try:
+            await deliver(self._target, message)
+        except DeliveryError as error:
+            failure = one_line(f"from {self._context.settings.name}: {error}", 400)
+            if failure != failure_before:
+                self._node.note("warning", f"cannot notify {self._target.address} {failure}")
+            return failure
+        if message.title:
+            self._node.note("info", f"notified {self._target.address}: {message.title.removeprefix('ralnode: ')}")
+        return None

@@ -1,0 +1,167 @@
+"""From a series of statuses to the messages that are due. Pure: time is an argument.
+
+A *cause* is one thing that is wrong, under a key that is the same on every machine. It is told once it has lasted, and
+again when it has been gone for a while. What a target has been told is an argument too, since the pool remembers it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from hashlib import blake2b
+from typing import Final, NamedTuple
+
+from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
+from ralnode.api.problems import SCANNING
+from ralnode.api.safety import is_safe
+from ralnode_service_notify.model import Message, NotifyOptions
+
+LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)
+_COPIES: Final = "copies"
+_UNREADABLE: Final = "unreadable"
+_OFFLINE: Final = "offline-"
+_UNDER_WAY: Final = (Health.UNCOPIED, Health.REPAIRING, Health.CHECKING)
+_STALL_FACTOR: Final = 6
+"""Copying and checking end by themselves. They are told after this many delays without any progress."""
+_LINES_MAX: Final = 10
+_LINE_CHARS_MAX: Final = 200
+"""Both keep a message near the 4,096 bytes that ntfy shows."""
+_AS_CONSEQUENCE: Final = ""
+"""Recorded for missing copies that were told with an offline machine: their end alone is worth no message."""
+
+
+class Cause(NamedTuple):
+    text: str
+    is_expected: bool = False
+    """It needs nobody now: the absence was announced, or the work on it goes on. Its clock starts anew."""
+    factor: int = 1
+    """It is told after this many delays."""
+
+
+@dataclass(frozen=True, slots=True)
+class Due:
+    """What a target is owed: a message, if any, and the changes to what it has been told once that has arrived."""
+
+    message: Message | None
+    changes: Mapping[str, str | None]
+
+
+class Incidents:
+    """Call `observe` regularly, then `due` for each target."""
+
+    def __init__(self, options: NotifyOptions, status: ClusterStatus, now: float) -> None:
+        self._options = options
+        self._status = status
+        self._began = self._now = now
+        self._causes: dict[str, Cause] = {}
+        self._since: dict[str, float] = {}
+        self._seen_at: dict[str, float] = {}
+        """When each cause last needed somebody. Only for those that may not have settled yet."""
+        self.observe(status, now)
+
+    def observe(self, status: ClusterStatus, now: float) -> None:
+        self._causes = dict(_causes(status, has_progress=_has_progress(self._status, status)))
+        self._status, self._now = status, now
+        pressing = [key for key, cause in self._causes.items() if not cause.is_expected]
+        self._since = {key: self._since.get(key, now) for key in pressing}
+        recent = {key: at for key, at in self._seen_at.items() if now - at < self._options.settle_seconds}
+        self._seen_at = recent | dict.fromkeys(pressing, now)
+
+    def due(self, told: Mapping[str, str]) -> Due | None:
+        """Return what is owed to a target that has been told these causes, each with its text."""
+        return self._beginning(told) or self._ending(told)
+
+    def _beginning(self, told: Mapping[str, str]) -> Due | None:
+        ages = {key: self._age(key) for key in sorted(self._since) if key not in told}
+        if max(ages.values(), default=0) < 1:
+            return None
+        # Causes that began at nearly the same time share the message, but a machine that just went down may be rebooting.
+        new = {key: self._causes[key].text for key, age in ages.items() if age >= 0.5}
+        if _COPIES in self._causes and _COPIES not in told and any(key.startswith(_OFFLINE) for key in new):
+            new[_COPIES] = _AS_CONSEQUENCE
+        return Due(self._message("problem", _texts(new), _texts(told), {**told, **new}), new)
+
+    def _age(self, key: str) -> float:
+        """Return how long a cause has lasted, as a share of the time after which it is told."""
+        return (self._now - self._since[key]) / (self._options.delay_seconds * self._causes[key].factor)
+
+    def _ending(self, told: Mapping[str, str]) -> Due | None:
+        gone = [key for key in told if not self._may_stand(key)]
+        if self._now - self._began < self._options.settle_seconds or any(key in self._seen_at for key in gone):
+            return None
+        if _COPIES in told and _COPIES not in gone:  # a machine's return is told once its files have their copies
+            gone = [key for key in gone if not key.startswith((_OFFLINE, _UNREADABLE))]
+        if not gone:
+            return None
+        ended, left = _texts({key: told[key] for key in gone}), {key: told[key] for key in told if key not in gone}
+        is_news = bool(ended) or not left
+        return Due(self._message("resolved", ended, _texts(left), left) if is_news else None, dict.fromkeys(gone))
+
+    def _may_stand(self, key: str) -> bool:
+        """Tell whether a cause is there, or it is not known yet: after a restart, counts and scans take a while."""
+        if key == _UNREADABLE and self._status.stored_health is Health.CHECKING:
+            return True
+        scanning = (node for node in self._status.nodes if any(each.kind == SCANNING for each in node.problems))
+        return key in self._causes or any(key.startswith(_problem_key(node)) for node in scanning)
+
+    def _message(self, event: str, news: list[str], earlier: list[str], still_open: Mapping[str, str]) -> Message:
+        status = self._status
+        machine = one_line(next(node.name for node in status.nodes if node.is_me))
+        more = f" (and {len(news) - 1} more)" if len(news) > 1 else ""
+        headline = f"{news[0]}{more}" if news else "some files lacked copies"
+        if event == "resolved":
+            is_well = not still_open and is_safe(status.health)
+            headline = "all is well again" if is_well else f"resolved: {headline}"
+        lines = [f"{'Resolved' if event == 'resolved' else 'Problem'}: {text}." for text in news]
+        lines += [f"Still open: {text}." for text in earlier]
+        if len(lines) > _LINES_MAX:
+            lines[_LINES_MAX:] = [f"And {len(lines) - _LINES_MAX} more."]
+        text = "\n".join([*lines, "", one_line(status.sentence, 600), f"Sent by {machine}. More: ralnode status"])
+        problems = tuple(_texts(still_open)[:100])
+        return Message(event, f"ralnode: {headline}", text.lstrip(), machine, status.health.value, problems)
+
+
+def _causes(status: ClusterStatus, *, has_progress: bool) -> Iterator[tuple[str, Cause]]:
+    offline = [node for node in status.nodes if node.liveness is Liveness.DEAD and not _is_drained(node)]
+    announced = [node for node in offline if node.away_until_ms > status.unix_ms]
+    for node in offline:
+        yield f"{_OFFLINE}{_key(node.id)}", Cause(one_line(f"{node.name} is offline"), node in announced)
+    for node in status.nodes:
+        for problem in node.problems:
+            if not problem.is_transient:
+                text = one_line(f"on {node.name}, {problem.summary}")
+                yield _problem_key(node) + _key(problem.kind), Cause(text, node.liveness not in LIVE)
+    health = status.stored_health
+    if health is Health.UNAVAILABLE:
+        yield _UNREADABLE, Cause("some files cannot be opened", bool(announced) and announced == offline)
+    if not is_safe(health):
+        is_under_way = health in _UNDER_WAY
+        is_expected = (bool(announced) and health is not Health.AT_RISK) or (is_under_way and has_progress)
+        yield _COPIES, Cause("some files are not safe", is_expected, _STALL_FACTOR if is_under_way else 1)
+
+
+def _has_progress(before: ClusterStatus, status: ClusterStatus) -> bool:
+    """Tell whether copying or checking got on. A deficit of 0 between new files is a pool that keeps up."""
+    keeps_up = not status.deficit_bytes and status.entries != before.entries
+    return status.deficit_bytes < before.deficit_bytes or status.activities != before.activities or keeps_up
+
+
+def _is_drained(node: NodeStatus) -> bool:
+    return node.draining and node.activity == "drained"
+
+
+def _problem_key(node: NodeStatus) -> str:
+    return f"problem-{_key(node.id)}-"
+
+
+def _key(text: str) -> str:
+    return blake2b(text.encode(errors="replace"), digest_size=8).hexdigest()
+
+
+def _texts(causes: Mapping[str, str]) -> list[str]:
+    return sorted(text for text in causes.values() if text != _AS_CONSEQUENCE)
+
+
+def one_line(text: str, chars_max: int = _LINE_CHARS_MAX) -> str:
+    """Make text from elsewhere fit for a mail header: printable, and not too long."""
+    return "".join(char if char.isprintable() else "?" for char in text[:chars_max])

@@ -1,0 +1,98 @@
+"""What the pool remembers of notifications, in its settings. Every machine reads and writes the same keys.
+
+| key | value |
+|---|---|
+| `target.ID`, `heartbeat.ID` | the URL |
+| `told.ID.CAUSE` | the text of a cause that this target has been told, and whose end it has not |
+| `claim.ID` | the node that is about to send to it, and a nonce |
+| `failure.ID` | why its last delivery failed |
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from ralnode.api import NodeApi, RalnodeError, UsageError
+from ralnode_service_notify.model import SERVICE
+from ralnode_service_notify.targets import Target, parse
+
+
+class Ledger:
+    """A view as of the last `load` or write."""
+
+    def __init__(self, node: NodeApi) -> None:
+        self._node = node
+        self._values: Mapping[str, str] = {}
+        self._unsaved: dict[str, str | None] = {}
+        """Changes that this node could not write. They hold here, so that a failing disk repeats no message."""
+        self.can_record = True
+        self.targets: dict[str, Target] = {}
+        self.unreadable: dict[str, str] = {}
+        """The kinds of targets that a later release has added, by id."""
+
+    async def load(self) -> None:
+        """Read the pool's settings. Raises RalnodeError, and keeps the view."""
+        values = {**await self._node.pool_settings(SERVICE), **self._unsaved}
+        self._values = {key: value for key, value in values.items() if value is not None}
+        self.targets, self.unreadable = {}, {}
+        for prefix in ("target", "heartbeat"):
+            for target_id, url in sorted(self._below(prefix).items()):
+                try:
+                    self.targets[target_id] = parse(url, is_heartbeat=prefix == "heartbeat")
+                except UsageError:
+                    self.unreadable[target_id] = prefix
+
+    def told(self, target_id: str) -> dict[str, str]:
+        return self._below(f"told.{target_id}")
+
+    def claim(self, target_id: str) -> str:
+        return self._values.get(f"claim.{target_id}", "")
+
+    def failure(self, target_id: str) -> str:
+        return self._values.get(f"failure.{target_id}", "")
+
+    async def add(self, target_id: str, target: Target) -> None:
+        """Raises RalnodeError."""
+        await self._write({f"{'heartbeat' if target.kind == 'heartbeat' else 'target'}.{target_id}": target.url})
+
+    async def remove(self, target_id: str) -> None:
+        """Delete a target and all that is remembered of it. Raises RalnodeError."""
+        await self._write(dict.fromkeys(key for key in self._values if key.split(".")[1:2] == [target_id]))
+
+    async def set_claim(self, target_id: str, claim: str | None) -> bool:
+        """Return whether the claim could be written."""
+        try:
+            await self._write({f"claim.{target_id}": claim})
+        except RalnodeError:
+            return False
+        return True
+
+    async def record(self, target_id: str, told: Mapping[str, str | None], failure: str | None) -> None:
+        """Note what came of a delivery: in the pool, or else in memory until `flush` succeeds."""
+        changes = {f"told.{target_id}.{cause}": text for cause, text in told.items()}
+        changes[f"failure.{target_id}"] = failure
+        if target_id in self.targets:  # it may have been removed meanwhile
+            self._unsaved |= changes
+            self._values = {key: value for key, value in {**self._values, **changes}.items() if value is not None}
+            await self.flush()
+
+    async def flush(self) -> None:
+        """Try again to write what `record` could not."""
+        if changes := dict(self._unsaved):
+            with suppress(RalnodeError):
+                await self._write(changes)
+                self._unsaved = dict(self._unsaved.items() - changes.items())
+
+    async def _write(self, changes: Mapping[str, str | None]) -> None:
+        try:
+            await self._node.change_pool_settings(SERVICE, changes)
+        except RalnodeError:
+            self.can_record = False
+            raise
+        self.can_record = True
+        await self.load()
+
+    def _below(self, prefix: str) -> dict[str, str]:
+        start = f"{prefix}."
+        return {key.removeprefix(start): value for key, value in self._values.items() if key.startswith(start)}

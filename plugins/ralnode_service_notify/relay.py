@@ -1,0 +1,86 @@
+"""The way of a message out of the node: directly, or through ralnode-notify.socket.
+
+The systemd unit of the node drops all traffic with public addresses, in both directions. So it names a unix socket in
+RELAY_VARIABLE, behind which systemd starts `ralnode notify relay` for each message: a process that may reach the
+internet, but cannot listen or read the node's files. One line of JSON goes there, and one comes back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import socket
+from dataclasses import asdict
+from typing import BinaryIO, Final
+
+from ralnode.api import UsageError
+from ralnode.api.workers import Workers
+from ralnode_service_notify.model import DeliveryError, Message
+from ralnode_service_notify.sending import send
+from ralnode_service_notify.targets import Target, parse
+
+RELAY_VARIABLE: Final = "NOTIFY_RELAY"
+DELIVERY_SECONDS_MAX: Final = 25.0
+"""Shorter than a node waits for a peer's answer to `notify test`."""
+_LINE_BYTES_MAX: Final = 256 * 1024
+_NO_RELAY: Final = "without ralnode-notify.socket the service reaches only private addresses"
+
+
+async def deliver(target: Target, message: Message) -> None:
+    """Send a message. Raises DeliveryError."""
+    thread = Workers("notify")  # a daemon: a silent server must not hold up the node's stop
+    try:
+        async with asyncio.timeout(DELIVERY_SECONDS_MAX):
+            await thread.run(lambda: _deliver(target, message, os.environ.get(RELAY_VARIABLE, "")))
+    except TimeoutError:
+        raise DeliveryError(f"it took more than {DELIVERY_SECONDS_MAX:.0f} s") from None
+    finally:
+        thread.stop()
+
+
+def _deliver(target: Target, message: Message, relay_path: str) -> None:
+    if not relay_path:
+        send(target, message)
+        return
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(DELIVERY_SECONDS_MAX)
+        try:
+            connection.connect(relay_path)
+        except OSError:
+            _send_without_relay(target, message)
+        else:
+            _ask_relay(connection, target, message)
+
+
+def _send_without_relay(target: Target, message: Message) -> None:
+    try:
+        send(target, message)
+    except DeliveryError as error:
+        raise DeliveryError(f"{error} ({_NO_RELAY})") from None
+
+
+def _ask_relay(connection: socket.socket, target: Target, message: Message) -> None:
+    request = {"url": target.url, "is_heartbeat": target.kind == "heartbeat", "message": asdict(message)}
+    try:
+        connection.sendall(json.dumps(request).encode() + b"\n")
+        with connection.makefile("rb") as answers:
+            failure = str(json.loads(answers.readline(_LINE_BYTES_MAX))["failure"])
+    except (OSError, ValueError, KeyError, TypeError):
+        failure = "the relay gave no answer; see: journalctl -u 'ralnode-notify@*'"
+    if failure:
+        raise DeliveryError(failure)
+
+
+def serve(requests: BinaryIO, answers: BinaryIO) -> None:
+    """Read one request, send its message, and answer with the failure or with ""."""
+    failure = ""
+    try:
+        request = json.loads(requests.readline(_LINE_BYTES_MAX))
+        send(parse(request["url"], is_heartbeat=request["is_heartbeat"]), Message(**request["message"]))
+    except (DeliveryError, UsageError) as error:
+        failure = str(error)
+    except (ValueError, KeyError, TypeError, RecursionError):
+        failure = "the relay cannot read this request; restart the node"
+    answers.write(json.dumps({"failure": failure}).encode() + b"\n")
+    answers.flush()

@@ -1,0 +1,125 @@
+"""Delivers one message over HTTP or SMTP. Blocking.
+
+Certificates are always verified and redirects never followed. Of a server's answer only its status code is used, since
+the rest may quote the URL.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import smtplib
+import socket
+import ssl
+from base64 import b64encode
+from contextlib import closing, suppress
+from email.message import EmailMessage
+from email.policy import SMTP
+from email.utils import formatdate, make_msgid
+from typing import Final
+
+from ralnode import __version__
+from ralnode.api.trust import client_context
+from ralnode_service_notify.model import DeliveryError, Message
+from ralnode_service_notify.targets import Target
+
+SILENT_SECONDS: Final = 10.0
+"""For connecting, and for each answer."""
+_NTFY_STYLES: Final = {"problem": (4, "warning"), "resolved": (3, "white_check_mark")}
+"""Priority (3 is the default) and tag, from docs.ntfy.sh/publish."""
+_HTTP_REASONS: Final = {
+    **dict.fromkeys((301, 302, 303, 307, 308), "it redirects; add the URL that it leads to"),
+    **dict.fromkeys((401, 403), "check the password or token"),
+    404: "check the URL",
+}
+
+
+def send(target: Target, message: Message) -> None:
+    """Return once the server has accepted the message. Raises DeliveryError."""
+    try:
+        (_mail if target.kind == "mail" else _request)(target, message)
+    except (OSError, http.client.HTTPException, ValueError) as error:
+        raise DeliveryError(_reason(error)) from None
+
+
+def _request(target: Target, message: Message) -> None:
+    path, body = _http_content(target, message)
+    headers = {"User-Agent": f"ralnode/{__version__}"} | ({"Content-Type": "application/json"} if body else {})
+    if target.user and target.password:
+        headers["Authorization"] = f"Basic {b64encode(f'{target.user}:{target.password}'.encode()).decode()}"
+    elif target.user or target.password:
+        headers["Authorization"] = f"Bearer {target.user or target.password}"
+    connection = (
+        http.client.HTTPSConnection(target.host, target.port, timeout=SILENT_SECONDS, context=client_context())
+        if target.encryption == "tls"
+        else http.client.HTTPConnection(target.host, target.port, timeout=SILENT_SECONDS)
+    )
+    with closing(connection):
+        connection.request("POST" if body else "GET", path, body, headers)
+        with connection.getresponse() as response:
+            status = response.status
+    if not 200 <= status < 300:
+        advice = f": {_HTTP_REASONS[status]}" if status in _HTTP_REASONS else ""
+        raise DeliveryError(f"the server answered with status {status}{advice}")
+
+
+def _http_content(target: Target, message: Message) -> tuple[str, bytes | None]:
+    """Return the path and the body. A heartbeat has no body: some monitors take only GET."""
+    if target.kind == "heartbeat":
+        return target.path, None
+    path, table = target.path, {"title": message.title, "message": message.text}
+    if target.kind == "ntfy":  # JSON goes to the server's root, and names the topic
+        root, _, topic = path.rpartition("/")
+        priority, tag = _NTFY_STYLES.get(message.event, (3, "bell"))
+        path, more = f"{root}/", {"topic": topic, "priority": priority, "tags": [tag]}
+    else:
+        more = {name: getattr(message, name) for name in ("event", "machine", "health", "problems")}
+    return path, json.dumps({**table, **more}).encode()
+
+
+def _mail(target: Target, message: Message) -> None:
+    mail = EmailMessage(SMTP.clone(cte_type="7bit"))
+    mail["From"], mail["To"] = target.sender, ", ".join(target.recipients)
+    mail["Subject"] = message.title.replace("=?", "= ?")  # else it would be decoded, as an encoded word of RFC 2047
+    mail["Date"], mail["Message-ID"] = formatdate(localtime=True), make_msgid(domain=target.sender.partition("@")[2])
+    mail["Auto-Submitted"] = "auto-generated"
+    mail.set_content(message.text)
+    with closing(_mail_server(target)) as server:
+        if target.encryption == "starttls":
+            server.starttls(context=client_context())
+        if target.user:
+            server.login(target.user, target.password)
+        refused = server.send_message(mail, target.sender, target.recipients)
+        with suppress(OSError):  # the mail is accepted already
+            server.quit()
+    if refused:
+        raise DeliveryError(f"the server refused mail to {', '.join(refused)}")
+
+
+def _mail_server(target: Target) -> smtplib.SMTP:
+    if target.encryption == "tls":
+        return smtplib.SMTP_SSL(target.host, target.port, timeout=SILENT_SECONDS, context=client_context())
+    return smtplib.SMTP(target.host, target.port, timeout=SILENT_SECONDS)
+
+
+def _reason(error: Exception) -> str:
+    match error:
+        case ssl.SSLCertVerificationError():
+            return f"its certificate is not trusted ({error.verify_message})"
+        case ssl.SSLError():
+            return "it does not speak TLS on this port"
+        case smtplib.SMTPAuthenticationError():
+            return f"the server refused the user or password (code {error.smtp_code})"
+        case smtplib.SMTPResponseException():
+            return f"the server answered with code {error.smtp_code}"
+        case smtplib.SMTPRecipientsRefused():
+            return "the server refused the recipients"
+        case smtplib.SMTPNotSupportedError():
+            return "the server offers no STARTTLS, or no sign-in"
+        case socket.gaierror():
+            return "its host name cannot be resolved"
+        case TimeoutError():
+            return f"it did not answer within {SILENT_SECONDS:.0f} s"
+        case OSError(strerror=str(text)):
+            return text
+    return "the server broke off, or speaks another protocol"

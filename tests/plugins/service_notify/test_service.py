@@ -1,0 +1,62 @@
+"""Whole nodes in this process: the pool's settings, and a node that cannot write them."""
+
+import asyncio
+
+import pytest
+from home_nodes import Home, know_each_other, until
+
+from ralnode.api import LocalError, NotFoundError, UsageError
+from ralnode.node.commands.registry import run
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def home(tmp_path):
+    (tmp_path / "ralnode.toml").touch(0o600)
+    (tmp_path / "ralnode.toml").write_text('[service.notify]\ndelay = "3s"\n')
+    return Home(tmp_path, config=tmp_path / "ralnode.toml")
+
+
+async def agree(nodes, owner, wanted):
+    async with asyncio.timeout(60):
+        while [await node.api.pool_settings(owner) for node in nodes] != [wanted] * len(nodes):
+            await asyncio.sleep(0.05)
+
+
+async def test_the_latest_setting_counts_and_bad_ones_change_nothing(home):
+    async with home.node("attic") as attic:
+        await attic.api.change_pool_settings("mine", {"a": "1", "b": "1"})
+        for bad in ({"a": "2", "x/y": ""}, {"a": "2", "c": "ü" * 1001}, {"a": None, "c": "\udc80"}):
+            with pytest.raises(UsageError):
+                await attic.api.change_pool_settings("mine", bad)
+        assert await attic.api.pool_settings("mine") == {"a": "1", "b": "1"}
+        assert await attic.api.pool_settings("other") == {}
+    async with home.node("desk") as desk:
+        await desk.api.change_pool_settings("mine", {"a": "2", "c": "ü" * 1000})
+        async with home.node("attic") as attic:
+            await attic.hint(desk.engine.me.addresses)
+            await agree([attic, desk], "mine", {"a": "2", "b": "1", "c": "ü" * 1000})
+            await attic.api.change_pool_settings("mine", {"a": None, "c": None, "never set": None})
+            await agree([attic, desk], "mine", {"b": "1"})  # the value that had lost does not return
+            assert attic.status().entries == ()
+            with pytest.raises(NotFoundError):
+                await attic.api.tree.stat(".ralnode settings/mine/b")
+
+
+async def test_a_node_that_cannot_write_sends_once_and_only_if_no_other_can(home, inbox, monkeypatch):
+    async def refuse(*_):
+        raise LocalError("the disk is read-only")
+
+    async with home.node("attic") as attic:
+        async with home.node("cellar") as cellar:
+            async with home.node("desk") as desk:
+                await until(lambda: know_each_other(attic, cellar, desk))
+                await run(attic, "notify_add", {"url": f"http://{inbox.where}/"})
+                monkeypatch.setattr(attic.keeper, "change", refuse)
+            await until(lambda: inbox.got, 60)
+            await asyncio.sleep(3)
+        await until(lambda: len(inbox.got) > 1, 60)
+        await asyncio.sleep(5)
+    sent = [(each.json["machine"], each.json["title"]) for each in inbox.got]
+    assert sent == [("cellar", "ralnode: desk is offline"), ("attic", "ralnode: cellar is offline")]
