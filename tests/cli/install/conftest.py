@@ -16,8 +16,8 @@ BUILD = "9.9.0 2026-11-22T20:00:00Z"
 def make_program(folder: Path, build: str = BUILD, config: str = "[node]\n") -> Program:
     papers = folder / "_internal/share"
     papers.mkdir(parents=True)
-    for unit in ("ralnode.service", "ralnode@.service", "ralnode.sysusers", "ralnode.tmpfiles"):
-        (papers / unit).write_text((ROOT / "systemd" / unit).read_text())
+    for unit in (ROOT / "systemd").glob("ralnode*"):
+        (papers / unit.name).write_text(unit.read_text())
     for name in ("ralnode.1", "ralnode.bash", "_ralnode", "ralnode.fish"):
         (papers / name).write_text(f"{name} of {build}\n")
     (papers / "build").write_text(build + "\n")
