@@ -1,11 +1,12 @@
 """Whole nodes in this process: the pool's settings, and a node that cannot write them."""
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 from home_nodes import Home, know_each_other, until
 
-from ralnode.api import LocalError, NotFoundError, UsageError
+from ralnode.api import Facts, LocalError, RalnodeError, UsageError
 from ralnode.node.commands.registry import run
 
 pytestmark = pytest.mark.slow
@@ -40,8 +41,31 @@ async def test_the_latest_setting_counts_and_bad_ones_change_nothing(home):
             await attic.api.change_pool_settings("mine", {"a": None, "c": None, "never set": None})
             await agree([attic, desk], "mine", {"b": "1"})  # the value that had lost does not return
             assert attic.status().entries == ()
-            with pytest.raises(NotFoundError):
-                await attic.api.tree.stat(".ralnode settings/mine/b")
+
+
+async def test_gateways_and_pages_can_neither_read_nor_change_settings(home):
+    async with home.node("attic") as attic:
+        for value in ("OLD SECRET", "SECRET"):
+            await attic.api.change_pool_settings("mine", {"a": value})
+        tree, answers = attic.api.tree, {}
+        calls = {
+            **{name: getattr(tree, name) for name in ("stat", "list", "versions", "browse", "describe", "history")},
+            **{name: getattr(tree, name) for name in ("trash", "delete", "make_folder", "mark_folder")},
+            "search": lambda path: tree.search(path, "a"),
+            "move": lambda path: tree.move(path, "out"),
+            "set_facts": lambda path: tree.set_facts(path, Facts(meta={"value": "other"})),
+        }
+        for path in (
+            ".ralnode settings",
+            ".ralnode settings/mine",
+            ".ralnode settings/mine/a",
+            "/.ralnode settings/mine/a",
+        ):
+            for name, call in calls.items():
+                with suppress(RalnodeError):
+                    answers[name, path] = await call(path)
+        assert "SECRET" not in str(answers) and await tree.list("") == []
+        assert await attic.api.pool_settings("mine") == {"a": "SECRET"}
 
 
 async def test_a_node_that_cannot_write_sends_once_and_only_if_no_other_can(home, inbox, monkeypatch):
