@@ -101,8 +101,8 @@ class Incidents:
         """Tell whether a cause is there, or it is not known yet: after a restart, counts and scans take a while."""
         if key == _UNREADABLE and self._status.stored_health is Health.CHECKING:
             return True
-        scanning = (node for node in self._status.nodes if any(each.kind == SCANNING for each in node.problems))
-        return key in self._causes or any(key.startswith(_problem_key(node)) for node in scanning)
+        silent = (node for node in self._status.nodes if _cannot_report(node))
+        return key in self._causes or any(key.startswith(_problem_key(node)) for node in silent)
 
     def _message(self, event: str, news: list[str], earlier: list[str], still_open: Mapping[str, str]) -> Message:
         status = self._status
@@ -110,7 +110,7 @@ class Incidents:
         more = f" (and {len(news) - 1} more)" if len(news) > 1 else ""
         headline = f"{news[0]}{more}" if news else "some files lacked copies"
         if event == "resolved":
-            is_well = not still_open and is_safe(status.health)
+            is_well = not still_open and not self._causes and is_safe(status.health)
             headline = "all is well again" if is_well else f"resolved: {headline}"
         lines = [f"{'Resolved' if event == 'resolved' else 'Problem'}: {text}." for text in news]
         lines += [f"Still open: {text}." for text in earlier]
@@ -122,7 +122,7 @@ class Incidents:
 
 
 def _causes(status: ClusterStatus, *, has_progress: bool) -> Iterator[tuple[str, Cause]]:
-    offline = [node for node in status.nodes if node.liveness is Liveness.DEAD and not _is_drained(node)]
+    offline = [node for node in status.nodes if _is_offline(node)]
     announced = [node for node in offline if node.away_until_ms > status.unix_ms]
     for node in offline:
         yield f"{_OFFLINE}{_key(node.id)}", Cause(one_line(f"{node.name} is offline"), node in announced)
@@ -146,8 +146,12 @@ def _has_progress(before: ClusterStatus, status: ClusterStatus) -> bool:
     return status.deficit_bytes < before.deficit_bytes or status.activities != before.activities or keeps_up
 
 
-def _is_drained(node: NodeStatus) -> bool:
-    return node.draining and node.activity == "drained"
+def _is_offline(node: NodeStatus) -> bool:
+    return node.liveness is Liveness.DEAD and not (node.draining and node.activity == "drained")
+
+
+def _cannot_report(node: NodeStatus) -> bool:
+    return _is_offline(node) or any(each.kind == SCANNING for each in node.problems)
 
 
 def _problem_key(node: NodeStatus) -> str:

@@ -6,7 +6,7 @@ import pytest
 from page_status import NOW_MS, node, status
 
 from ralnode.api import Health, Liveness
-from ralnode.api.problems import SCANNING, WATCH_MISSING, Problem
+from ralnode.api.problems import READ_ONLY, SCANNING, WATCH_MISSING, Problem
 from ralnode_service_notify.incidents import Incidents
 from ralnode_service_notify.model import NotifyOptions
 
@@ -114,6 +114,13 @@ def test_a_restart_neither_repeats_nor_ends_a_problem(story):
     story.restart()
     assert story.goes(0.5) + story.goes(30, Health.UNCOPIED, stored=Health.HEALTHY, attic=scanning) == []
     assert story.goes(60, Health.AT_RISK, stored=Health.HEALTHY, attic=missing) == []
+    assert story.goes(2) == [WELL]
+
+
+def test_switching_a_machine_off_does_not_resolve_its_problem(story):
+    told = story.goes(11, Health.AT_RISK, stored=Health.HEALTHY, cellar={"problems": (Problem(READ_ONLY),)})
+    assert told == ["ralnode: on cellar, 1 disk refuses writes"]
+    assert story.goes(9, cellar=DEAD) == []
     assert story.goes(2) == [WELL]
 
 
