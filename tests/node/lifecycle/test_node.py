@@ -149,7 +149,13 @@ async def test_optional_parts_that_fail_are_started_again_and_counted(lab: Lab) 
         await until(lambda: all(state.is_running for state in node.services.states))
         await until(lambda: any("planner fake/1 failed" in line.text for line in node.engine.events))
         restarts = {m.labels["service"]: m.value for m in node.metrics() if m.name == "ralnode_service_restarts_total"}
-        assert restarts == {"discovery fake": 1, "gateway fake": 1, "ui fake": 1, "service lists": 0}
+        assert restarts == {
+            "discovery fake": 1,
+            "gateway fake": 1,
+            "ui fake": 1,
+            "service lists": 0,
+            "service notify": 0,
+        }
 
 
 async def test_a_discovery_that_cannot_start_does_not_keep_the_node_from_starting(lab: Lab) -> None:
@@ -172,7 +178,7 @@ async def test_an_open_node_answers_what_it_is_asked(lab: Lab) -> None:
         with pytest.raises(RefusedError, match="not allowed from the status page"):
             await node.api.command("config", {})
         assert await node.api.block(b"\x01\x55\x12\x20" + bytes(32)) is None
-        assert [row["active"] for row in (await run(node, "plugins", {}))["plugins"]] == [True] * 13
+        assert [row["active"] for row in (await run(node, "plugins", {}))["plugins"]] == [True] * 15
         assert {"key": "node.name", "value": "lab", "origin": "flag --name"} in (await run(node, "config", {}))["rows"]
         assert join_code(node).startswith("ral1")
         with pytest.raises(RalnodeError, match="nothing"):

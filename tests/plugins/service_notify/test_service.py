@@ -76,11 +76,10 @@ async def test_a_node_that_cannot_write_sends_once_and_only_if_no_other_can(home
         async with home.node("cellar") as cellar:
             async with home.node("desk") as desk:
                 await until(lambda: know_each_other(attic, cellar, desk))
-                await run(attic, "notify_add", {"url": f"http://{inbox.where}/"})
+                added = await run(attic, "notify_add", {"url": f"http://{inbox.where}/"})
                 monkeypatch.setattr(attic.keeper, "change", refuse)
-            await until(lambda: inbox.got, 60)
-            await asyncio.sleep(3)
+            await until(lambda: attic.services.running("notify")._ledger.told(added["id"]), 60)
         await until(lambda: len(inbox.got) > 1, 60)
-        await asyncio.sleep(5)
+        await asyncio.sleep(4)  # in which a repeated message would come
     sent = [(each.json["machine"], each.json["title"]) for each in inbox.got]
     assert sent == [("cellar", "ralnode: desk is offline"), ("attic", "ralnode: cellar is offline")]
