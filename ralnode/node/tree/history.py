@@ -17,7 +17,7 @@ from ralnode.names.restoring import Restored, restore_as_of, restore_deleted
 from ralnode.names.rows import DAY_MS, NEVER, Kind, Row
 from ralnode.names.writing import WriteBatch
 from ralnode.node.namespace.times import parse_time
-from ralnode.node.tree.access import NamespaceAccess
+from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
 
 _NAMED_MAX: Final = 5
 """Paths that the answer of a restore gives as examples of each count."""
@@ -170,6 +170,7 @@ def _restore_answer(path: str, done: Restored, *, trash_later: bool) -> BroughtB
 
 
 def _check_given(path: str) -> None:
+    check_not_hidden(path)
     if not path:
         raise UsageError("say which file or folder. Nothing was changed")
 

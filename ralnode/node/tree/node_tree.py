@@ -35,7 +35,7 @@ from ralnode.names.looking import ReadTransaction
 from ralnode.names.modes import inherit_mode, keep_private
 from ralnode.names.rows import Content, Kind, decode_facts, encode_facts, joined, split
 from ralnode.names.writing import WriteBatch
-from ralnode.node.tree.access import NamespaceAccess
+from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
 from ralnode.node.tree.browser import Browser
 from ralnode.node.tree.contents import ContentWriter
 from ralnode.node.tree.history import History
@@ -287,6 +287,7 @@ class NodeTree:
         old = await self._namespace.reader.resolve(old)
         if not old:
             raise UsageError("the pool itself cannot be moved; say which file or folder. Nothing was changed")
+        check_not_hidden(old)
         await self._namespace.expander.above(old, must_exist=True)
         wants_folder, new = new.endswith("/"), new.rstrip("/")
         if wants_folder and not await self.is_folder(old):  # a file must not take the name of a missing folder
