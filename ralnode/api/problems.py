@@ -18,7 +18,8 @@ DISK_FILLED: Final = "disk full"
 DISK_KINDS: Final = (READ_ONLY, UNREADABLE, DISK_FILLED)
 UNREACHABLE: Final = "peer unreachable"
 NAMES_STUCK: Final = "names not merging"
-RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK)
+COPIES_LOST: Final = "copies lost"
+RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST)
 """These matter only while their node is online: afterwards its copies are replaced like those of any other."""
 
 _LIST: Final = "`ralnode watch left-out`"
@@ -32,6 +33,7 @@ _WORDS: Final = {
     READ_ONLY: ("disk refuses writes", "disks refuse writes", "check that disk (dmesg), then restart its node; the others replace its copies meanwhile"),
     UNREADABLE: ("disk cannot be read", "disks cannot be read", "check that disk (dmesg) and its cable; the others replace its copies meanwhile"),
     DISK_FILLED: ("disk is full", "disks are full", "make room on it; the others take its share meanwhile"),
+    COPIES_LOST: ("damaged block is being fetched again", "damaged blocks are being fetched again", "if this recurs, check that machine's disk"),
     UNREACHABLE: ("machine cannot be reached", "machines cannot be reached", "let TCP through to that machine's [node] transport_port (10090)"),
     NAMES_STUCK: ("machine's changes cannot be taken in", "machines' changes cannot be taken in", "see the logs of both machines"),
 }  # fmt: skip

@@ -43,7 +43,7 @@ from ralnode.api import (
     limits,
 )
 from ralnode.api.measures import wanted_bytes
-from ralnode.api.problems import DISK_FILLED, NAMES_STUCK, READ_ONLY, UNREACHABLE, UNREADABLE, Problem
+from ralnode.api.problems import COPIES_LOST, DISK_FILLED, NAMES_STUCK, READ_ONLY, UNREACHABLE, UNREADABLE, Problem
 from ralnode.api.quantities import format_duration
 from ralnode.core import dagcbor, questions
 from ralnode.core import events as ev
@@ -268,6 +268,8 @@ class Engine:
             yield Problem(READ_ONLY, text=self.usage.read_only_reason)
         elif self._room.is_closed and (self._fetcher.is_disk_short or self._fetcher.room_bytes > 0):
             yield Problem(DISK_FILLED)
+        if lost_count := self._losses.lost_copy_count():
+            yield Problem(COPIES_LOST, lost_count, is_transient=True)
         if unreachable := self._failed_syncs.lasting():
             yield Problem(UNREACHABLE, len(unreachable), listed(sorted(map(self._name, unreachable)), "and"))
         if stuck := [each for each in self._failed_pulls.lasting().items() if each[0] not in unreachable]:
@@ -1054,9 +1056,9 @@ class Engine:
     def _blocks_gone(self, event: ev.BlocksGone, now: Instant) -> list[Effect]:
         """What is no leaf of a known file may be an interior node: then the files are looked at again."""
         _, are_leaves = self._table.rows(event.keys)
+        self._losses.blocks_gone(event.keys, now)
         self._table.set_held(event.keys, ABSENT)
         self._fetcher.look_again()
-        self._losses.blocks_gone(now)
         self._fetch_again = True
         return [] if are_leaves.all() else self._list(s for s in self._files.all() if s.interior_count)
 

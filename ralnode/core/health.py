@@ -121,6 +121,8 @@ class _Lacking:
     """Not everybody has said what it has."""
     is_lossy: bool
     """Machines have gone since all was well, and not all of their copies are known to be elsewhere."""
+    is_after_restart: bool
+    """A node that lacks blocks has restarted since all was well."""
 
 
 class StatusMaker:
@@ -137,6 +139,8 @@ class StatusMaker:
         """The nodes that the plan had then."""
         self._whole_machine_count = 0
         """On how many machines they were."""
+        self._whole_starts: Mapping[NodeId, int] = {}
+        """When they had started. One that has restarted since may have come back without its copies."""
         self._away: tuple[object, _Away] = (None, _Away())
         self._lacks_room_since: float | None = None
 
@@ -148,6 +152,7 @@ class StatusMaker:
             self._whole_turn = self._files.turn
             self._whole_digest = facts.digest
             self._whole_holders = facts.holders
+            self._whole_starts = {info.id: info.started_unix_ms for info in planned}
             is_by_machine = all(info.host for info in planned)  # else the plan counts nodes
             self._whole_machine_count = facts.machines.count(facts.holders) if is_by_machine else len(facts.holders)
         if not facts.copies.unplaced_bytes:
@@ -159,7 +164,11 @@ class StatusMaker:
         away = self._look_at_absent(facts)
         is_lossy = self._has_lost_nodes(facts)
         missing, unreadable = self._files.entries_with(facts.copies.missing_files), self._unreadable(facts)
-        lacking = _Lacking(missing, unreadable.entries, is_unsure=is_unsure, is_lossy=is_lossy)
+        is_after_restart = any(
+            info.report.missing_count and self._whole_starts.get(info.id, info.started_unix_ms) != info.started_unix_ms
+            for info in planned
+        )
+        lacking = _Lacking(missing, unreadable.entries, is_unsure, is_lossy, is_after_restart)
         entries = tuple(
             self._entry(facts, entry, self._health(facts, away, entry, lacking))
             for _, entry in sorted(self._files.entries.items())
@@ -237,7 +246,8 @@ class StatusMaker:
         if name in lacking.missing:
             if not was_whole:
                 return Health.UNCOPIED
-            return Health.REPAIRING if lacking.is_lossy or facts.digest == self._whole_digest else Health.MOVING
+            is_loss = lacking.is_lossy or lacking.is_after_restart or facts.digest == self._whole_digest
+            return Health.REPAIRING if is_loss else Health.MOVING
         is_planned = self._table.is_planned and name not in facts.unlisted
         if not was_whole and (copies.missing_bytes or copies.disagreeing or not is_planned):
             return Health.UNCOPIED

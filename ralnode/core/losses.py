@@ -7,12 +7,12 @@ from collections.abc import Callable
 import numpy as np
 
 from ralnode.api import Instant, Keys, NodeId, NodeInfo, Peer
-from ralnode.core.blocktable import ABSENT, BlockTable
+from ralnode.core.blocktable import ABSENT, COPY, NO_KEYS, BlockTable
 from ralnode.core.catalogue import Catalogue
 from ralnode.core.damage import Damaged, LastShares
 from ralnode.core.files import Files
 from ralnode.core.interiors import Interiors
-from ralnode.core.keysets import within
+from ralnode.core.keysets import union, within
 from ralnode.core.membership import Membership
 from ralnode.core.planning import Planning
 from ralnode.core.questions import Question
@@ -39,6 +39,7 @@ class Losses:
         self._catalogue = catalogue
         self._interiors = interiors
         self._shares = LastShares(table)
+        self._lost_copies = NO_KEYS
         self._nowhere: dict[NodeId, int] = {}
         """For how many blocks each live node searches in vain."""
         self._damaged: tuple[object, Keys, Damaged] | None = None
@@ -62,7 +63,18 @@ class Losses:
         if nowhere_count != before:
             self.survey.again(now.seconds, may_be_worse=nowhere_count > before)
 
-    def blocks_gone(self, now: Instant) -> None:
+    def lost_copy_count(self) -> int:
+        """Count the copies that were lost here and are being fetched again. To others that looks like a harmless move."""
+        if len(self._lost_copies):
+            rows, _ = self._table.rows(self._lost_copies)
+            self._lost_copies = self._table.blocks.keys[
+                rows[(self._table.rank[rows] > 0) & (self._table.held[rows] < COPY)]
+            ]
+        return int((~within(self._lost_copies, self.survey.lost)).sum())
+
+    def blocks_gone(self, keys: Keys, now: Instant) -> None:
+        """Call it before the table is told."""
+        self._lost_copies = union(self._lost_copies, keys[self._table.held_of(keys) == COPY])
         self.survey.again(now.seconds, may_be_worse=True)
 
     def planned(self, now: Instant) -> None:

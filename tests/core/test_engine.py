@@ -544,3 +544,14 @@ def test_a_failed_disk_offers_no_room_and_vouches_for_nothing_until_it_works(fau
     assert [each.text for each in driven.engine.problems()] == ["Input/output error"]
     driven.tell(ev.UsageMeasured(usage))
     assert driven.engine.me.room_bytes > 0 and driven.ask({}).copies.all()
+
+
+def test_lost_copies_are_reported_until_they_are_back() -> None:
+    driven = Driven()
+    driven.tell(ev.DatagramReceived(b"alive", Address("10.0.0.2", 9090)))
+    driven.add(held=COPY)
+    driven.plan(range(10))
+    driven.tell(ev.BlocksGone(KEYS[:3]))
+    assert [(each.kind, each.count) for each in driven.engine.problems()] == [("copies lost", 3)]
+    driven.tell(ev.BlocksStored(1, KEYS[:3], 300))
+    assert not list(driven.engine.problems())

@@ -273,3 +273,9 @@ def test_a_machine_that_has_long_had_another_plan_is_no_evidence() -> None:
     assert pool.look(Copies((BOB,)), disagreeing_seconds=2.0).health is Health.HEALTHY
     made = pool.look(Copies((BOB,)), disagreeing_seconds=12.0)
     assert made.health is Health.CHECKING and "bob" in made.sentence
+
+
+def test_what_a_machine_lacks_after_a_restart_is_not_taken_for_a_move() -> None:
+    pool, lacking = Pool(), {"report": replace(REPORT, missing_count=3), "started_unix_ms": 9}
+    pool.look()
+    assert pool.look(MISSING, digest=b"another plan", records={ANN: lacking}).health is Health.REPAIRING
