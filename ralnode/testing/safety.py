@@ -99,6 +99,8 @@ class Safety:
         self._look_at = 0.0
         self._lacking_since: dict[Root, float] = {}
         """When a file was first seen without all its copies; it had them all at no look since."""
+        self._copy_seen_at: dict[tuple[NodeId, BlockKey], float] = {}
+        """The copies that a status may still count: those seen within TRUTH_SECONDS."""
         self._awake_since: dict[NodeId, float] = {}
         """Of nodes that have stood still: nobody can ask them meanwhile."""
         self._names = NameRules()
@@ -245,7 +247,10 @@ class Safety:
                 raise self._violation("S5", node, f"claims a copy of {key.hex()[-8:]} and has {node.disk.held(key)}")
 
     def _status_is_true(self) -> None:
-        """S10: no node calls the files safe when they have not been within the last seconds."""
+        """S10: no node calls the files safe unless each of their copies was there within the last seconds.
+
+        The copies need not have been there together: a status is made of reports, and each has its own age.
+        """
         assert self.world is not None
         up = [node for node in self.nodes.values() if node.is_up]
         copies = Counter(key for node in up for key in node.disk.copies())
@@ -260,6 +265,7 @@ class Safety:
                 self._awake_since[node.id] = awake_at
         self._lacking_since = {root: self._lacking_since.get(root, self._now) for root in lacking}
         lacking = {root for root, since in self._lacking_since.items() if self._now >= since + TRUTH_SECONDS}
+        recent = self._recent_copies(up)
         is_copied = any(other.is_up and self.nodes.get(other.id) is not other for other in self.world.machines.values())
         if not lacking or is_copied or any(node.boasts for node in self.nodes.values()):
             return
@@ -273,10 +279,17 @@ class Safety:
                 for root in lacking
                 for name in node.engine.files.entries_with([root])
                 & entries.keys()  # a deleted version may ask for more copies than they do
-                if any(copies[key] < min(entries[name].copies, len(up)) for key in self.world.contents.of(root).leaves)
+                if any(recent[key] < min(entries[name].copies, len(up)) for key in self.world.contents.of(root).leaves)
             }
             if status.health in (Health.HEALTHY, Health.FULL) and unsafe:
                 raise self._violation("S10", node, f"says {status.sentence!r} while {min(unsafe)} lacks copies")
+
+    def _recent_copies(self, up: Sequence[Watched]) -> Counter[BlockKey]:
+        """Note the copies that are there now, and count those of each block that were within TRUTH_SECONDS."""
+        now = self._now
+        self._copy_seen_at = {copy: at for copy, at in self._copy_seen_at.items() if now < at + TRUTH_SECONDS}
+        self._copy_seen_at.update(((node.id, key), now) for node in up for key in node.disk.copies())
+        return Counter(key for _, key in self._copy_seen_at)
 
     def _no_live_node_stays_dead(self) -> None:
         assert self.world is not None

@@ -11,6 +11,7 @@ from ralnode.api import (
     Address,
     Context,
     GossipOutput,
+    Health,
     Held,
     Instant,
     Liveness,
@@ -144,6 +145,26 @@ def test_s10_calling_a_file_safe_that_lacks_copies_is_noticed(four: Cluster) -> 
     four.safety._sweep_at = 1 << 60  # it would find that first
     with broken("S10"):
         four.run(30)
+
+
+def test_s10_gives_a_copy_that_is_lost_just_as_the_last_one_is_made_its_own_time(parts: Parts) -> None:
+    """The file has long been without all its copies, but the status is only seconds behind."""
+    three = cluster(1, 3, parts)
+    three.world.timings = replace(three.world.timings, lost_seconds=8.0)  # so that a look falls into that time
+    three.run(15)
+    three.partition(["n0"], ["n1", "n2"])
+    three.add_source("n2", 8, name="film", copies=3)
+    three.run(45)
+    three.heal()
+    leaves = three.world.contents.of(next(iter(three["n2"].engine.files.all())).root).leaves
+    for _ in range(6000):
+        if not three["n0"].disk.has_all(leaves):
+            three.run(0.01)
+    three["n1"].disk.rot(leaves[0])
+    assert three["n1"].serve(leaves[0]) is None
+    three.run(7)
+    assert three["n1"].engine.status(three.clock.now()).health is Health.HEALTHY
+    three.settle()
 
 
 def test_s6_a_file_that_comes_back_by_itself_is_noticed(four: Cluster) -> None:
