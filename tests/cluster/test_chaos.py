@@ -1,0 +1,50 @@
+"""Real nodes under seeded faults, while an auditor checks each green status against the disks (tests/support/chaos).
+
+| `RALNODE_CHAOS_…` | | default |
+|---|---|---|
+| `FAULTS` | how many faults | 12 |
+| `SEED` | of the first pool; the others count on. It fixes the faults and their order, not their timing | 0 |
+| `PER_POOL` | faults until a pool is checked for the last time and replaced | 6, or 40 if `FAULTS` is set |
+| `POOLS` | how many run side by side | 6 |
+
+`pytest -s` shows the progress and the tally.
+"""
+
+import os
+import shutil
+
+import private_network
+import pytest
+from chaos import campaign
+
+FAULT_COUNT = int(os.environ.get("RALNODE_CHAOS_FAULTS", "12"))
+SEED = int(os.environ.get("RALNODE_CHAOS_SEED", "0"))
+PER_POOL = int(os.environ.get("RALNODE_CHAOS_PER_POOL", "40" if "RALNODE_CHAOS_FAULTS" in os.environ else "6"))
+POOL_COUNT = int(os.environ.get("RALNODE_CHAOS_POOLS", "6"))
+
+pytestmark = pytest.mark.timeout(900 + 30 * FAULT_COUNT)
+
+
+@pytest.fixture(autouse=True)
+def _needs():
+    if not shutil.which("cc"):
+        pytest.skip("no C compiler")
+    if not private_network.is_permitted():
+        pytest.skip("network namespaces are not permitted here")
+
+
+def test_no_promised_file_is_lost_and_no_false_green_lasts():
+    tally = campaign.run(campaign.divide(FAULT_COUNT, SEED, PER_POOL), POOL_COUNT)
+    print(tally)
+    if tally.complaints:
+        pytest.fail("\n".join(tally.complaints), pytrace=False)
+    assert tally.faults.total() == FAULT_COUNT
+    assert tally.audit["green statuses audited"] and tally.audit["promises checked"] and tally.audit["files read back"]
+
+
+def test_the_auditor_catches_the_previous_release_which_stays_green_with_a_damaged_name():
+    tally = campaign.run([campaign.Plan(0, "old", 1, script="flip_a_root")], 1)
+    (complaint,) = tally.complaints
+    assert "false green: a says 'All your files are stored on 2 machines" in complaint
+    assert "its table of names has a root that cannot be read" in complaint
+    shutil.rmtree(tally.kept[0].parent)

@@ -1,0 +1,171 @@
+"""Compares every green status with what the data folders hold. It imports nothing of ralnode."""
+
+from collections import Counter
+from dataclasses import dataclass
+
+from chaos.folders import assemble
+from chaos.ledger import ABSENT, digest_of
+
+COPIES = 2
+GREEN = ("healthy", "full", "moving")
+"""The values of `health` that say that every file has all its copies."""
+_STEP_SECONDS_MAX = 2.0
+"""Of the time between two looks no more counts: when the auditor was kept from running, so were the nodes."""
+
+
+class Complaint(AssertionError):  # noqa: N818
+    """The pool has broken a promise."""
+
+
+def is_green(status):
+    return status is not None and status["health"] in GREEN
+
+
+@dataclass(frozen=True)
+class _Holding:
+    """What one node has on its disk."""
+
+    host: str
+    is_available: bool
+    files: dict
+    blocks: dict
+    copies: set
+
+
+class Auditor:
+    """Each of `nodes` has `name`, `host`, `disk` (a DataFolder), `is_available`, `is_index_suspect`, `is_judged` and `poll()`.
+
+    A file is safe if `COPIES` hosts that run and can read their disks have its name, and as many each of its blocks.
+    """
+
+    def __init__(self, nodes, ledger, clock):
+        self._nodes, self._ledger, self._clock = nodes, ledger, clock
+        self._contents = {}
+        """The digest and the CIDs of the blocks, by root."""
+        self._wrong_seconds = {}
+        """For how long each (node, shortfall) has been so, whether or not the node was green."""
+        self._looked_at = clock()
+        self._waited = []
+        self.statuses = {}
+        self.false_green_seconds = 0.0
+        """The age of the oldest shortfall that a green node kept quiet about at the last look."""
+        self.is_all_well = False
+        self.counts = Counter()
+
+    def note_waited(self, change):
+        """Have the next look check a change for which `--wait` has ended. May be called from any thread."""
+        self._waited.append(change)
+
+    def restart_clocks(self):
+        """Give the nodes the whole detection time again, since there is a new fault to detect."""
+        self._wrong_seconds = dict.fromkeys(self._wrong_seconds, 0.0)
+
+    def look(self, detection_seconds):
+        """Ask every node for its status, and check the green ones. Raises Complaint."""
+        waited = [self._waited.pop() for _ in range(len(self._waited))]
+        changes = self._ledger.changes()  # first, so that each status is younger than the answers
+        self.statuses = {node.name: node.poll() for node in self._nodes}
+        green = {name for name, status in self.statuses.items() if is_green(status)}
+        now = self._clock()
+        step_seconds, self._looked_at = min(now - self._looked_at, _STEP_SECONDS_MAX), now
+        self.false_green_seconds, self.is_all_well = 0.0, False
+        if not (green or waited or self._wrong_seconds):
+            return
+        holdings = self._read()
+        self._take_promises(waited, "--wait has ended", holdings)
+        self._take_promises([each for each in changes if each.node in green], "its node is green", holdings)
+        changes = list(filter(self._ledger.is_latest, changes))
+        shortfalls = [
+            (node.name, shortfall)
+            for node in self._nodes
+            if node.is_judged and self.statuses[node.name]
+            for change in changes
+            if (shortfall := self._shortfall(node.name, change, holdings))
+        ]
+        self._wrong_seconds = {key: self._wrong_seconds.get(key, 0.0) + step_seconds for key in shortfalls}
+        self.counts["green statuses audited"] += len(green)
+        self.is_all_well = len(green) == len(self._nodes) and not shortfalls
+        for (name, shortfall), seconds in self._wrong_seconds.items():
+            if name in green:
+                self.false_green_seconds = max(self.false_green_seconds, seconds)
+                if seconds > detection_seconds:
+                    raise Complaint(
+                        f"false green: {name} says {self.statuses[name]['sentence']!r}, but for {seconds:.0f} s "
+                        f"({detection_seconds:.0f} s are allowed) {shortfall}"
+                    )
+
+    def losses(self):
+        """Describe each promised file that no disk has any more, whatever the nodes say and whether or not they run."""
+        holdings = self._read()
+        return [
+            f"lost: {change}"
+            for change in self._ledger.changes()
+            if ABSENT not in change.outcomes
+            and (change.is_promised or change.before != ABSENT)
+            and not any(self._is_whole(change, holding, holdings) for holding in holdings.values())
+        ]
+
+    def _is_whole(self, change, holding, holdings):
+        digest, cids = self._content(holding.files.get(change.path), holdings)
+        return digest in change.outcomes and _fewest_hosts(cids, holdings.values(), lambda each: each.blocks) > 0
+
+    def _read(self):
+        holdings = {}
+        for node in self._nodes:
+            blocks = node.disk.blocks()
+            copies = set(blocks) if node.is_index_suspect else node.disk.copies()
+            holdings[node.name] = _Holding(node.host, node.is_available, node.disk.files(), blocks, copies)
+        return holdings
+
+    def _take_promises(self, changes, reason, holdings):
+        """Check new promises at once: these have no detection time. Machines that have failed since count too."""
+        for change in changes:
+            if change.is_promised or not change.is_owed:
+                continue
+            shown = [(each.host, *self._content(each.files.get(change.path), holdings)) for each in holdings.values()]
+            agreeing = {host: cids for host, digest, cids in shown if digest == change.after}
+            if change.after == ABSENT:
+                if len(agreeing) >= COPIES:
+                    self._ledger.promise(change)
+            elif self._ledger.promise(change):
+                self.counts["promises checked"] += 1
+                cids = next(iter(agreeing.values()), ())
+                count = min(len(agreeing), _fewest_hosts(cids, holdings.values(), lambda each: each.blocks))
+                if count < COPIES:
+                    raise Complaint(f"false promise: {reason}, but {change} is on {count} of {COPIES} hosts")
+
+    def _shortfall(self, name, change, holdings):
+        """Say why this node must not be green as far as this path goes, or return nothing."""
+        root = holdings[name].files.get(change.path)
+        digest, cids = self._content(root, holdings)
+        if digest not in change.outcomes:
+            is_news = digest == change.before and (not change.is_promised or change.after == ABSENT)
+            if is_news and (change.after == ABSENT or self._is_shown_offline(change.node, name)):
+                return ""  # nothing is at risk, or the status says whose news it cannot have
+            return f"its table of names has {digest} instead of {change.after} for {change}"
+        if digest == ABSENT:
+            return ""
+        available = [each for each in holdings.values() if each.is_available]
+        if (count := _fewest_hosts(cids, available, lambda each: each.copies)) < COPIES:
+            return f"a block of {change} has been on {count} of {COPIES} hosts"
+        if (count := len({each.host for each in available if each.files.get(change.path) == root})) < COPIES:
+            return f"the name of {change} has been on {count} of {COPIES} hosts"
+        return ""
+
+    def _is_shown_offline(self, name, viewer):
+        return not any(node["name"] == name and node["liveness"] == "alive" for node in self.statuses[viewer]["nodes"])
+
+    def _content(self, root, holdings):
+        if root is None:
+            return ABSENT, ()
+        if root not in self._contents:
+            try:
+                content, cids = assemble(root, {k: v for each in holdings.values() for k, v in each.blocks.items()})
+            except KeyError:
+                return "a root that cannot be read", ()
+            self._contents[root] = digest_of(content), cids
+        return self._contents[root]
+
+
+def _fewest_hosts(cids, holdings, kept_by):
+    return min((len({each.host for each in holdings if cid in kept_by(each)}) for cid in cids), default=0)

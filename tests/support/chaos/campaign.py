@@ -1,0 +1,126 @@
+"""Runs trials side by side, and adds up their results. The folder of a trial is kept if there is a complaint."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections import Counter
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from entrances import ENTRANCES
+from releases import FORMAT_2, release
+
+from chaos import shim
+from chaos.faults import FAULTS, UPGRADE
+from chaos.nodes import LAYOUTS
+
+_LAYOUTS_IN_TURN = ("shared", "mixed", "plain")
+_OUTCOMES = ("new files", "overwrites", "deletions", "failed")
+
+
+@dataclass(frozen=True)
+class Plan:
+    seed: int
+    layout: str
+    count: int
+    script: str = ""
+    """A method of `Trial` that causes the faults in place of the dice."""
+
+
+@dataclass
+class Tally:
+    faults: Counter = field(default_factory=Counter)
+    false_green_seconds: Counter = field(default_factory=Counter)
+    layouts: Counter = field(default_factory=Counter)
+    requests: Counter = field(default_factory=Counter)
+    audit: Counter = field(default_factory=Counter)
+    complaints: list = field(default_factory=list)
+    kept: list = field(default_factory=list)
+    seconds: float = 0.0
+
+    def __str__(self):
+        lines = [f"{'fault':26}{'count':>6}{'longest false green meanwhile':>32}{'detection time':>17}"]
+        for fault in (*FAULTS, UPGRADE):
+            longest = self.false_green_seconds[fault.name]
+            lines.append(f"{fault.name:26}{self.faults[fault.name]:6}{longest:30.1f} s{fault.detection_seconds:15} s")
+        lines += ["", f"{'entrance':14}" + "".join(f"{outcome:>12}" for outcome in _OUTCOMES)]
+        for entrance in ENTRANCES:
+            lines.append(f"{entrance:14}" + "".join(f"{self.requests[f'{entrance}/{each}']:12}" for each in _OUTCOMES))
+        pools = ", ".join(f"{count} in {layout} pools" for layout, count in sorted(self.layouts.items()))
+        lines += ["", f"{self.faults.total()} faults in {self.seconds:.0f} s: {pools}"]
+        lines += [", ".join(f"{count} {what}" for what, count in sorted(self.audit.items()))]
+        return "\n".join([*lines, *(self.complaints or ["no promised file lost, no false green beyond its time"])])
+
+
+def divide(count, first_seed, per_pool):
+    """Spread the faults over pools. A pool's layout and faults follow from its own seed."""
+    sizes = [min(per_pool, count - start) for start in range(0, count, per_pool)]
+    return [
+        Plan(seed, _LAYOUTS_IN_TURN[seed % len(_LAYOUTS_IN_TURN)], size) for seed, size in enumerate(sizes, first_seed)
+    ]
+
+
+def run(plans, at_once):
+    """Run every plan, also after a complaint, and return the Tally."""
+    if any(LAYOUTS[plan.layout].old for plan in plans):
+        release(FORMAT_2)  # a trial has no network to install it from
+    top = Path(tempfile.mkdtemp(prefix="ral-chaos-", dir="/tmp"))  # short, for unix sockets
+    library, tally, began = shim.build(top), Tally(), time.monotonic()
+    waiting, running = list(plans), {}
+    try:
+        while waiting or running:
+            if waiting and len(running) < at_once:
+                plan = waiting.pop(0)
+                running[plan] = _launch(plan, top / f"{plan.layout}-{plan.seed}", library)
+            time.sleep(0.5)
+            for plan in [plan for plan, process in running.items() if process.poll() is not None]:
+                del running[plan]
+                _collect(plan, top / f"{plan.layout}-{plan.seed}", tally)
+                print(
+                    f"{time.monotonic() - began:.0f} s: {tally.faults.total()} faults, {len(tally.kept)} pools failed"
+                )
+    finally:
+        for process in running.values():
+            process.terminate()
+            process.wait()
+    if not tally.kept:
+        shutil.rmtree(top)
+    tally.seconds = time.monotonic() - began
+    return tally
+
+
+def _launch(plan, folder, library):
+    folder.mkdir()
+    (folder / "plan.json").write_text(json.dumps(asdict(plan)))
+    environment = os.environ | shim.Shim(folder / "shim").environment(library)
+    environment["PYTHONPATH"] = str(Path(__file__).parents[1])
+    with (folder / "output").open("w") as output:
+        command = [sys.executable, "-m", "chaos.trial", folder]
+        return subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+
+
+def _collect(plan, folder, tally):
+    if (folder / "result.json").exists():
+        result = json.loads((folder / "result.json").read_text())
+        for name in ("faults", "requests", "audit"):
+            getattr(tally, name).update(result[name])
+        tally.false_green_seconds |= Counter(result["false_green_seconds"])
+        tally.layouts[plan.layout] += sum(result["faults"].values())
+        complaints = result["complaints"]
+    else:
+        complaints = [f"the trial ended without a result: {(folder / 'output').read_text()[-2000:]}"]
+    if not complaints:
+        shutil.rmtree(folder)
+        return
+    journal = (folder / "journal").read_text().splitlines() if (folder / "journal").exists() else []
+    faults = [line for line in journal if " FAULT " in line or " mended: " in line]
+    again = f"RALNODE_CHAOS_SEED={plan.seed} RALNODE_CHAOS_FAULTS={plan.count} RALNODE_CHAOS_PER_POOL={plan.count}"
+    lines = [*complaints[:5], "after", *faults[-10:], f"journal, logs and data: {folder}"]
+    lines += [] if plan.script else [f"the same faults again: {again}"]
+    tally.complaints.append("\n    ".join([f"\nseed {plan.seed}, {plan.layout} pool:", *lines]))
+    tally.kept.append(folder)
+    print(tally.complaints[-1])

@@ -1,0 +1,86 @@
+"""What the clients have asked for and were told, and so what the pool owes them. It imports nothing of ralnode."""
+
+import hashlib
+import threading
+from dataclasses import dataclass, replace
+
+ABSENT = "no file"
+"""In place of the digest of a file's content."""
+
+
+def digest_of(content):
+    return hashlib.sha256(content).hexdigest()[:16]
+
+
+@dataclass(frozen=True)
+class Change:
+    """The latest write or deletion of a path. The change before it was promised."""
+
+    path: str
+    before: str
+    after: str
+    node: str
+    entrance: str
+    is_acknowledged: bool = False
+    is_promised: bool = False
+    """A green status or `--wait` has followed the answer. A deletion is promised once two hosts know of it."""
+    is_forfeited: bool = False
+    """A database was damaged on the one machine that is sure to have had it."""
+
+    @property
+    def is_owed(self):
+        return self.is_promised or (self.is_acknowledged and not self.is_forfeited)
+
+    @property
+    def outcomes(self):
+        """What the path may hold. A request that failed may take effect all the same, at any time."""
+        return {self.after} if self.is_owed else {self.before, self.after}
+
+    def __str__(self):
+        state = "promised" if self.is_promised else "acknowledged" if self.is_acknowledged else "unanswered"
+        what = "deletion" if self.after == ABSENT else "write"
+        return f"{self.path} ({state} {what} through {self.entrance} on {self.node})"
+
+
+class Ledger:
+    """For several threads."""
+
+    def __init__(self):
+        self._lock = threading.Lock()
+        self._changes = {}
+
+    def changes(self):
+        with self._lock:
+            return list(self._changes.values())
+
+    def is_latest(self, change):
+        return self._changes[change.path].after == change.after
+
+    def begin(self, change):
+        """Note a change before it is sent. Return False if another one has come between."""
+        with self._lock:
+            latest = self._changes.get(change.path)
+            if latest and not (latest.is_promised and latest.after == change.before):
+                return False
+            self._changes[change.path] = change
+            return True
+
+    def acknowledge(self, change):
+        with self._lock:
+            self._changes[change.path] = replace(self._changes[change.path], is_acknowledged=True)
+
+    def promise(self, change):
+        """Return whether the promise is new."""
+        with self._lock:
+            latest = self._changes[change.path]
+            if latest.after != change.after or latest.is_promised or not latest.is_owed:
+                return False
+            self._changes[change.path] = replace(latest, is_promised=True)
+            return True
+
+    def forfeit(self, node):
+        """Stop counting on the changes through this node that were not promised yet."""
+        with self._lock:
+            for change in self._changes.values():
+                if change.node == node and not change.is_promised:
+                    self._changes[change.path] = replace(change, is_forfeited=True)

@@ -1,0 +1,121 @@
+"""A node process whose disk, date and network can be made to fail, and the pools that are made of such nodes."""
+
+import json
+import signal
+import subprocess
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from http.client import HTTPException
+
+from releases import CURRENT, FORMAT_2, Machine, release
+
+from chaos.folders import DataFolder
+from chaos.shim import Disk, Shim
+from ralnode.cli.client import UnixConnection
+
+_ANSWER_SECONDS = 3
+
+
+@dataclass(frozen=True)
+class Layout:
+    """Node names, whose first letter is the host. Those in `old` begin with the previous release."""
+
+    names: tuple[str, ...]
+    old: tuple[str, ...] = ()
+
+
+LAYOUTS = {
+    "shared": Layout(("a1", "a2", "b", "c")),
+    "mixed": Layout(("a", "b", "c"), old=("c",)),  # no shared host: the release counts nodes
+    "plain": Layout(("a", "b", "c")),
+    "old": Layout(("a", "b", "c"), old=("a", "b", "c")),
+}
+
+
+class Node(Machine):
+    """Its ports follow from its place in the layout, so it needs a network of its own."""
+
+    def __init__(self, folder, layout, code, library):
+        super().__init__(folder, code, None, "")
+        self.host, self.disk, self.shim = self.name[0], DataFolder(self.data), Shim(folder / "shim")
+        self.program = release(FORMAT_2) if self.name in layout.old else CURRENT
+        transport, gossip, page, s3, webdav = _ports(layout.names.index(self.name))
+        self.peer_ports, self.door_ports = {"tcp": transport, "udp": gossip}, {"page": page, "s3": s3, "webdav": webdav}
+        self.is_frozen = False
+        self.is_index_suspect = False
+        """The index was damaged, and the node has not verified its blocks since."""
+        self._library, self._layout = library, layout
+        peers = [f"127.0.0.1:{_ports(index)[0]}" for index, name in enumerate(layout.names) if name != self.name]
+        self._node_table = f"""
+            name = "{self.name}"
+            data_dir = "{self.data}"
+            sources_dir = "{self.watched}"
+            capacity = "400 MB"
+            disk_floor = "64 MiB"
+            repair_grace = "4s"
+            repair_grace_last_copy = "2s"
+            listen_host = "127.0.0.1"
+            transport_port = {transport}
+            gossip_port = {gossip}
+            page_port = {page}
+            join_code = "{code}"
+            known_peers = {json.dumps(peers)}
+        """
+        self._other_tables = f"""
+            [use]
+            discovery = ["static"]
+            gateway = ["s3", "webdav"]
+            [gateway.s3]
+            port = {s3}
+            [gateway.webdav]
+            port = {webdav}
+        """
+
+    @property
+    def is_old(self):
+        return self.program != CURRENT
+
+    @property
+    def is_judged(self):
+        """Whether its status must be true. Beside newer nodes, the known faults of the release are not looked for."""
+        return not self.is_old or self._layout.old == self._layout.names
+
+    @property
+    def is_available(self):
+        return self.is_running and not self.is_frozen and self.shim.disk is not Disk.ALL_FAILS
+
+    def launch(self):
+        """Start the process without waiting for it."""
+        host = "" if self.is_old else f'host = "{self.host}"'
+        self.config.write_text(f"[node]\n{host}{self._node_table}{self._other_tables}")
+        invocation = self._invocation("run")
+        invocation["env"] |= self.shim.environment(self._library, self.data)
+        with (self.folder / "log").open("ab") as log:
+            self.process = subprocess.Popen(**invocation, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def kill(self):
+        super().kill()
+        self.process, self.is_frozen = None, False
+
+    def freeze(self, is_frozen):
+        self.is_frozen = is_frozen
+        if self.is_running:
+            self.process.send_signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)
+
+    def poll(self):
+        return self.ask("status")
+
+    def ask(self, command, **params):
+        """Return the answer to a command, or None if it is refused or does not come soon."""
+        if self.is_running and not self.is_frozen:
+            connection = UnixConnection(self.folder / "sock", _ANSWER_SECONDS)
+            with suppress(OSError, HTTPException), closing(connection):
+                connection.request("POST", f"/v1/command/{command}", json.dumps(params))
+                answer = connection.getresponse()
+                return json.loads(answer.read()) if answer.status == 200 else None
+        return None
+
+
+def _ports(index):
+    """Below the ports of outgoing connections."""
+    return range(20_000 + 10 * index, 20_005 + 10 * index)

@@ -1,0 +1,57 @@
+"""Builds shim.c, and steers it in a running process."""
+
+import ctypes
+import mmap
+import subprocess
+from enum import IntEnum
+from pathlib import Path
+
+_PORTS_MAX = 16
+
+
+class Disk(IntEnum):
+    SOUND = 0
+    WRITES_FAIL = 1
+    ALL_FAILS = 2
+    READ_ONLY = 3
+    FULL = 4
+
+
+class _Control(ctypes.Structure):
+    _fields_ = (("ahead_seconds", ctypes.c_int64), ("disk", ctypes.c_int64), ("ports", ctypes.c_int64 * _PORTS_MAX))
+
+
+def build(folder):
+    """Compile the library into a folder, and return its path."""
+    library, source = folder / "shim.so", Path(__file__).with_name("shim.c")
+    subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-U_FORTIFY_SOURCE", "-o", library, source, "-ldl"], check=True)
+    return library
+
+
+class Shim:
+    """The faults of the processes that are started with `environment`. Changes take effect at once."""
+
+    def __init__(self, file):
+        self._file = file
+        with file.open("a+b") as opened:
+            opened.truncate(ctypes.sizeof(_Control))
+            self._control = _Control.from_buffer(mmap.mmap(opened.fileno(), 0))
+
+    def environment(self, library, data_folder=None):
+        folder = {"CHAOS_FOLDER": str(data_folder)} if data_folder else {}
+        return {"LD_PRELOAD": str(library), "CHAOS_CONTROL": str(self._file), **folder}
+
+    @property
+    def disk(self):
+        return Disk(self._control.disk)
+
+    @disk.setter
+    def disk(self, state):
+        self._control.disk = state
+
+    def block(self, ports):
+        """Let nothing get to these ports, and everything to all others."""
+        self._control.ports[:] = [*ports, *[0] * (_PORTS_MAX - len(ports))]
+
+    def pass_days(self, count):
+        self._control.ahead_seconds += count * 86_400

@@ -1,0 +1,271 @@
+"""One pool under faults: `python -m chaos.trial FOLDER`, as `campaign` starts it. It reads plan.json and writes result.json.
+
+Faults come in rounds. Those of a round overlap, and only one host's processes and disks suffer in it, which is what two
+copies promise to outlast. After each round every node must become green, and rightly so.
+"""
+
+import json
+import os
+import signal
+import sys
+import time
+import traceback
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from random import Random
+
+import private_network
+
+from chaos import damage
+from chaos.auditor import Auditor, Complaint
+from chaos.faults import FAULTS, SILENCE_SECONDS, UPGRADE, Fault, damage_database
+from chaos.ledger import ABSENT, Ledger
+from chaos.nodes import LAYOUTS, Node
+from chaos.shim import Shim
+from chaos.workload import REFUSALS, Workload
+from ralnode.node.identity.join_code import JoinCode
+
+_LOOK_SECONDS = 0.7
+_RECOVERY_SECONDS = 240
+"""The longest pause between two attempts of a node is a minute, and several may follow each other."""
+_FAULTS_IN_A_ROUND = (5, 12)
+_FIRST_FILES = 12
+
+
+@dataclass
+class _Active:
+    fault: Fault
+    node: Node
+    steps: Iterator
+    ends_at: float
+    is_held: bool
+    """It is not mended while a node is wrongly green, so that the detection time is put to the test."""
+    is_mended: bool = False
+
+
+class Trial:
+    def __init__(self, folder, seed, layout):
+        self._folder, self._began = folder, time.monotonic()
+        self._dice = Random(f"{seed}/faults")
+        self._pace = Random(f"{seed}/pace")
+        self._seed = seed
+        self._journal = (folder / "journal").open("w", buffering=1)
+        code, library = JoinCode(os.urandom(32)).encode(), os.environ["LD_PRELOAD"]
+        self.own_shim = Shim(Path(os.environ["CHAOS_CONTROL"]))
+        """S3 requests are signed with the date, so it passes for this process too."""
+        self.nodes = [Node(folder / name, layout, code, library) for name in layout.names]
+        self.ledger = Ledger()
+        self.auditor = Auditor(self.nodes, self.ledger, time.monotonic)
+        self._workload = None
+        self._active = []
+        self._recent = {}
+        """Until when each fault may still be undetected."""
+        self._disk_faults_seen = set()
+        """Nodes that may exit, since their disk has failed in this round."""
+        self._next_request_at = float("inf")
+        self._told = {}
+        self._faults, self._false_green_seconds = Counter(), Counter()
+
+    @property
+    def fault_count(self):
+        return self._faults.total()
+
+    def note(self, line):
+        self._journal.write(f"{time.strftime('%m-%d %H:%M:%S')} {time.monotonic() - self._began:6.1f}  {line}\n")
+
+    def is_spare(self, node):
+        """Tell whether a node answers and no fault is about to stop or start it."""
+        is_taken = any(each.fault.part == "process" and each.node is node for each in self._active)
+        return bool(self.auditor.statuses[node.name]) and node.is_running and not node.is_frozen and not is_taken
+
+    def start(self):
+        for node in self.nodes:
+            node.launch()
+        self._settle()
+        self._workload = Workload(self, self._seed)
+        while sum(change.is_acknowledged for change in self.ledger.changes()) < _FIRST_FILES:
+            for _ in range(_FIRST_FILES):
+                self._workload.send()
+            self._until(lambda: self._workload.is_idle, "the first requests are not answered")
+            if time.monotonic() > self._began + _RECOVERY_SECONDS:
+                raise Complaint("the pool takes no files")
+        self._settle()
+
+    def play(self, count):
+        """Cause this many faults. An old node is upgraded when three quarters of them are over."""
+        while self.fault_count < count:
+            size = min(self._dice.randint(*_FAULTS_IN_A_ROUND), count - self.fault_count)
+            host = self._dice.choice(self.nodes).host
+            self.note(f"round of {size} faults, on host {host}")
+            self._next_request_at = 0.0
+            for _ in range(size):
+                old = [node for node in self.nodes if node.is_old]
+                if old and self.fault_count >= count * 3 // 4:
+                    self._cause(UPGRADE, old[0])
+                    continue
+                node = self._dice.choice([node for node in self.nodes if node.host == host])
+                faults = [fault for fault in FAULTS if fault.is_for_old or not node.is_old]
+                self._cause(self._dice.choices(faults, [fault.weight for fault in faults])[0], node)
+            self._settle()
+
+    def flip_a_root(self):
+        """Cause one fault: a bit of a small file's CID flips in one table of names."""
+        node = self.nodes[0]
+        path, root = next((path, root) for path, root in node.disk.files().items() if root.startswith(b"\x01\x55"))
+        act = partial(damage_database, "names.db", partial(damage.flip_root, path, root))
+        self._cause(Fault("names.db: bit flip", 0, "process", act, is_lasting=False), node)
+        self._settle()
+
+    def finish(self):
+        """Read every promised file through a node, then from the disks alone."""
+        self._until(lambda: self._workload.is_idle, "requests are not answered")
+        self._settle()
+        for change in self.ledger.changes():
+            if ABSENT not in change.outcomes:
+                node = self._dice.choice(self.nodes)
+                self._until(partial(self._is_served, node, change), f"{node.name} does not serve {change}")
+                self.auditor.counts["files read back"] += 1
+        self.kill()
+
+    def kill(self):
+        for node in self.nodes:
+            node.kill()
+
+    def result(self):
+        requests = self._workload.counts.items() if self._workload else ()
+        return {
+            "faults": self._faults,
+            "false_green_seconds": self._false_green_seconds,
+            "requests": {f"{entrance}/{outcome}": count for (entrance, outcome), count in requests},
+            "audit": self.auditor.counts,
+        }
+
+    def _is_served(self, node, change):
+        try:
+            digest = self._workload.read(node, change.path)
+        except REFUSALS:
+            return False
+        if digest not in change.outcomes:
+            raise Complaint(f"{node.name} serves {digest} for {change}")
+        return True
+
+    def _cause(self, fault, node):
+        """Wait until the fault is possible, and begin it. The dice are thrown first, so that timing changes no draw."""
+        dice = Random(self._dice.random())
+        begins_at = time.monotonic() + dice.uniform(0, 2)
+        seconds = dice.choice((1, 2, 3, 5, 8, 20)) if fault.is_lasting else 0
+        is_held = fault.is_lasting and dice.random() < 0.5
+
+        def is_possible():
+            is_free = all(each.fault.part != fault.part for each in self._active if each.node is node or is_shared)
+            return is_free and time.monotonic() >= begins_at and (fault.part != "process" or self.is_spare(node))
+
+        is_shared = fault.part == "link"
+        self._until(is_possible, f"{node.name} does not come back")
+        steps = fault.act(self, node, dice)
+        self.note(f"FAULT {self.fault_count} {fault.name}: {next(steps)}")
+        self._faults[fault.name] += 1
+        self._active.append(_Active(fault, node, steps, time.monotonic() + seconds, is_held))
+        if fault.part == "disk":
+            self._disk_faults_seen.add(node.name)
+        if fault.part != "date":
+            self.auditor.restart_clocks()
+
+    def _settle(self):
+        self._until(lambda: not self._active, "a node does not come back")
+        self._next_request_at = float("inf")
+        self._look()
+        self._until(self._is_settled, "the pool does not become green again")
+        self._disk_faults_seen.clear()
+        self.note("all green")
+
+    def _is_settled(self):
+        return self.auditor.is_all_well and all(
+            sum(node["liveness"] == "alive" for node in status["nodes"]) == len(self.nodes)
+            for status in self.auditor.statuses.values()
+        )
+
+    def _until(self, condition, otherwise):
+        deadline = time.monotonic() + _RECOVERY_SECONDS
+        while not (self.auditor.statuses and condition()):
+            if time.monotonic() > deadline:
+                raise Complaint(f"stuck for {_RECOVERY_SECONDS} s: {otherwise}. The nodes say {self._told}")
+            time.sleep(_LOOK_SECONDS)
+            self._look()
+
+    def _look(self):
+        """Audit once, and do what is due."""
+        now = time.monotonic()
+        self._recent |= {each.fault: now + each.fault.detection_seconds for each in self._active}
+        self._recent = {fault: until for fault, until in self._recent.items() if until > now}
+        slowest = max(self._recent, key=lambda fault: fault.detection_seconds, default=None)
+        try:
+            self.auditor.look(slowest.detection_seconds if slowest else SILENCE_SECONDS)
+        finally:
+            self._note_statuses()
+            for each in self._active:
+                longest = max(self._false_green_seconds[each.fault.name], self.auditor.false_green_seconds)
+                self._false_green_seconds[each.fault.name] = longest
+        self._active = [each for each in self._active if self._goes_on(each)]
+        self._restart_exited()
+        if now >= self._next_request_at:
+            self._next_request_at = now + self._pace.choice((0, 0, 0, 1, 2, 6))  # pauses let the status turn green
+            for _ in range(self._pace.randint(1, 2)):
+                self._workload.send()
+
+    def _goes_on(self, active):
+        if not active.is_mended:
+            if time.monotonic() < active.ends_at or (active.is_held and self.auditor.false_green_seconds):
+                return True
+            active.is_mended = True
+            self.note(f"mended: {active.fault.name} on {active.node.name}")
+        return next(active.steps, StopIteration) is not StopIteration
+
+    def _restart_exited(self):
+        """Do as systemd does, for a node that gave up on its disk. No other fault may end a node."""
+        for node in self.nodes:
+            if node.process and not node.is_running and not node.shim.disk:
+                if node.name not in self._disk_faults_seen:
+                    raise Complaint(f"{node.name} has exited with {node.process.returncode}: {node.log()[-600:]}")
+                self.note(f"{node.name} has exited with {node.process.returncode}, and is started again")
+                self.auditor.counts[f"exits with {node.process.returncode} on a failing disk"] += 1
+                node.is_frozen = False
+                node.launch()
+
+    def _note_statuses(self):
+        for name, status in self.auditor.statuses.items():
+            told = f"[{status['health']}] {status['sentence']}" if status else "nothing"
+            if self._told.get(name) != told:
+                self._told[name] = told
+                self.note(f"    {name} says {told}")
+
+
+def main(folder):
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the nodes are killed
+    plan = json.loads((folder / "plan.json").read_text())
+    private_network.enter()
+    trial, complaints = Trial(folder, plan["seed"], LAYOUTS[plan["layout"]]), []
+    try:
+        trial.start()
+        if plan["script"]:
+            getattr(trial, plan["script"])()
+        else:
+            trial.play(plan["count"])
+        trial.finish()
+    except Complaint as complaint:
+        complaints.append(str(complaint))
+    except Exception:
+        complaints.append(traceback.format_exc())
+    finally:
+        trial.kill()
+    complaints += trial.auditor.losses()
+    for complaint in complaints:
+        trial.note(f"COMPLAINT {complaint}")
+    (folder / "result.json").write_text(json.dumps(trial.result() | {"complaints": complaints}))
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

@@ -1,0 +1,139 @@
+"""Clients that write, overwrite and delete files through every entrance, and note the answers in the ledger."""
+
+import json
+import threading
+import time
+from collections import Counter
+from http.client import HTTPException
+from itertools import count
+from random import Random
+
+from entrances import ENTRANCES, Entrances
+from made_dags import file_of
+from releases import wait_for
+from webdav_drive import sign_in
+
+from chaos.auditor import COPIES
+from chaos.ledger import ABSENT, Change, digest_of
+from ralnode.api import RalnodeError
+from ralnode.dag import cid
+from ralnode.dag.profile import V1_2025
+
+DELETING = ("cli", "page", "s3", "webdav")
+REFUSALS = (RalnodeError, OSError, HTTPException, AssertionError)
+"""`Entrances` raises AssertionError for an unexpected HTTP status."""
+_FILES_MAX = 40
+_SIZES = (*[300, 5_000, 40_000] * 10, 300_000, 1_100_000)
+"""The last has two leaves, and the one before it too when it comes in a CAR."""
+_WAIT_SECONDS = 5
+_WATCHER_SECONDS = 20
+
+
+class Doors(Entrances):
+    """The entrances of one node. The key for S3 and WebDAV belongs to the pool, the page's token to the node."""
+
+    def __init__(self, node, secret):
+        self.client, self._ports, self._folder, self._secret = node.client, node.door_ports, node.folder, secret
+        self._token = self.client.command("token", {"action": "add", "name": "page", "scopes": ["admin"]})["secret"]
+        self.await_open()
+
+    def delete(self, entrance, path):
+        match entrance:
+            case "cli":
+                self.client.command("rm", {"path": path})
+            case "page":
+                headers = {"authorization": f"Bearer {self._token}", "content-type": "application/json"}
+                self._ask("page", "POST", "/api/v1/actions/remove", headers, json.dumps({"path": path}).encode())
+            case "s3":
+                self.ask_s3("DELETE", f"/{path}")
+            case "webdav":
+                self._ask("webdav", "DELETE", f"/{path}", sign_in("write", self._secret))
+
+    def _watcher(self, path, data, _halfway):
+        """Take it for the answer when the node has the file. The release cannot be asked what it has left out."""
+        new, file = self._folder / "new", self._folder / "watched" / path
+        new.write_bytes(data)
+        file.parent.mkdir(parents=True, exist_ok=True)
+        new.rename(file)
+        root = cid.to_text(file_of(data, V1_2025).root)
+        wait_for(lambda: time.sleep(0.3) or self.client.command("cid", {"path": path})["cid"] == root, _WATCHER_SECONDS)
+
+
+class Workload:
+    """Each request has a thread of its own, since a node that is frozen answers late."""
+
+    def __init__(self, trial, seed):
+        self._trial, self._dice, self._numbers = trial, Random(f"{seed}/workload"), count()
+        secret = trial.nodes[0].client.command("token", {"action": "add", "name": "write", "scopes": ["write"]})
+        self._doors = {node.name: Doors(node, secret["secret"]) for node in trial.nodes}
+        self._threads = {}
+        """By node and entrance."""
+        self._entrances = []
+        self.counts = Counter()
+        """By entrance and outcome."""
+
+    @property
+    def is_idle(self):
+        return not any(thread.is_alive() for thread in self._threads.values())
+
+    def send(self):
+        """Begin one request at some node that has answered lately. The entrances take turns."""
+        dice, trial = self._dice, self._trial
+        self._entrances = self._entrances or dice.sample(ENTRANCES, len(ENTRANCES))
+        entrance, node = self._entrances.pop(), dice.choice(trial.nodes)
+        running = self._threads.get((node.name, entrance))
+        if not trial.auditor.statuses[node.name] or (running and running.is_alive()):
+            return
+        files = [each for each in trial.ledger.changes() if each.is_promised and each.after != ABSENT]
+        is_deletion = entrance in DELETING and dice.random() < len(files) / _FILES_MAX
+        if entrance == "watcher":  # over any other file it would write a conflict copy
+            files = [each for each in files if (each.entrance, each.node) == (entrance, node.name)]
+        content = None if is_deletion else dice.randbytes(dice.choice(_SIZES))
+        if files and (is_deletion or dice.random() < 0.3 + 0.5 * len(files) / _FILES_MAX):
+            earlier = dice.choice(files)
+            path, before = earlier.path, earlier.after
+        else:
+            folder = f"scans-{node.name}" if entrance == "watcher" else dice.choice(("docs", "photos", "photos/2026"))
+            path, before = f"{folder}/file{next(self._numbers)}", ABSENT
+        change = Change(path, before, ABSENT if is_deletion else digest_of(content), node.name, entrance)
+        thread = threading.Thread(target=self._request, args=(node, change, content, dice.random() < 0.3), daemon=True)
+        self._threads[node.name, entrance] = thread
+        thread.start()
+
+    def read(self, node, path):
+        """Return the digest of a file as this node serves it."""
+        return digest_of(self._doors[node.name].read(path))
+
+    def _request(self, node, change, content, waits):
+        trial, doors = self._trial, self._doors[node.name]
+        try:
+            if change.before != ABSENT and self.read(node, change.path) != change.before:
+                return  # this node is behind, and the result would be a conflict
+            if not trial.ledger.begin(change):
+                return
+            if change.entrance != "watcher":  # or a watcher might rightly bring the file back
+                for each in trial.nodes:
+                    (each.watched / change.path).unlink(missing_ok=True)
+            if content is None:
+                doors.delete(change.entrance, change.path)
+            else:
+                doors.write(change.entrance, change.path, content)
+        except REFUSALS as error:
+            self.counts[change.entrance, "failed"] += 1
+            trial.note(f"failed: {change}: {str(error)[:200]!r}")
+            return
+        trial.ledger.acknowledge(change)
+        kind = "deletions" if content is None else "new files" if change.before == ABSENT else "overwrites"
+        self.counts[change.entrance, kind] += 1
+        trial.note(f"acknowledged: {change.path} = {change.after}, through {change.entrance} on {node.name}")
+        if waits and content is not None:
+            self._wait(node, change)
+
+    def _wait(self, node, change):
+        """Ask what `add --wait` asks."""
+        deadline = time.monotonic() + _WAIT_SECONDS
+        while time.monotonic() < deadline and (found := node.ask("copies", path=change.path)):
+            if found.get("is_complete", found["copies"] >= COPIES):
+                self._trial.auditor.note_waited(change)
+                return
+            time.sleep(0.3)
