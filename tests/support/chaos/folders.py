@@ -28,7 +28,7 @@ class DataFolder:
 
     def blocks(self):
         """Return the data of every record in the segments that matches its hash, by CID."""
-        return {cid: data for cid, data in self._records().values()}
+        return dict(self._records().values())
 
     def copies(self):
         """Return the CIDs of the blocks that are whole where the index says, and that may not be evicted."""

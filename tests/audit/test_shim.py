@@ -1,0 +1,90 @@
+"""The preloaded library of the chaos tests causes the faults that it is asked for."""
+
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import time
+
+import pytest
+from chaos.shim import Disk, Shim, build
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler")]
+
+USE_DISK = """
+import errno, os, sqlite3
+def attempt(act):
+    try:
+        act()
+    except (OSError, sqlite3.Error) as error:
+        return errno.errorcode.get(getattr(error, "errno", 0), "refused")
+    return "ok"
+path = os.environ["CHAOS_FOLDER"] + "/file"
+print(*map(attempt, [
+    lambda: os.preadv(os.open(path, os.O_RDONLY), [bytearray(1)], 0),
+    lambda: os.pwrite(os.open(path, os.O_RDWR), b"x", 0),
+    lambda: os.pwritev(os.open(path, os.O_RDWR), [b"longer than before"], 0),
+    lambda: sqlite3.connect(path + ".db").execute("CREATE TABLE t(c)"),
+]))
+"""
+USE_NETWORK = """
+import asyncio, socket, sys, uvloop
+async def send(port):
+    made = await asyncio.get_running_loop().create_datagram_endpoint(asyncio.DatagramProtocol, ("127.0.0.1", 0))
+    made[0].sendto(sys.argv[3].encode(), ("127.0.0.1", port))
+    await asyncio.sleep(0)
+uvloop.run(send(int(sys.argv[1])))
+print(socket.socket().connect_ex(("127.0.0.1", int(sys.argv[2]))) == 0)
+"""
+
+
+@pytest.fixture(scope="module")
+def library(tmp_path_factory):
+    return build(tmp_path_factory.mktemp("shim"))
+
+
+@pytest.fixture
+def shim(tmp_path):
+    return Shim(tmp_path / "control")
+
+
+@pytest.fixture
+def run(library, shim, tmp_path):
+    def run(script, *arguments):
+        environment = os.environ | shim.environment(library, tmp_path)
+        return subprocess.check_output([sys.executable, "-c", script, *map(str, arguments)], env=environment, text=True)
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("disk", "results"),
+    [
+        (Disk.SOUND, "ok ok ok ok"),
+        (Disk.WRITES_FAIL, "ok EIO EIO refused"),
+        (Disk.ALL_FAILS, "EIO EIO EIO refused"),
+        (Disk.READ_ONLY, "ok EROFS EROFS refused"),
+        (Disk.FULL, "ok ok ENOSPC refused"),
+    ],
+)
+def test_the_disk_fails(shim, run, tmp_path, disk, results):
+    (tmp_path / "file").write_text("content")
+    shim.disk = disk
+    assert run(USE_DISK).strip() == results
+
+
+def test_blocked_ports_get_nothing(shim, run):
+    with socket.socket(type=socket.SOCK_DGRAM) as udp, socket.create_server(("127.0.0.1", 0)) as tcp:
+        udp.bind(("127.0.0.1", 0))
+        ports = udp.getsockname()[1], tcp.getsockname()[1]
+        shim.block(ports)
+        assert run(USE_NETWORK, *ports, "first") == "False\n"
+        shim.block([])
+        assert run(USE_NETWORK, *ports, "second") == "True\n"
+        assert udp.recv(100) == b"second"
+
+
+def test_days_pass(shim, run):
+    shim.pass_days(3)
+    assert round((float(run("import time; print(time.time())")) - time.time()) / 86_400) == 3
