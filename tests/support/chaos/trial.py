@@ -211,6 +211,7 @@ class Trial:
                 self._false_green_seconds[each.fault.name] = longest
         self._active = [each for each in self._active if self._goes_on(each)]
         self._restart_exited()
+        self._restart_read_only()
         if now >= self._next_request_at:
             self._next_request_at = now + self._pace.choice((0, 0, 0, 1, 2, 6))  # pauses let the status turn green
             for _ in range(self._pace.randint(1, 2)):
@@ -234,6 +235,18 @@ class Trial:
                 self.auditor.counts[f"exits with {node.process.returncode} on a failing disk"] += 1
                 node.is_frozen = False
                 node.launch()
+
+    def _restart_read_only(self):
+        """Do as the status advises once the disk is mended: a store that failed to write stays read-only."""
+        for node in self.nodes:
+            if node.name in self._disk_faults_seen and not node.shim.disk and self.is_spare(node):
+                (me,) = (each for each in self.auditor.statuses[node.name]["nodes"] if each["is_me"])
+                if me["read_only_reason"]:
+                    self.note(f"{node.name} is restarted, since it is read-only: {me['read_only_reason']}")
+                    self.auditor.counts["restarts of a read-only store"] += 1
+                    node.kill()
+                    node.launch()
+                    self.auditor.restart_clocks()
 
     def _note_statuses(self):
         for name, status in self.auditor.statuses.items():
