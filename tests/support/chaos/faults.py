@@ -15,11 +15,11 @@ from chaos import damage
 from chaos.shim import Disk
 
 SILENCE_SECONDS = 15
-"""Until a silent node is suspected, new copies are missed, or a node that starts has caught up."""
+"""Until a silent node is suspected (6 probes of a second among four nodes), or news have spread (10 s if gossip is lost)."""
 DISK_SECONDS = 30
-"""Until a node has tried its disk, and the others have heard of the result."""
+"""Until a node has tried its disk (10 s), or given up on a full one (10 s), and the others have heard of it (10 s)."""
 UNREACHABLE_SECONDS = 45
-"""Until a peer that answers probes but no requests is reported."""
+"""Until an exchange has been tried (10 s), has failed for 15 s with tries 4 s apart, and that has spread (10 s)."""
 
 
 @dataclass(frozen=True)

@@ -158,12 +158,13 @@ class Trial:
         begins_at = time.monotonic() + dice.uniform(0, 2)
         seconds = dice.choice((1, 2, 3, 5, 8, 20)) if fault.is_lasting else 0
         is_held = fault.is_lasting and dice.random() < 0.5
+        needs_answer = fault.part == "process" or (fault.part == "disk" and dice.random() < 0.8)
+        is_shared = fault.part == "link"
 
         def is_possible():
             is_free = all(each.fault.part != fault.part for each in self._active if each.node is node or is_shared)
-            return is_free and time.monotonic() >= begins_at and (fault.part != "process" or self.is_spare(node))
+            return is_free and time.monotonic() >= begins_at and (not needs_answer or self.is_spare(node))
 
-        is_shared = fault.part == "link"
         self._until(is_possible, f"{node.name} does not come back")
         steps = fault.act(self, node, dice)
         self.note(f"FAULT {self.fault_count} {fault.name}: {next(steps)}")
