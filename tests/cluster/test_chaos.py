@@ -6,6 +6,7 @@
 | `SEED` | of the first pool; the others count on. It fixes the faults and their order, not their timing | 0 |
 | `PER_POOL` | faults until a pool is checked for the last time and replaced | 6, or 40 if `FAULTS` is set |
 | `POOLS` | how many run side by side | 6 |
+| `ONLY` | a regular expression for the names of the faults, such as `index.db` | all |
 
 `pytest -s` shows the progress and the tally.
 """
@@ -21,6 +22,7 @@ FAULT_COUNT = int(os.environ.get("RALNODE_CHAOS_FAULTS", "12"))
 SEED = int(os.environ.get("RALNODE_CHAOS_SEED", "0"))
 PER_POOL = int(os.environ.get("RALNODE_CHAOS_PER_POOL", "40" if "RALNODE_CHAOS_FAULTS" in os.environ else "6"))
 POOL_COUNT = int(os.environ.get("RALNODE_CHAOS_POOLS", "6"))
+ONLY = os.environ.get("RALNODE_CHAOS_ONLY", "")
 
 pytestmark = pytest.mark.timeout(900 + 30 * FAULT_COUNT)
 
@@ -34,7 +36,7 @@ def _needs():
 
 
 def test_no_promised_file_is_lost_and_no_false_green_lasts():
-    tally = campaign.run(campaign.divide(FAULT_COUNT, SEED, PER_POOL), POOL_COUNT)
+    tally = campaign.run(campaign.divide(FAULT_COUNT, SEED, PER_POOL, ONLY), POOL_COUNT)
     print(tally)
     if tally.complaints:
         pytest.fail("\n".join(tally.complaints), pytrace=False)

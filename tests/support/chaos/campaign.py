@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -27,6 +28,8 @@ class Plan:
     seed: int
     layout: str
     count: int
+    only: str = ""
+    """A regular expression for the names of the faults."""
     script: str = ""
     """A method of `Trial` that causes the faults in place of the dice."""
 
@@ -53,14 +56,17 @@ class Tally:
         pools = ", ".join(f"{count} in {layout} pools" for layout, count in sorted(self.layouts.items()))
         lines += ["", f"{self.faults.total()} faults in {self.seconds:.0f} s: {pools}"]
         lines += [", ".join(f"{count} {what}" for what, count in sorted(self.audit.items()))]
-        return "\n".join([*lines, *(self.complaints or ["no promised file lost, no false green beyond its time"])])
+        verdict = "no promised file lost, no false green beyond its time"
+        verdict = f"complaints in {len(self.kept)} pools" if self.complaints else verdict
+        return "\n".join([*lines, verdict])
 
 
-def divide(count, first_seed, per_pool):
+def divide(count, first_seed, per_pool, only=""):
     """Spread the faults over pools. A pool's layout and faults follow from its own seed."""
     sizes = [min(per_pool, count - start) for start in range(0, count, per_pool)]
     return [
-        Plan(seed, _LAYOUTS_IN_TURN[seed % len(_LAYOUTS_IN_TURN)], size) for seed, size in enumerate(sizes, first_seed)
+        Plan(seed, _LAYOUTS_IN_TURN[seed % len(_LAYOUTS_IN_TURN)], size, only)
+        for seed, size in enumerate(sizes, first_seed)
     ]
 
 
@@ -119,6 +125,7 @@ def _collect(plan, folder, tally):
     journal = (folder / "journal").read_text().splitlines() if (folder / "journal").exists() else []
     faults = [line for line in journal if " FAULT " in line or " mended: " in line]
     again = f"RALNODE_CHAOS_SEED={plan.seed} RALNODE_CHAOS_FAULTS={plan.count} RALNODE_CHAOS_PER_POOL={plan.count}"
+    again += f" RALNODE_CHAOS_ONLY={shlex.quote(plan.only)}" if plan.only else ""
     lines = [*complaints[:5], "after", *faults[-10:], f"journal, logs and data: {folder}"]
     lines += [] if plan.script else [f"the same faults again: {again}"]
     tally.complaints.append("\n    ".join([f"\nseed {plan.seed}, {plan.layout} pool:", *lines]))

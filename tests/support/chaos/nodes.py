@@ -44,6 +44,8 @@ class Node(Machine):
         self.is_frozen = False
         self.is_index_suspect = False
         """The index was damaged, and the node has not verified its blocks since."""
+        self.was_index_damaged = False
+        self._log_start = 0
         self._library, self._layout = library, layout
         peers = [f"127.0.0.1:{_ports(index)[0]}" for index, name in enumerate(layout.names) if name != self.name]
         self._node_table = f"""
@@ -88,10 +90,18 @@ class Node(Machine):
         """Start the process without waiting for it."""
         host = "" if self.is_old else f'host = "{self.host}"'
         self.config.write_text(f"[node]\n{host}{self._node_table}{self._other_tables}")
-        invocation = self._invocation("run")
-        invocation["env"] |= self.shim.environment(self._library, self.data)
         with (self.folder / "log").open("ab") as log:
-            self.process = subprocess.Popen(**invocation, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self._log_start = log.tell()
+            self.process = subprocess.Popen(**self._invocation("run"), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def _invocation(self, *arguments):
+        invocation = super()._invocation(*arguments)
+        invocation["env"] |= self.shim.environment(self._library, self.data)
+        return invocation
+
+    def new_log(self):
+        """Return what the node has logged since its last start."""
+        return (self.folder / "log").read_bytes()[self._log_start :].decode(errors="replace")
 
     def kill(self):
         super().kill()

@@ -6,6 +6,7 @@ copies promise to outlast. After each round every node must become green, and ri
 
 import json
 import os
+import re
 import signal
 import sys
 import time
@@ -94,11 +95,13 @@ class Trial:
                 raise Complaint("the pool takes no files")
         self._settle()
 
-    def play(self, count):
-        """Cause this many faults. An old node is upgraded when three quarters of them are over."""
+    def play(self, count, only):
+        """Cause this many faults whose names match `only`. An old node is upgraded after three quarters of them."""
+        chosen = [fault for fault in FAULTS if re.search(only, fault.name)]
+        targets = [node for node in self.nodes if not node.is_old or any(fault.is_for_old for fault in chosen)]
         while self.fault_count < count:
             size = min(self._dice.randint(*_FAULTS_IN_A_ROUND), count - self.fault_count)
-            host = self._dice.choice(self.nodes).host
+            host = self._dice.choice(targets).host
             self.note(f"round of {size} faults, on host {host}")
             self._next_request_at = 0.0
             for _ in range(size):
@@ -107,7 +110,7 @@ class Trial:
                     self._cause(UPGRADE, old[0])
                     continue
                 node = self._dice.choice([node for node in self.nodes if node.host == host])
-                faults = [fault for fault in FAULTS if fault.is_for_old or not node.is_old]
+                faults = [fault for fault in chosen if fault.is_for_old or not node.is_old]
                 self._cause(self._dice.choices(faults, [fault.weight for fault in faults])[0], node)
             self._settle()
 
@@ -211,6 +214,7 @@ class Trial:
                 longest = max(self._false_green_seconds[each.fault.name], self.auditor.false_green_seconds)
                 self._false_green_seconds[each.fault.name] = longest
         self._active = [each for each in self._active if self._goes_on(each)]
+        self._rebuild_indexes()
         self._restart_exited()
         self._restart_read_only()
         if now >= self._next_request_at:
@@ -226,12 +230,26 @@ class Trial:
             self.note(f"mended: {active.fault.name} on {active.node.name}")
         return next(active.steps, StopIteration) is not StopIteration
 
+    def _rebuild_indexes(self):
+        """Do as a node advises that has come upon the damage to its index."""
+        for node in self.nodes:
+            is_due = node.was_index_damaged and node.process and not (node.is_frozen or node.shim.disk)
+            if is_due and "ralnode rebuild-index" in node.new_log():
+                self.note(f"{node.name} has its index rebuilt: {node.new_log()[-300:]!r}")
+                self.auditor.counts["indexes rebuilt by command"] += 1
+                node.kill()
+                if (done := node.attempt("rebuild-index")).returncode:
+                    raise Complaint(f"rebuild-index has failed on {node.name}: {done.stderr.decode()}")
+                node.was_index_damaged = False
+                node.launch()
+                self.auditor.restart_clocks()
+
     def _restart_exited(self):
         """Do as systemd does, for a node that gave up on its disk. No other fault may end a node."""
         for node in self.nodes:
             if node.process and not node.is_running and not node.shim.disk:
                 if node.name not in self._disk_faults_seen:
-                    raise Complaint(f"{node.name} has exited with {node.process.returncode}: {node.log()[-600:]}")
+                    raise Complaint(f"{node.name} has exited with {node.process.returncode}: {node.new_log()[-600:]!r}")
                 self.note(f"{node.name} has exited with {node.process.returncode}, and is started again")
                 self.auditor.counts[f"exits with {node.process.returncode} on a failing disk"] += 1
                 node.is_frozen = False
@@ -267,7 +285,7 @@ def main(folder):
         if plan["script"]:
             getattr(trial, plan["script"])()
         else:
-            trial.play(plan["count"])
+            trial.play(plan["count"], plan["only"])
         trial.finish()
     except Complaint as complaint:
         complaints.append(str(complaint))
