@@ -26,7 +26,7 @@ class MadeNode:
     """Has the letter, and says that all is well."""
 
     is_available = is_judged = True
-    is_index_suspect = False
+    is_index_suspect = is_table_suspect = False
     health = "healthy"
 
     def __init__(self, folder):
@@ -41,11 +41,9 @@ class MadeNode:
         with closing(sqlite3.connect(self.disk.path / name, isolation_level=None)) as database:
             database.execute("PRAGMA synchronous = OFF")
             database.execute(statement, values)
-        self.disk = DataFolder(self.disk.path)
 
     def rot(self):
         self.segment.write_bytes(self.segment.read_bytes().replace(b"letter", b"latter"))
-        self.disk = DataFolder(self.disk.path)
 
     def poll(self):
         return {"health": self.health, "sentence": "All is well.", "nodes": [{"name": "a", "liveness": "alive"}]}
@@ -109,7 +107,7 @@ def test_a_promise_must_be_true_at_once(scene):
     scene.b.rot()
     scene.a.health = scene.b.health = "copying"
     scene.watch(1)
-    scene.auditor.note_waited(*scene.ledger.changes())
+    scene.auditor.note_waited(WRITE)
     with pytest.raises(Complaint, match="false promise: --wait has ended"):
         scene.watch(1)
 

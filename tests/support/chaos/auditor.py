@@ -33,7 +33,7 @@ class _Holding:
 
 
 class Auditor:
-    """Each of `nodes` has `name`, `host`, `disk` (a DataFolder), `is_available`, `is_index_suspect`, `is_judged` and `poll()`.
+    """Looks at `nodes`, which are like `chaos.nodes.Node`: it asks them for their status only.
 
     A file is safe if `COPIES` hosts that run and can read their disks have its name, and as many each of its blocks.
     """
@@ -54,7 +54,7 @@ class Auditor:
 
     def note_waited(self, change):
         """Have the next look check a change for which `--wait` has ended. May be called from any thread."""
-        self._waited.append(change)
+        self._waited.append((change.path, change.after))
 
     def restart_clocks(self):
         """Give the nodes the whole detection time again, since there is a new fault to detect."""
@@ -72,7 +72,9 @@ class Auditor:
         if not (green or waited or self._wrong_seconds):
             return
         holdings = self._read()
-        self._take_promises(waited, "--wait has ended", holdings)
+        self._take_promises(
+            [each for each in changes if (each.path, each.after) in waited], "--wait has ended", holdings
+        )
         self._take_promises([each for each in changes if each.node in green], "its node is green", holdings)
         changes = list(filter(self._ledger.is_latest, changes))
         shortfalls = [
@@ -122,17 +124,24 @@ class Auditor:
         for change in changes:
             if change.is_promised or not change.is_owed:
                 continue
-            shown = [(each.host, *self._content(each.files.get(change.path), holdings)) for each in holdings.values()]
-            agreeing = {host: cids for host, digest, cids in shown if digest == change.after}
             if change.after == ABSENT:
-                if len(agreeing) >= COPIES:
+                sound = [holdings[node.name] for node in self._nodes if not node.is_table_suspect]
+                if all(change.path not in each.files for each in sound):
                     self._ledger.promise(change)
             elif self._ledger.promise(change):
                 self.counts["promises checked"] += 1
-                cids = next(iter(agreeing.values()), ())
-                count = min(len(agreeing), _fewest_hosts(cids, holdings.values(), lambda each: each.blocks))
-                if count < COPIES:
+                # A database that was being written may have been read as it was a moment before.
+                count = self._host_count(change, holdings)
+                if count < COPIES and (count := self._host_count(change, self._read())) < COPIES:
                     raise Complaint(f"false promise: {reason}, but {change} is on {count} of {COPIES} hosts")
+
+    def _host_count(self, change, holdings):
+        """Count the hosts that have a write's name, or its rarest block. A damaged table may have had the name."""
+        shown = [(each.host, *self._content(each.files.get(change.path), holdings)) for each in holdings.values()]
+        agreeing = {host: cids for host, digest, cids in shown if digest == change.after}
+        named = agreeing.keys() | {node.host for node in self._nodes if node.is_table_suspect}
+        cids = next(iter(agreeing.values()), ())
+        return min(len(named), _fewest_hosts(cids, holdings.values(), lambda each: each.blocks))
 
     def _shortfall(self, name, change, holdings):
         """Say why this node must not be green as far as this path goes, or return nothing."""

@@ -90,6 +90,7 @@ def damage_database(name, how, trial, node, dice):
         if file.is_file():
             shutil.copy(file, kept)
     node.is_index_suspect = name == "index.db"
+    node.is_table_suspect |= name == "names.db"
     node.was_index_damaged |= node.is_index_suspect
     yield f"{node.name}, {how(node.data / name, dice)}"
     yield from _restart(trial, [node])

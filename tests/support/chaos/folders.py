@@ -5,14 +5,25 @@ import re
 import shutil
 import sqlite3
 import tempfile
+import time
 from contextlib import closing, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 _CID = re.compile(b"\x01[\x55\x70]\x12\x20")
 _CID_BYTES = 36
 _RAW = 0x55
 _FILES = "SELECT parent, shown, root FROM rows WHERE shown IS NOT NULL AND kind = 1"
 _COPIES = "SELECT key, file, offset, length FROM blocks WHERE until <= 0 AND file >= 0"
+_TICK_SECONDS = 0.05
+
+
+class _Reading(NamedTuple):
+    stamps: list
+    since: float
+    """When the files were first seen with these stamps."""
+    read_at: float
+    result: object
 
 
 class DataFolder:
@@ -20,7 +31,7 @@ class DataFolder:
 
     def __init__(self, path):
         self.path = path
-        self._results = {}
+        self._readings = {}
 
     def files(self):
         """Return the root of each file that the table of names shows, by path."""
@@ -64,13 +75,16 @@ class DataFolder:
         return []
 
     def _cached(self, key, files, read):
-        """Read again if the files have changed, also meanwhile."""
+        """Read again if the files have changed, also meanwhile, or may have within one tick of their dates."""
         for _ in range(3):
-            stamps = [_stamp(file) for file in files]
-            if key in self._results and self._results[key][0] == stamps:
+            stamps, now = [_stamp(file) for file in files], time.monotonic()
+            known = self._readings.get(key)
+            since = known.since if known and known.stamps == stamps else now
+            if since == now or known.read_at < since + _TICK_SECONDS:
+                self._readings[key] = _Reading(stamps, since, now, read())
+            if stamps == [_stamp(file) for file in files]:
                 break
-            self._results[key] = stamps, read()
-        return self._results[key][1]
+        return self._readings[key].result
 
 
 def assemble(root, blocks):

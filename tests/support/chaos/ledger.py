@@ -23,7 +23,7 @@ class Change:
     entrance: str
     is_acknowledged: bool = False
     is_promised: bool = False
-    """A green status or `--wait` has followed the answer. A deletion is promised once two hosts know of it."""
+    """A green status or `--wait` has followed the answer. A deletion is promised once all sound tables have it."""
     is_forfeited: bool = False
     """A database was damaged on the one machine that is sure to have had it."""
 

@@ -45,6 +45,8 @@ class Node(Machine):
         self.is_index_suspect = False
         """The index was damaged, and the node has not verified its blocks since."""
         self.was_index_damaged = False
+        self.is_table_suspect = False
+        """The table of names was damaged, and the pool has not been green since."""
         self._log_start = 0
         self._library, self._layout = library, layout
         peers = [f"127.0.0.1:{_ports(index)[0]}" for index, name in enumerate(layout.names) if name != self.name]

@@ -184,6 +184,8 @@ class Trial:
         self._look()
         self._until(self._is_settled, "the pool does not become green again")
         self._disk_faults_seen.clear()
+        for node in self.nodes:
+            node.is_table_suspect = False
         self.note("all green")
 
     def _is_settled(self):
