@@ -149,5 +149,6 @@ class Interiors:
     def _pause(self, wanted: _Wanted, now_seconds: float) -> None:
         delay = min(_DELAY_SECONDS_MAX, 2.0 ** min(wanted.rounds, 6))
         wanted.rounds += 1
+        wanted.is_refused = False  # nobody has sent them since
         wanted.tried.clear()
         wanted.retry_at = now_seconds + delay * (0.5 + self._rng.random() / 2)
