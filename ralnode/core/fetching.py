@@ -226,6 +226,11 @@ class Fetcher:
         usage = self._usage
         return usage.disk_total_bytes > 0 and usage.disk_free_bytes < usage.capacity_bytes - usage.used_bytes
 
+    def _has_surplus(self) -> bool:
+        """Tell whether copies are here that the plan gives to others: room comes when they are let go of."""
+        figures = self._table.figures()
+        return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes
+
     def _lack(self, smallest_bytes: int) -> str:
         """Why no block fits; empty while room is merely taken by tasks."""
         if self._tasks or smallest_bytes <= self.room_bytes:
@@ -246,7 +251,7 @@ class Fetcher:
             self._is_new, self._not_now, self._look_again_at = True, self._not_now[:0], float("inf")
         if self._refusal and now_seconds >= self._refused_until:
             self._refusal, self._is_new = "", True
-        self.full_reason = self._refusal or self._shortage
+        self.full_reason = self._refusal or (self._shortage if self._shortage and not self._has_surplus() else "")
         if self._refusal or self._usage.read_only_reason:
             return [], []
         effects: list[Effect] = []
