@@ -9,6 +9,7 @@ from __future__ import annotations
 import posixpath
 import tarfile
 from collections.abc import AsyncGenerator, Iterator
+from contextlib import aclosing
 from typing import Final, NamedTuple
 
 from ralnode.api import Listed, Reading
@@ -28,7 +29,34 @@ class _Child(NamedTuple):
 
 async def write_tar(top: Reading, name: str) -> AsyncGenerator[bytes, None]:
     """Depth first. Raises DagError for what has no tar, before anything of the folder at fault is written, and what reading
-    raises; an archive without its end is cut off."""
+    raises.
+
+    An archive that fails ends inside a member: GNU tar and Python take one that stops between two members for complete.
+    """
+    is_between_members = False
+    try:
+        async with aclosing(_entries(top, name)) as entries:
+            async for path, found in entries:
+                is_between_members = False
+                if found.kind == "directory":
+                    yield _head(path, tarfile.DIRTYPE, mode=_mode(found))
+                elif found.kind == "symlink":
+                    yield _head(path, tarfile.SYMTYPE, target=found.target, mtime_ms=found.mtime_ms, mode=0o777)
+                else:
+                    yield _head(path, tarfile.REGTYPE, found.size_bytes, mtime_ms=found.mtime_ms, mode=_mode(found))
+                    async for piece in found.read():
+                        yield piece
+                    yield bytes(-found.size_bytes % _RECORD_BYTES)
+                is_between_members = True
+    except Exception:
+        if is_between_members:  # an extended header whose records never come: an error, and no file
+            yield _head("incomplete", tarfile.XHDTYPE, _RECORD_BYTES, mode=0)
+        raise
+    yield bytes(2 * _RECORD_BYTES)
+
+
+async def _entries(top: Reading, name: str) -> AsyncGenerator[tuple[str, Reading], None]:
+    """Yield everything with its path in the archive; a folder only once its names are checked."""
     open_folders: list[tuple[Reading, Iterator[tuple[str, _Child]]]] = []
     path, found = name, top
     has_relative = has_symlink = False
@@ -42,15 +70,8 @@ async def write_tar(top: Reading, name: str) -> AsyncGenerator[bytes, None]:
             if len(open_folders) >= DAG_DEPTH_MAX:
                 raise DagError(f"the folder is more than {DAG_DEPTH_MAX} levels deep")
             children = await _children(found, path, name)
-            yield _head(path, tarfile.DIRTYPE, mode=_mode(found))
             open_folders.append((found, iter(children.items())))
-        elif found.kind == "symlink":
-            yield _head(path, tarfile.SYMTYPE, target=found.target, mtime_ms=found.mtime_ms, mode=0o777)
-        else:
-            yield _head(path, tarfile.REGTYPE, found.size_bytes, mtime_ms=found.mtime_ms, mode=_mode(found))
-            async for piece in found.read():
-                yield piece
-            yield bytes(-found.size_bytes % _RECORD_BYTES)
+        yield path, found
         while open_folders and (following := next(open_folders[-1][1], None)) is None:
             open_folders.pop()
         if not open_folders:
@@ -59,7 +80,6 @@ async def write_tar(top: Reading, name: str) -> AsyncGenerator[bytes, None]:
         path, child = following
         found = await open_folders[-1][0].child(child.listed)
         has_relative |= child.is_relative
-    yield bytes(2 * _RECORD_BYTES)
 
 
 async def _children(folder: Reading, path: str, top: str) -> dict[str, _Child]:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import io
+import subprocess
+import sys
 import tarfile
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
@@ -10,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from ralnode.api import Listed
+from ralnode.api import Listed, UnavailableError
 from ralnode.api.limits import DAG_DEPTH_MAX
 from ralnode.dag.errors import DagError
 from ralnode.dag.tar import write_tar
@@ -86,7 +88,30 @@ async def test_a_name_twice_ends_the_tar_before_it_can_lead_out(second: Thing, t
         async for piece in write_tar(folder(("first", Thing(data=b"1")), ("inner", inner)), "top"):
             written += piece
     with tarfile.open(fileobj=io.BytesIO(written)) as archive:
-        assert archive.getnames() == ["top", "top/first"]
+        assert [archive.next().name, archive.next().name] == ["top", "top/first"]
+        with pytest.raises(tarfile.ReadError):
+            archive.next()
+
+
+class Holed(Thing):
+    """A folder whose entry `lost` cannot be opened."""
+
+    async def child(self, listed: Listed) -> Thing:
+        if listed.name == "lost":
+            raise UnavailableError("no machine has it")
+        return await super().child(listed)
+
+
+@pytest.mark.parametrize("reader", [["tar", "-xf"], [sys.executable, "-m", "tarfile", "-e"]], ids=["tar", "python"])
+async def test_no_unpacker_takes_a_tar_that_failed_between_two_files_for_whole(
+    reader: list[str], tmp_path: Path
+) -> None:
+    top = Holed("directory", below=[("first", Thing(data=b"1")), ("lost", Thing()), ("last", Thing())])
+    with (tmp_path / "cut.tar").open("wb") as file, pytest.raises(UnavailableError):
+        async for piece in write_tar(top, "top"):
+            file.write(piece)
+    assert subprocess.run([*reader, "cut.tar"], cwd=tmp_path, capture_output=True, check=False).returncode
+    assert {each.name for each in tmp_path.rglob("*")} <= {"cut.tar", "top", "first"}
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "../topmost", "in/../../x", "a\0b"])

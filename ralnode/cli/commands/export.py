@@ -5,12 +5,12 @@ from __future__ import annotations
 import sys
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import typer
 from rich.text import Text
 
-from ralnode.api import UsageError
+from ralnode.api import RalnodeError, UsageError
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.client import NodeClient
@@ -23,6 +23,9 @@ from ralnode.cli.unpacking import check_target, unpack
 from ralnode.node.commands.answers import EntriesAnswer
 from ralnode.node.commands.jsonable import from_jsonable
 from ralnode.node.control.frames import Tag
+
+_TORN_SECTION: Final = b"\x7f\x01"
+"""Announces 127 bytes and has one. CAR has no end mark, so a file that stops between two sections is a valid one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +56,7 @@ def command(
     """Export a file or folder, or everything, as a CAR file.
 
     IPFS tools can read it (`ipfs dag import`), and so can `ralnode import`. Each block is checked against its hash. CAR files
-    have no dates and no older versions.
+    have no dates and no older versions. The export fails if any file cannot be read; `ralnode get` saves the others.
 
     \b
     Examples:
@@ -87,7 +90,16 @@ def _everything(client: NodeClient) -> ListingLine:
 
 
 def _to_stdout(client: NodeClient, params: dict[str, Any]) -> None:
-    for frame in client.frames("/v1/export", params):
-        if frame.tag == Tag.DATA:
-            sys.stdout.buffer.write(frame.payload)
-    sys.stdout.buffer.flush()
+    """Write the CAR. One that fails ends inside a section, since a pipe does not pass on our exit code."""
+    has_begun = False
+    try:
+        for frame in client.frames("/v1/export", params):
+            if frame.tag == Tag.DATA:
+                has_begun = True
+                sys.stdout.buffer.write(frame.payload)
+    except RalnodeError:
+        if has_begun:
+            sys.stdout.buffer.write(_TORN_SECTION)
+        raise
+    finally:
+        sys.stdout.buffer.flush()
