@@ -12,18 +12,28 @@ import os
 import secrets
 import shutil
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
 from typing import Final
 
-from ralnode.api import LocalError, PeerError, UsageError
-from ralnode.node.control.frames import Entry, Frame, Tag
+from ralnode.api import LocalError, PeerError, UnavailableError, UsageError
+from ralnode.node.control.frames import Entry, Frame, Tag, Unreadable
 
 PART_SUFFIX: Final = ".ralnode-part"
 _CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _NO_MODES: Final = (errno.EPERM, errno.EACCES, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)
 """How FAT, SMB and FUSE mounts refuse a chmod."""
+
+
+@dataclass(slots=True)
+class Tally:
+    """The files and links that were written whole, and the entries that the node could not read."""
+
+    file_count: int = 0
+    size_bytes: int = 0
+    unreadable: list[Unreadable] = field(default_factory=list)
 
 
 def unpack(
@@ -33,23 +43,31 @@ def unpack(
     *,
     force: bool = False,
     mode_refused: Callable[[str], None] = lambda _path: None,
+    tally: Tally | None = None,
 ) -> Entry:
     """Writes what the frames describe as `target`; `advanced(bytes)` for every piece written. Returns the top entry.
 
     Raises UsageError when `target` exists (with `force` a file or link is replaced by a file or link), LocalError when
     the disk fails. Whatever goes wrong, nothing is left behind. `mode_refused(path)` is called for each entry whose
     permissions the file system does not keep.
+
+    Whoever asked the node to keep going passes a `tally`, and finds there what it could not read. The folder is then written
+    without those entries, or not at all if no file is left.
     """
+    counted = tally or Tally()
     check_target(target, force=force)
     part = target.parent / f".{target.name[:60]}.{secrets.token_hex(4)}{PART_SUFFIX}"
     try:
-        with Unpacker(part, advanced, mode_refused) as unpacker:
+        with Unpacker(part, advanced, mode_refused, counted) as unpacker:
             for frame in frames:
                 unpacker.take(frame)
             top = unpacker.whole()
             unpacker.leave_folders()
+        if counted.unreadable and tally is None:
+            raise UnavailableError(counted.unreadable[0].reason)
         check_target(target, force=force and top.kind != "directory")
-        part.rename(target)
+        if counted.file_count or not counted.unreadable:
+            part.rename(target)
     except OSError as error:
         raise LocalError(f"cannot write {target}: {error.strerror or error}. Nothing was left behind") from error
     finally:
@@ -70,7 +88,14 @@ def check_target(target: Path, *, force: bool) -> None:
 class Unpacker:
     """Takes frames in order; keeps one open folder per level and at most one open file."""
 
-    def __init__(self, part: Path, advanced: Callable[[int], None], mode_refused: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        part: Path,
+        advanced: Callable[[int], None],
+        mode_refused: Callable[[str], None],
+        tally: Tally,
+    ) -> None:
+        self._tally = tally
         self._part = part
         self._mode_refused = mode_refused
         self._folder_modes: dict[str, int | None] = {}
@@ -79,8 +104,9 @@ class Unpacker:
         self._folders: list[tuple[str, int]] = []
         """(path, descriptor) from the folder that holds `part` down to the innermost open one."""
         self._file: int | None = None
+        self._name = ""
         self._mtime_ns = 0
-        """Of the open file."""
+        """Both of the open file, which is in the innermost folder."""
 
     def __enter__(self) -> Unpacker:
         self._folders.append(("", os.open(self._part.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)))
@@ -114,10 +140,22 @@ class Unpacker:
         elif frame.tag == Tag.FILE_END and self._file is not None:
             if self._mtime_ns:
                 os.utime(self._file, ns=(self._mtime_ns, self._mtime_ns))
+            self._tally.file_count += 1
+            self._tally.size_bytes += os.lseek(self._file, 0, os.SEEK_CUR)
             os.close(self._file)
             self._file = None
+        elif frame.tag == Tag.UNREADABLE and self._top is not None and self._top.kind == "directory":
+            self._leave_out(Unreadable.decode(frame.payload))
         else:
             raise PeerError(f"the node sent a malformed stream: {frame.tag.name} at the wrong place")
+
+    def _leave_out(self, entry: Unreadable) -> None:
+        """Remove what was written of the open file, if there is one, and note the entry."""
+        if self._file is not None:
+            file, self._file = self._file, None
+            os.close(file)
+            os.unlink(self._name, dir_fd=self._folders[-1][1])
+        self._tally.unreadable.append(entry)
 
     def _entry(self, entry: Entry) -> None:
         if self._file is not None or (self._top is not None) == (entry.path == ""):
@@ -130,11 +168,12 @@ class Unpacker:
             self._folders.append((entry.path, os.open(name, _FOLDER, dir_fd=parent)))
         elif entry.kind == "symlink":
             os.symlink(entry.target, name, dir_fd=parent)
+            self._tally.file_count += 1
         else:
             usual = 0o777 if entry.is_executable else 0o666
             self._file = os.open(name, _CREATE, usual if entry.mode is None else entry.mode & 0o777, dir_fd=parent)
             self._set_mode(self._file, entry.path, entry.mode)
-            self._mtime_ns = entry.mtime_ns
+            self._name, self._mtime_ns = name, entry.mtime_ns
 
     def _place(self, path: str) -> tuple[int, str]:
         """(open folder, name in it) of an entry. Folders that the stream has left are closed."""

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from ralnode.api import LocalError, PeerError, RalnodeError, UnavailableError, UsageError
-from ralnode.cli.unpacking import unpack
-from ralnode.node.control.frames import Entry, Frame, Tag
+from ralnode.cli.unpacking import Tally, unpack
+from ralnode.node.control.frames import Entry, Frame, Tag, Unreadable
 
 
 def file(path: str, data: bytes = b"") -> list[Frame]:
@@ -148,3 +148,34 @@ def test_a_deep_tree_keeps_few_files_open(tmp_path: Path) -> None:
     paths = ["/".join("d" * depth) for depth in range(1, 120)]
     unpack([*folder(""), *(frame for path in paths for frame in folder(path))], tmp_path / "t", lambda _: None)
     assert len(names(tmp_path / "t")) == 119
+
+
+def torn(path: str) -> list[Frame]:
+    return [*file(path, b"the first half")[:-1], Unreadable(path, "gone").encode()]
+
+
+def test_a_file_that_breaks_off_is_removed_and_the_others_stay(tmp_path: Path) -> None:
+    unlisted = Unreadable("c", "gone", is_folder=True)
+    frames = [
+        *folder(""),
+        *folder("b"),
+        *torn("b/x"),
+        *file("b/y", b"yy"),
+        *torn("x"),
+        unlisted.encode(),
+        *link("z", "b"),
+    ]
+    unpack(frames, tmp_path / "t", lambda _: None, tally=(tally := Tally()))
+    assert names(tmp_path) == ["t", "t/b", "t/b/y", "t/z"]
+    assert tally == Tally(2, 2, [Unreadable("b/x", "gone"), Unreadable("x", "gone"), unlisted])
+
+
+def test_a_folder_without_any_readable_file_is_not_made(tmp_path: Path) -> None:
+    unpack([*folder(""), *folder("b"), *torn("b/x")], tmp_path / "t", lambda _: None, tally=Tally())
+    assert names(tmp_path) == []
+
+
+def test_a_caller_without_a_tally_gets_all_or_nothing(tmp_path: Path) -> None:
+    with pytest.raises(UnavailableError, match="gone"):
+        unpack([*TREE, *torn("x")], tmp_path / "t", lambda _: None)
+    assert names(tmp_path) == []

@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import chain, islice
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, NoReturn
 
 import typer
 from rich.text import Text
 
-from ralnode.api import UsageError
+from ralnode.api import UnavailableError, UsageError
 from ralnode.api.filenames import unescape_name
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
-from ralnode.cli.context import node_client
-from ralnode.cli.output import show
+from ralnode.cli.client import NodeClient
+from ralnode.cli.context import global_options, node_client
+from ralnode.cli.output import console, show, show_json
 from ralnode.cli.pathargument import file_path
 from ralnode.cli.progress import Meter
-from ralnode.cli.text import clean, count
-from ralnode.cli.unpacking import check_target, unpack
+from ralnode.cli.text import clean, count, files
+from ralnode.cli.unpacking import Tally, check_target, unpack
 from ralnode.node.commands.jsonable import from_jsonable
+from ralnode.node.control.frames import Frame, Unreadable
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +37,10 @@ class Got:
     size_bytes: int
     modes_refused_count: int = 0
     """Files and folders whose permissions the target file system did not keep."""
+    file_count: int = 0
+    """Files and links that were saved."""
+    unreadable: tuple[Unreadable, ...] = ()
+    """What is missing from a folder, by paths inside it."""
 
 
 def command(
@@ -46,8 +54,11 @@ def command(
 ) -> None:
     """Fetch a file or folder from the cluster.
 
-    Works on every machine, whichever of them has the file. Everything is checked against its hash. If it fails, nothing is
-    left behind. Files and folders get the permissions that they were added with.
+    Works on every machine, whichever of them has the file. Everything is checked against its hash. Files and folders
+    get the permissions that they were added with.
+
+    If some files of a folder cannot be read, the others are saved, those are listed with the reason, and the exit code is 69.
+    After any other failure nothing is left behind. No file is ever saved in part.
 
     \b
     Examples:
@@ -60,19 +71,42 @@ def command(
     top = from_jsonable(ListingLine, next(iter(client.lines("GET", "/v1/list", {"ref": reference}))))
     target = _target(reference, top, output)
     check_target(target, force=force)
-    written = 0
     refused: list[str] = []
+    tally = Tally()
     with Meter(ctx, target.name, top.size_bytes if top.kind == "file" else None) as meter:
+        frames = _frames(client, reference)
+        entry = unpack(frames, target, meter.advance, force=force, mode_refused=refused.append, tally=tally)
+    unreadable = tuple(tally.unreadable)
+    got = Got(str(target), entry.kind, entry.cid, tally.size_bytes, len(refused), tally.file_count, unreadable)
+    if unreadable:
+        _report_incomplete(ctx, got)
+    show(ctx, got, _format)
 
-        def advanced(size_bytes: int) -> None:
-            nonlocal written
-            written += size_bytes
-            meter.advance(size_bytes)
 
-        entry = unpack(
-            client.frames("/v1/read", {"ref": reference}), target, advanced, force=force, mode_refused=refused.append
-        )
-    show(ctx, Got(str(target), entry.kind, entry.cid, written, len(refused)), _format)
+def _frames(client: NodeClient, reference: str) -> Iterator[Frame]:
+    frames = client.frames("/v1/read", {"ref": reference, "keep_going": True})
+    try:
+        first = list(islice(frames, 1))
+    except UsageError:  # the node still runs an earlier release, which refuses the parameter
+        return client.frames("/v1/read", {"ref": reference})
+    return chain(first, frames)
+
+
+def _report_incomplete(ctx: typer.Context, got: Got) -> NoReturn:
+    """List what is missing from a folder, and raise UnavailableError."""
+    if global_options(ctx).json:
+        show_json(got)
+    else:
+        for each in got.unreadable:
+            typer.echo(clean(f"not saved: {each.path or '.'}{'/' * each.is_folder}: {each.reason}"), err=True)
+        if got.file_count:
+            console().print(_format(got))
+    has_folders = any(each.is_folder for each in got.unreadable)
+    missing = files(len(got.unreadable)) if has_folders else count(len(got.unreadable), "file")
+    saved = (
+        f"{got.path} is incomplete: saved {count(got.file_count, 'file')}" if got.file_count else "nothing was saved"
+    )
+    raise UnavailableError(f"{saved}; {missing} could not be read. See which machines are needed: ralnode ls --damaged")
 
 
 def _target(reference: str, top: ListingLine, output: Path | None) -> Path:

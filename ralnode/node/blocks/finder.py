@@ -32,6 +32,7 @@ from ralnode.core.engine import Engine
 from ralnode.core.questions import Answer, Question, decode_answer, encode_question
 from ralnode.core.sentence import listed
 from ralnode.dag import cid as cids
+from ralnode.node.blocks.patience import current_patience
 from ralnode.node.blocks.streams import with_limits
 from ralnode.node.limits import AVOIDED_SECONDS, SILENCE_SECONDS_MAX
 from ralnode.node.namespace.folders import Folders
@@ -149,12 +150,18 @@ class BlockFinder:
 
     async def ask_about(self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None) -> Answer | None:
         """Ask one peer which of these blocks it has; None when it does not answer in time."""
+        patience, asked_at = current_patience(), _now()
+        if peer.id in patience.skipped(asked_at):
+            return None
         try:
             async with asyncio.timeout(_ASKED_SECONDS_MAX):
                 _, _, body = await self._transport.sync(peer, encode_question(Question(keys, seen)))
-            return decode_answer(body, len(keys))
+            answer = decode_answer(body, len(keys))
         except (PeerError, UnavailableError, LocalError, TimeoutError, ValueError):
+            patience.failed(peer.id, "have", asked_at, _now())
             return None
+        patience.answered(peer.id, "have")
+        return answer
 
     # --- from others ------------------------------------------------------------------------------------------------
 
@@ -222,6 +229,9 @@ class BlockFinder:
 
     async def _receive(self, request: _Request, found: dict[BlockKey, bytes]) -> None:
         """Takes what comes; a failure leaves the rest to others."""
+        patience = current_patience()
+        if request.peer.id in patience.skipped(_now()):
+            return
         stream = with_limits(self._transport.fetch_blocks(request.peer, cids.short_keys(request.keys)))
         try:
             async with aclosing(stream) as batches:
@@ -230,7 +240,9 @@ class BlockFinder:
                     request.received_count += len(batch)
                     found.update({block.key: block.data for block in batch})
         except (PeerError, UnavailableError, LocalError):
-            return
+            patience.failed(request.peer.id, "fetch", request.heard_at, _now())
+        else:
+            patience.answered(request.peer.id, "fetch")
 
     def _is_silent(self, request: _Request) -> bool:
         """Whether nothing has come for so long that others should be asked, also by the reads that follow."""
@@ -253,6 +265,9 @@ class BlockFinder:
             return (
                 f"{what}: part of it is on a machine that is offline: {listed(names, 'or')}. Switch it on and try again"
             )
+        if skipped := current_patience().skipped(_now()):
+            names = [node.name for node in self._engine.nodes() if node.id in skipped]
+            return f"{what}: part of it may be on a machine that does not answer: {listed(names, 'or')}"
         nobody = f"no machine that is online has {block}"
         if source is None:
             return (

@@ -1,7 +1,7 @@
 """The routes of the control socket. What is behind them lives in the modules beside this one.
 
     POST /v1/command/{name}?node=NAME    JSON parameters in, JSON answer out
-    GET  /v1/read?ref=&offset=&length=   frames of a file, folder or symlink
+    GET  /v1/read?ref=&offset=&length=   frames of a file, folder or symlink; with keep_going=true all that is readable
     GET  /v1/list?ref=                   NDJSON: the thing itself, then the entries of a folder
     GET  /v1/watch                       NDJSON: the status now and after every change
     GET  /v1/export?ref=                 frames with the bytes of a CARv1; without ref of all sources

@@ -10,6 +10,7 @@ from ralnode.api import UsageError
 from ralnode.core.catalogue import PREFIX
 from ralnode.dag import cid
 from ralnode.node.add.car_out import car_of
+from ralnode.node.blocks.patience import bulk_read
 from ralnode.node.commands.jsonable import to_jsonable
 from ralnode.node.commands.registry import run
 from ralnode.node.control.frames import MEDIA_TYPE, Entry, Frame, Tag
@@ -29,6 +30,8 @@ class ReadQuery:
     """NAME, NAME/path, CID or CID/path."""
     offset: int = 0
     length: int | None = None
+    keep_going: bool = False
+    """Report what cannot be read inside a folder, and send the rest."""
 
     def __post_init__(self) -> None:
         if self.offset < 0 or (self.length is not None and self.length < 0):
@@ -69,10 +72,11 @@ class Downloads:
         if (asked.offset or asked.length is not None) and top.kind != "file":
             raise UsageError(f"{asked.ref!r} is a {top.kind}; only files have ranges. Leave --offset and --length out")
         await answer.begin(MEDIA_TYPE)
-        async with TreeWriter(answer) as writer:
+        async with TreeWriter(answer, keeps_going=asked.keep_going) as writer:
             await writer.entry(top, "", asked.offset, asked.length)
             if top.kind == "directory":
-                await writer.below(top)
+                with bulk_read():
+                    await writer.below(top)
 
     async def list(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """A line with the thing itself, then one per entry of a folder, in the order of the DAG."""

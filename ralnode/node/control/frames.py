@@ -6,6 +6,9 @@ exit_code, class) may come instead of any frame and ends the stream. A stream wi
 
 In an upload, a FILE_END with a payload withdraws its file. An END with a payload says that the client accepts a partial result,
 and lists the paths that it has left out, each followed by NUL. What does not fit there comes before it, in LEFT_OUT frames.
+
+In the download of a folder that was asked for with `keep_going`, UNREADABLE (JSON of an `Unreadable`) stands for an entry that
+cannot be read. Within a file it comes instead of FILE_END, and withdraws that file.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from __future__ import annotations
 import json
 import struct
 from collections.abc import Iterator
-from dataclasses import dataclass, fields
+from dataclasses import asdict, dataclass, fields
 from enum import IntEnum
 from typing import Final, NamedTuple
 
@@ -39,6 +42,7 @@ class Tag(IntEnum):
     END = 4
     FAILURE = 5
     LEFT_OUT = 6
+    UNREADABLE = 7
 
 
 class Frame(NamedTuple):
@@ -88,6 +92,29 @@ class Entry:
             raise UsageError(f"malformed entry in the stream: {error}") from error
         _check(found)
         return found
+
+
+@dataclass(frozen=True, slots=True)
+class Unreadable:
+    """An entry that is missing from a download. `path` is as in `Entry`."""
+
+    path: str
+    reason: str
+    """Also names the last whole version, if there is one."""
+    is_folder: bool = False
+    """An unknown number of files in it are missing."""
+
+    def encode(self) -> Frame:
+        return Frame(Tag.UNREADABLE, json.dumps(asdict(self)).encode())
+
+    @classmethod
+    def decode(cls, payload: bytes) -> Unreadable:
+        """Raises UsageError for a malformed one."""
+        try:
+            table = json.loads(payload)
+            return cls(str(table["path"]), str(table["reason"]), bool(table["is_folder"]))
+        except (ValueError, TypeError, KeyError) as error:
+            raise UsageError(f"malformed entry in the stream: {error}") from error
 
 
 def encode(frame: Frame) -> bytes:

@@ -4,13 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import Final
+from typing import Final, TypeAlias
 
 from ralnode.api import Listed, RalnodeError, Reading, RefusedError, UsageError
 from ralnode.api.filenames import unescape_name
 from ralnode.api.limits import DAG_DEPTH_MAX
 from ralnode.dag import cid
-from ralnode.node.control.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, check_path, encode, failure, head
+from ralnode.node.control.frames import (
+    FRAME_BYTES_MAX,
+    Entry,
+    Frame,
+    Tag,
+    Unreadable,
+    check_path,
+    encode,
+    failure,
+    head,
+)
 from ralnode.node.control.streams import Answer
 
 GATHER_BYTES: Final = 64 * 1024
@@ -19,11 +29,17 @@ GATHER_BYTES: Final = 64 * 1024
 OPENED_AHEAD: Final = 8
 """Files of one block opened at once; each holds that block, 2 MiB at most."""
 
+_Child: TypeAlias = tuple[Listed, Reading | RalnodeError]
+
 
 class TreeWriter:
-    """Use as `async with`: leaving it sends END, or FAILURE when a RalnodeError leaves it (which ends there)."""
+    """Use as `async with`: leaving it sends END, or FAILURE when a RalnodeError leaves it (which ends there).
 
-    def __init__(self, answer: Answer) -> None:
+    With `keeps_going`, what cannot be read inside a folder becomes an UNREADABLE frame instead.
+    """
+
+    def __init__(self, answer: Answer, *, keeps_going: bool = False) -> None:
+        self._keeps_going = keeps_going
         self._answer = answer
         self._gathered = bytearray()
 
@@ -66,18 +82,35 @@ class TreeWriter:
         waiting = [("", _children(top))]
         while waiting:
             path, children = waiting[-1]
-            found = await anext(children, None)
+            try:
+                found = await anext(children, None)
+            except RalnodeError as error:
+                await self._leave_out(path, error, is_folder=True)
+                found = None
             if found is None:
                 waiting.pop()
                 continue
-            name, child = found
+            listed, child = found
+            name = _disk_name(listed)
             inner = f"{path}/{name}".lstrip("/")
             _check_name(name, inner)
-            await self.entry(child, inner)
+            if isinstance(child, RalnodeError):
+                await self._leave_out(inner, child, is_folder=bool(listed.is_folder))
+                continue
+            try:
+                await self.entry(child, inner)
+            except RalnodeError as error:
+                await self._leave_out(inner, error)
             if child.kind == "directory":
                 if len(waiting) >= DAG_DEPTH_MAX:
                     raise RefusedError(f"the folder is more than {DAG_DEPTH_MAX} levels deep at {inner[:80]!r}")
                 waiting.append((inner, _children(child)))
+
+    async def _leave_out(self, path: str, error: RalnodeError, *, is_folder: bool = False) -> None:
+        """Report an entry as unreadable; raise its error if the client wants all or nothing."""
+        if not self._keeps_going:
+            raise error
+        await self.frame(Unreadable(path, str(error), is_folder).encode())
 
     async def _flush(self) -> None:
         if self._gathered:
@@ -94,26 +127,41 @@ def entry_of(found: Reading, path: str) -> Entry:
     )  # fmt: skip
 
 
-async def _children(folder: Reading) -> AsyncIterator[tuple[str, Reading]]:
-    """All entries, opened; those of one block several at a time. None is held open while a folder is gone into."""
+async def _children(folder: Reading) -> AsyncIterator[_Child]:
+    """All entries, opened; those of one block several at a time. None is held open while a folder is gone into.
+
+    If the folder cannot be listed to its end, that is raised after the entries that could be.
+    """
     batch: list[Listed] = []
-    async for listed in folder.entries():
-        is_single = bool(listed.cid) and cid.codec_of(listed.cid) == cid.RAW
-        if batch and (not is_single or len(batch) == OPENED_AHEAD):
-            async for found in _opened(folder, batch):
-                yield found
-            batch = []
-        if is_single:
-            batch.append(listed)
-        else:
-            yield _disk_name(listed), await folder.child(listed)
-    async for found in _opened(folder, batch):
-        yield found
+    fault: RalnodeError | None = None
+    try:
+        async for listed in folder.entries():
+            is_single = bool(listed.cid) and cid.codec_of(listed.cid) == cid.RAW
+            if batch and (not is_single or len(batch) == OPENED_AHEAD):
+                for child in await _open_all(folder, batch):
+                    yield child
+                batch = []
+            if is_single:
+                batch.append(listed)
+            else:
+                yield await _open(folder, listed)
+    except RalnodeError as error:
+        fault = error
+    for child in await _open_all(folder, batch):
+        yield child
+    if fault:
+        raise fault
 
 
-async def _opened(folder: Reading, batch: list[Listed]) -> AsyncIterator[tuple[str, Reading]]:
-    for listed, child in zip(batch, await asyncio.gather(*(folder.child(each) for each in batch)), strict=True):
-        yield _disk_name(listed), child
+async def _open_all(folder: Reading, batch: list[Listed]) -> list[_Child]:
+    return await asyncio.gather(*(_open(folder, listed) for listed in batch))
+
+
+async def _open(folder: Reading, listed: Listed) -> _Child:
+    try:
+        return listed, await folder.child(listed)
+    except RalnodeError as error:
+        return listed, error
 
 
 def _disk_name(listed: Listed) -> str:

@@ -16,6 +16,7 @@ from ralnode.api import (
     BlockKey,
     Keys,
     NodeId,
+    NodeInfo,
     NotFoundError,
     Peer,
     Root,
@@ -29,8 +30,10 @@ from ralnode.core.questions import Answer, decode_question, encode_answer
 from ralnode.dag import cid as cids
 from ralnode.dag.profile import Profile
 from ralnode.names.rows import Content, Kind
+from ralnode.node.blocks import finder as finding
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.index import DagIndex
+from ralnode.node.blocks.patience import SKIPPED_SECONDS, bulk_read
 from ralnode.node.blocks.reading import Reader
 from ralnode.node.namespace.folders import Folders
 from ralnode.testing.content import build_tree, content
@@ -101,6 +104,9 @@ class FakeEngine:
     @property
     def me(self) -> Peer:
         return Peer(ME, ())
+
+    def nodes(self) -> Sequence[NodeInfo]:
+        return [NodeInfo(ANN, "ann", GIB), NodeInfo(BOB, "bob", GIB)]
 
     def live(self) -> Sequence[NodeId]:
         return [node for node in (ME, ANN, BOB) if node not in self.dead]
@@ -330,3 +336,29 @@ async def test_closing_early_stops_fetching(cluster: Cluster) -> None:
     parts = opened.read()
     assert await anext(parts) == FILM[:1024]
     await parts.aclose()  # type: ignore[attr-defined]
+
+
+async def test_a_bulk_read_waits_only_once_for_a_live_peer_that_hangs(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now, fetch = 0.0, cluster.transport.fetch_block
+
+    async def hanging(peer: Peer, key: BlockKey) -> bytes | None:
+        nonlocal now
+        if peer.id == BOB:
+            now += 60
+            raise UnavailableError("the holder sent nothing for 60 s")
+        return await fetch(peer, key)
+
+    monkeypatch.setattr(finding, "_now", lambda: now)
+    monkeypatch.setattr(cluster.transport, "fetch_block", hanging)
+    of_ann, of_bob = (list(cluster.transport.held[node])[:20] for node in (ANN, BOB))
+    with bulk_read():
+        for good, bad in zip(of_ann, of_bob, strict=True):
+            with pytest.raises(UnavailableError, match="does not answer: bob"):
+                await cluster.read(cids.to_text(bad))
+            assert await cluster.read(cids.to_text(good)) == cluster.blocks[good]
+        assert now == 60
+        monkeypatch.setattr(cluster.transport, "fetch_block", fetch)
+        now += SKIPPED_SECONDS
+        assert await cluster.read("stuff/film.bin") == FILM, "it is asked again later"
