@@ -22,6 +22,7 @@ from ralnode.dag import cid
 from ralnode.dag.errors import DagError
 from ralnode.dag.tar import write_tar
 from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX
+from ralnode_ui_web.damaged import readable_part
 from ralnode_ui_web.media import HEAD_BYTES, HEIC, PDF, small_picture, type_of
 from ralnode_ui_web.replies import NO_STORE
 
@@ -56,6 +57,9 @@ class Contents:
         found = await self._node.open(request.path_params["path"])
         if found.kind == "file":
             return await self._file(request, found)
+        if found.kind == "directory" and "readable" in request.query_params:
+            part = await readable_part(self._node, request.path_params["path"].strip("/"), found)
+            return await self._tar(part, "" if part is found else " (incomplete)")
         if found.kind == "directory":
             return await self._tar(found)
         raise UsageError(f"{found.name[:80]!r} is a link to another file; only files and folders can be downloaded")
@@ -96,9 +100,9 @@ class Contents:
             return Response(None, status, headers, kind)
         return StreamingResponse(await _begun(found.read(start, stop - start)), status, headers, kind)
 
-    async def _tar(self, found: Reading) -> Response:
+    async def _tar(self, found: Reading, remark: str = "") -> Response:
         """What is wrong with the folder itself is said; what shows deeper down can only cut the answer off."""
-        headers = {**_ALWAYS, "Content-Disposition": disposition(f"{found.name}.tar")}
+        headers = {**_ALWAYS, "Content-Disposition": disposition(f"{found.name}{remark}.tar")}
         pieces = _in_words(write_tar(found, safe_name(found.name)))
         return StreamingResponse(await _begun(pieces), 200, headers, "application/x-tar")
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 from urllib.parse import urlencode
 
 from ralnode.api import ClusterStatus, EntryStatus, Health
+from ralnode.api.damaged import format_unreadable
 from ralnode.api.tree_answers import DeletedLine, ListingLine
 from ralnode_ui_web.bounds import QUERY_CHARS_MAX
 from ralnode_ui_web.media import type_of
@@ -143,8 +144,13 @@ def row_of(folder: str, line: ListingLine, top: EntryStatus | None) -> Row:
         size_bytes=top.size_bytes if top else line.size_bytes,
         changed_unix_ms=line.mtime_unix_ms or (top.changed_unix_ms if top else 0),
         file_count=top.file_count if top else 0,
-        state=state(top) if top and top.needs_attention else None,
+        state=state(top) if top and top.needs_attention else _damage(line),
     )
+
+
+def _damage(line: ListingLine) -> State | None:
+    text = format_unreadable(line.unreadable_count, is_folder=line.kind == "directory")
+    return State(line.path, text, "data-unavailable") if text else None
 
 
 def short(status: ClusterStatus) -> tuple[State, ...]:

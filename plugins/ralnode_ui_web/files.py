@@ -14,6 +14,7 @@ from ralnode.api import NodeApi, NotFoundError, RalnodeError, RefusedError, Unav
 from ralnode.api.policy_text import setting_lines, undo_sentence
 from ralnode_ui_web import blockmap
 from ralnode_ui_web.bounds import FOLDER_SORTED_MAX, FOUND_MAX, INDEX_DIGITS_MAX, TEXT_BYTES_MAX
+from ralnode_ui_web.damaged import DamagedList
 from ralnode_ui_web.filelist import ORDER_NAMES, Query, is_listed, page_of, row_of, state
 from ralnode_ui_web.fragments import View
 from ralnode_ui_web.looking import Looking
@@ -23,7 +24,7 @@ from ralnode_ui_web.words import address, listed, natural, sentence
 
 
 class Files:
-    """Routes /files, /trash, /settings and /why."""
+    """Routes /files, /trash, /settings, /why and /damaged."""
 
     def __init__(self, node: NodeApi, looking: Looking, replies: Replies, files_shown: int) -> None:
         self._files_shown = files_shown
@@ -41,6 +42,7 @@ class Files:
             Route("/trash/{path:path}", self.trash),
             Route("/settings/{path:path}", self.settings),
             Route("/why/{path:path}", self.why),
+            *DamagedList(self._node, self._replies).routes(),
         ]
 
     async def show(self, request: Request) -> Response:
@@ -58,7 +60,7 @@ class Files:
         return self._looking.tab(
             request, "folder.html", View("files", path.partition("/")[0]), path=path, above=above(path),
             listed=page_of(rows, query, self._files_shown), next=found.next, orders=ORDER_NAMES,
-            has_settings=bool(path) and not found.is_fixed,
+            has_settings=bool(path) and not found.is_fixed, unreadable_count=found.unreadable_count,
             may_write=request.state.who.may_change and not found.is_fixed,
         )  # fmt: skip
 

@@ -56,7 +56,7 @@ def _unreadable(status: ClusterStatus) -> Iterator[Repair]:
         "error",
         "Some files cannot be opened",
         f"{listed([entry.name for entry in lost])}: parts are on no machine that is online. {hope}.",
-        "/details#short",
+        "/damaged",
         "Show them",
     )
 

@@ -48,6 +48,8 @@ class ListingLine:
     kind: str = ""
     target: str = ""
     mtime_unix_ms: int = 0
+    unreadable_count: int = 0
+    """Files at or below it that cannot be read now."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +63,8 @@ class FolderAnswer:
     """Where the next page starts; empty after the last."""
     is_fixed: bool = False
     """It is part of a folder that came by its CID, and can be changed only with the whole."""
+    unreadable_count: int = 0
+    """Files in it, at any depth, that cannot be read now."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +98,7 @@ class FileAnswer:
     settings: PolicyAnswer | None = None
     """None from a machine with an earlier release."""
     warning: str = ""
-    """Names the last whole version, if the current one is not whole."""
+    """If the current version is not whole: the machines that it needs, and the last whole version."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
 from ralnode.api.policy import PolicyChange
 from ralnode.api.roles.tree import Tree
 from ralnode.api.tree_answers import (
@@ -35,6 +36,10 @@ class PoolTree(Tree, Protocol):
 
     async def describe(self, path: str) -> FileAnswer:
         """Describe a file or folder in full. Asks the other machines which parts they have."""
+        ...
+
+    async def damaged(self, path: str = "", start: str = "", limit: int = PAGE_FILES_MAX) -> DamagedPage:
+        """List one page of the files at or below a path that cannot be read now, in the order of their paths."""
         ...
 
     async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
 from typing import Annotated
 
 import typer
 
-from ralnode.api import UsageError
+from ralnode.api import NotFoundError, PeerError, UnavailableError, UsageError
+from ralnode.api.damaged import DamagedFile, DamagedPage
 from ralnode.api.tree_answers import ListingLine, TrashAnswer
-from ralnode.cli.context import node_client
-from ralnode.cli.output import show
+from ralnode.cli.client import NodeClient
+from ralnode.cli.context import global_options, node_client
+from ralnode.cli.output import show, show_json
 from ralnode.cli.render import files
 from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import CidAnswer, EntriesAnswer, ListingAnswer
@@ -26,6 +29,9 @@ def command(
     deleted: Annotated[
         bool, typer.Option("--deleted", help="List what was deleted there and can be brought back.")
     ] = False,
+    damaged: Annotated[
+        bool, typer.Option("--damaged", help="List the files there that cannot be read, and the machines they need.")
+    ] = False,
     cid: Annotated[bool, typer.Option("--cid", help="Print the CID of the file or folder, for IPFS tools.")] = False,
 ) -> None:
     """List the files in the cluster, or the contents of a folder.
@@ -36,11 +42,16 @@ def command(
       ralnode ls holiday/pictures
       ralnode ls holiday@yesterday
       ralnode ls --deleted
+      ralnode ls --damaged holiday
+      ralnode ls --damaged --json | jq -r '.files[].path'
     """
     client, path = node_client(ctx), (reference or "").strip("/")
-    if cid and deleted:
-        raise UsageError("--cid and --deleted do not go together; leave one out")
-    if cid:
+    given = [flag for flag, is_set in (("--cid", cid), ("--deleted", deleted), ("--damaged", damaged)) if is_set]
+    if len(given) > 1:
+        raise UsageError(f"{given[0]} and {given[1]} do not go together; leave one out")
+    if damaged:
+        _show_damaged(ctx, _damaged_pages(client, path))
+    elif cid:
         show(ctx, client.ask(CidAnswer, "cid", {"path": path}), lambda answer: answer.cid)
     elif deleted:
         answer = client.ask(TrashAnswer, "trash", {"path": path})
@@ -56,3 +67,38 @@ def command(
     else:
         lines = [from_jsonable(ListingLine, line) for line in client.lines("GET", "/v1/list", {"ref": path})]
         show(ctx, ListingAnswer(lines[0], tuple(lines[1:])), files.listing)
+
+
+def _damaged_pages(client: NodeClient, path: str) -> Iterator[DamagedPage]:
+    start = ""
+    while True:
+        try:
+            page = client.ask(DamagedPage, "damaged", {"path": path, "start": start})
+        except NotFoundError as error:
+            if not str(error).startswith("there is no command"):
+                raise
+            raise UnavailableError(
+                "that node runs an older ralnode, which cannot list damaged files. Upgrade it"
+            ) from None
+        yield page
+        if not page.next:
+            return
+        if page.next <= start:
+            raise PeerError("the node's list of damaged files does not end")
+        start = page.next
+
+
+def _show_damaged(ctx: typer.Context, pages: Iterator[DamagedPage]) -> None:
+    """Print each page as it comes; with --json, one object at the end."""
+    is_json, path, is_exact, found = global_options(ctx).json, "", True, list[DamagedFile]()
+    for page in pages:
+        path, is_exact = page.path, is_exact and page.is_exact
+        found += page.files
+        if page.files and not is_json:
+            typer.echo("\n".join(files.damaged(page.files)))
+    if is_json:
+        show_json({"path": path, "count": len(found), "is_exact": is_exact, "files": found})
+    else:
+        typer.echo(files.damaged_summary(path, len(found)))
+        if not is_exact:
+            typer.echo("The machines are still being asked, so there may be more. Try again in a moment.")

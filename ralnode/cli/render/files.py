@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Final
 
@@ -11,6 +11,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from ralnode.api import EntryStatus, Health
+from ralnode.api.damaged import DamagedFile, format_need, format_unreadable
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.api.tree_answers import FileAnswer, LogAnswer, TrashAnswer
 from ralnode.cli.output import grid, plain
@@ -21,6 +22,8 @@ from ralnode.node.commands.answers import ListingAnswer
 _SHADES: Final = " ▁▂▃▄▅▅▆▇█"
 """A digit of the map: tenths of a stretch that a node has."""
 _CHANGES_SHOWN: Final = 30
+_PADDED_MAX: Final = 60
+_DAMAGED_HINT: Final = "To see which machines the damaged files need: ralnode ls --damaged"
 
 
 def natural(name: str) -> list[tuple[int, int, str]]:
@@ -47,19 +50,42 @@ def table(entries: Sequence[EntryStatus]) -> RenderableType:
             clean(entry.name) + ("/" if entry.is_folder else ""), f"{entry.file_count:,}" if entry.is_folder else "",
             format_size(entry.size_bytes), when(entry.changed_unix_ms), *[health.word(entry.health)] * has_health,
         )  # fmt: skip
-    return made
+    has_damage = any(entry.health is Health.UNAVAILABLE for entry in entries)
+    return Group(made, Text(), Text(_DAMAGED_HINT, style="dim")) if has_damage else made
 
 
 def listing(answer: ListingAnswer) -> RenderableType:
-    made = grid("NAME", "SIZE", "CHANGED", right=("SIZE",))
+    has_damage = any(line.unreadable_count for line in (answer.top, *answer.entries))
+    made = grid("NAME", "SIZE", "CHANGED", *["HEALTH"] * has_damage, right=("SIZE",))
     is_folder = answer.top.kind == "directory"
     for line in sorted(answer.entries, key=lambda line: natural(line.path)) if is_folder else (answer.top,):
         is_inner = line.kind == "directory"
         size = "" if is_inner and not line.size_bytes else format_size(line.size_bytes)
-        made.add_row(clean(line.path) + ("/" if is_inner else ""), size, when(line.mtime_unix_ms))
+        mark = [Text(format_unreadable(line.unreadable_count, is_folder=is_inner), "red")] * has_damage
+        made.add_row(clean(line.path) + ("/" if is_inner else ""), size, when(line.mtime_unix_ms), *mark)
     if is_folder and not answer.entries:
         return Text("an empty folder", style="dim")
-    return made
+    return Group(made, Text(), Text(_DAMAGED_HINT, style="dim")) if has_damage else made
+
+
+def damaged(files: Sequence[DamagedFile]) -> Iterator[str]:
+    """Yield a line for each file. Not a table, which would take a minute for 100,000."""
+    names = [clean(file.path) + "/" * file.is_folder for file in files]
+    width = min(max(map(len, names), default=0), _PADDED_MAX)
+    for name, file in zip(names, files, strict=True):
+        some = " (for some of its files)" * file.is_folder
+        earlier = f"; last whole version: {argument(file.last_whole)}" if file.last_whole else ""
+        yield f"{name:<{width}}  {clean(format_need(file))}{some}{earlier}"
+
+
+def damaged_summary(path: str, file_count: int) -> str:
+    where = f" in {clean(path)}" if path else ""
+    if not file_count:
+        return f"no file{where} is known to be damaged"
+    return (
+        f"\n{count(file_count, 'file')}{where} cannot be read now. Switch on the machines that they need.\n"
+        "To save all other files of a folder: ralnode get FOLDER\nTo go back to a last whole version: ralnode undelete NAME@TIME"
+    )
 
 
 def one(answer: FileAnswer) -> RenderableType:

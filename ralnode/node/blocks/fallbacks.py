@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
-from functools import partial
 
 from ralnode.api import Root, UnavailableError
 from ralnode.api.paths import path_argument
@@ -34,19 +33,31 @@ class Fallbacks:
 
     async def advice(self, path: str, root: Root) -> str:
         """Name the latest earlier version that machines online have in full; empty if there is none."""
-        rows = await self._db.look(partial(_earlier_versions, path=path, root=root))
-        whole = await self._copies.whole({row.content.root for row in rows}) if rows else set()
-        row = next((row for row in rows if row.content.root in whole), None)
+        row = (await self.last_whole({path: root})).get(path)
         if row is None:
             return ""
-        born = datetime.fromtimestamp(row.born / 1000, UTC)
-        reference = f"{row.path}@{born.isoformat(timespec='milliseconds').replace('+00:00', 'Z')}"
-        return f"The last whole version is from {born:%Y-%m-%d %H:%M} UTC: ralnode get {path_argument(reference)}"
+        born, reference = datetime.fromtimestamp(row.born / 1000, UTC), path_argument(reference_of(row))
+        return f"The last whole version is from {born:%Y-%m-%d %H:%M} UTC: ralnode get {reference}"
+
+    async def last_whole(self, roots: Mapping[str, Root]) -> dict[str, Row]:
+        """Find, by path, the latest earlier version that machines online have in full. The others are asked once for all."""
+        earlier = await self._db.look(
+            lambda looking: {path: _earlier_versions(looking, path, root) for path, root in roots.items()}
+        )
+        candidates = {row.content.root for rows in earlier.values() for row in rows}
+        whole = await self._copies.whole(candidates) if candidates else set()
+        return {path: row for path, rows in earlier.items() for row in reversed(rows) if row.content.root in whole}
 
     async def warning(self, path: str, root: Root) -> str:
         """Warn if this version is not whole and an earlier one is; else return nothing."""
         advice = "" if await self._copies.whole([root]) else await self.advice(path, root)
         return advice and f"Part of this version has no copy on a machine that is online. {advice}"
+
+
+def reference_of(row: Row) -> str:
+    """Return the PATH@TIME under which a version can be read."""
+    born = datetime.fromtimestamp(row.born / 1000, UTC)
+    return f"{row.path}@{born.isoformat(timespec='milliseconds').replace('+00:00', 'Z')}"
 
 
 def _earlier_versions(looking: ReadTransaction, path: str, root: Root) -> list[Row]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ralnode.api.damaged import DamagedPage
 from ralnode.api.tree_answers import (
     BroughtBackAnswer,
     FileAnswer,
@@ -16,6 +17,7 @@ from ralnode.api.tree_answers import (
 from ralnode.dag import cid
 from ralnode.node.commands import answers
 from ralnode.node.commands.params import (
+    DamagedParams,
     EmptyTrashParams,
     FindParams,
     ListParams,
@@ -54,6 +56,10 @@ async def list_folder(node: Node, params: ListParams) -> FolderAnswer:
 
 async def find(node: Node, params: FindParams) -> FolderAnswer:
     return await node.tree.search(params.path.strip("/"), params.words, params.limit)
+
+
+async def damaged(node: Node, params: DamagedParams) -> DamagedPage:
+    return await node.tree.damaged(params.path.strip("/"), params.start, params.limit)
 
 
 async def show(node: Node, params: PathParams) -> FileAnswer:

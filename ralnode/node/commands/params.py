@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ralnode.api import Address, Readers
+from ralnode.api.damaged import PAGE_FILES_MAX
 from ralnode.api.limits import ABSENCE_DAYS_MAX
 
 AWAY_MINUTES_MAX = ABSENCE_DAYS_MAX * 24 * 60
@@ -32,6 +33,14 @@ class ListParams:
     def __post_init__(self) -> None:
         if not 1 <= self.limit <= 10_000:
             raise ValueError(f"limit = {self.limit}: must be from 1 to 10,000")
+
+
+@dataclass(frozen=True, slots=True)
+class DamagedParams:
+    path: str = ""
+    start: str = ""
+    """What the page before said in `next`."""
+    limit: int = PAGE_FILES_MAX
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,7 @@ from ralnode.node.commands.left_out import LeftOutParams, left_out
 from ralnode.node.commands.lookup import find_node
 from ralnode.node.commands.params import (
     CapacityParams,
+    DamagedParams,
     DrainParams,
     EmptyTrashParams,
     FindParams,
@@ -95,6 +96,7 @@ _TABLE: Final = (
     Command("cid", names.cid_of, PathParams, from_page=True),
     Command("log", names.log, PathParams, from_page=True),
     Command("trash", names.trash, PathParams, from_page=True),
+    Command("damaged", names.damaged, DamagedParams, from_page=True),
     Command("left_out", left_out, LeftOutParams, from_page=True),
     Command("plugins", showing.plugins, from_page=True),
     Command("config", showing.config),

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 
-from ralnode.api import UsageError
+from ralnode.api import UnavailableError, UsageError
+from ralnode.api.tree_answers import ListingLine
 from ralnode.core.catalogue import PREFIX
 from ralnode.dag import cid
+from ralnode.names.looking import ReadTransaction
+from ralnode.names.rows import joined
 from ralnode.node.add.car_out import car_of
 from ralnode.node.blocks.patience import bulk_read
 from ralnode.node.commands.jsonable import to_jsonable
@@ -20,6 +24,7 @@ from ralnode.node.identity.backup.archive import pack
 from ralnode.node.identity.backup.collecting import Origin, collect
 from ralnode.node.node import Node
 from ralnode.node.settings.options import parse_query
+from ralnode.node.tree.browser import line_of
 
 PIECE_BYTES = 256 * 1024
 
@@ -81,16 +86,39 @@ class Downloads:
     async def list(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """A line with the thing itself, then one per entry of a folder, in the order of the DAG."""
         asked = parse_query(ListQuery, query, "list")
-        top = await self._node.api.open(asked.ref)
+        try:
+            top = await self._node.api.open(asked.ref)
+        except UnavailableError:  # opening a small file reads it, and its name alone says enough
+            if (line := await self._lost_file(asked.ref)) is None:
+                raise
+            await answer.begin(NDJSON)
+            await answer.line(to_jsonable(line))
+            await answer.end()
+            return
+        damaged = await self._node.namespace.damaged.paths()
+        path = await self._node.namespace.reader.resolve(asked.ref.strip("/")) if damaged.files else ""
+
+        def mark(path: str, root: bytes) -> dict[str, int]:
+            """The root counts for earlier versions and CIDs, which have no path among the present names."""
+            count = damaged.count(path) or int(root in damaged.roots)
+            return {"unreadable_count": count} if count else {}
+
         await answer.begin(NDJSON)
-        await answer.line(to_jsonable(entry_of(top, top.name)) | {"ticket": ""})  # a key of 5bd0c8b, always empty
+        old_keys = {"ticket": ""}  # of 5bd0c8b, always empty
+        await answer.line(to_jsonable(entry_of(top, top.name)) | old_keys | mark(path, top.cid))
         if top.kind == "directory":
             async for listed in top.entries():
                 kind = "" if listed.is_folder is None else "directory" if listed.is_folder else "file"
                 root = cid.to_text(listed.cid) if listed.cid else ""
-                times = {"mtime_unix_ms": listed.mtime_ms, "kind": kind}
-                await answer.line({"path": listed.name, "cid": root, "size_bytes": listed.size_bytes, **times})
+                facts = {"mtime_unix_ms": listed.mtime_ms, "kind": kind} | mark(joined(path, listed.name), listed.cid)
+                await answer.line({"path": listed.name, "cid": root, "size_bytes": listed.size_bytes, **facts})
         await answer.end()
+
+    async def _lost_file(self, reference: str) -> ListingLine | None:
+        namespace = self._node.namespace
+        path = await namespace.reader.resolve(reference.strip("/"))
+        seen = await namespace.look(partial(ReadTransaction.stat, path=path))
+        return None if seen is None or seen.is_folder else replace(line_of(seen), unreadable_count=1)
 
     async def watch(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """The status now and after every change, a line each, until the client hangs up."""

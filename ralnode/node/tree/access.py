@@ -16,6 +16,7 @@ from ralnode.node.blocks.copies import Copies
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.reading import Reader
 from ralnode.node.namespace.db import NamespaceDb
+from ralnode.node.tree.damaged import DamageIndex
 from ralnode.node.tree.expander import DagExpander
 
 T = TypeVar("T")
@@ -35,6 +36,7 @@ class NamespaceAccess:
         self._keeper = keeper
         self.check_clock = check_clock
         self.reader = Reader(finder, engine, keeper, now)
+        self.damaged = DamageIndex(keeper, engine, self.reader, now)
         self.expander = DagExpander(finder, keeper)
         self.copies = Copies(engine, finder)
 

@@ -9,13 +9,14 @@ from functools import partial
 
 import numpy as np
 
-from ralnode.api import ClusterStatus, Keys, Listed
+from ralnode.api import ClusterStatus, Keys, Listed, Root
+from ralnode.api.damaged import format_need
 from ralnode.api.tree_answers import FileAnswer, FolderAnswer, HolderLine, ListingLine
 from ralnode.core.engine import Engine
 from ralnode.core.keysets import distinct
 from ralnode.dag import cid
 from ralnode.names.looking import DirEntry, ReadTransaction
-from ralnode.names.rows import Kind, decode_facts
+from ralnode.names.rows import Kind, decode_facts, joined
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.sample import sample_map
 from ralnode.node.tree.access import NamespaceAccess
@@ -40,7 +41,19 @@ class Browser:
         self._status = status
 
     async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
-        path = await self._namespace.reader.resolve(path)
+        return await self._marked(await self._list(await self._namespace.reader.resolve(path), start, limit))
+
+    async def _marked(self, folder: FolderAnswer) -> FolderAnswer:
+        """Add the counts of unreadable files."""
+        damaged = await self._namespace.damaged.paths()
+        if not (count := damaged.count(folder.path)):
+            return folder
+        counts = (damaged.count(joined(folder.path, line.path)) for line in folder.entries)
+        lines = zip(folder.entries, counts, strict=True)
+        entries = tuple(replace(line, unreadable_count=each) if each else line for line, each in lines)
+        return replace(folder, entries=entries, unreadable_count=count)
+
+    async def _list(self, path: str, start: str, limit: int) -> FolderAnswer:
         seen = await self._namespace.look(partial(ReadTransaction.stat, path=path))
         if seen is None or (seen.row is not None and seen.row.content.kind is Kind.DAG):
             return replace(await self._list_dag(path, start, limit), is_fixed=seen is None)
@@ -68,8 +81,8 @@ class Browser:
     async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
         folder = await self._namespace.reader.resolve(folder)
         found = await self._namespace.look(partial(ReadTransaction.find, folder=folder, words=words, limit=limit))
-        lines = (replace(_line(seen), path=seen.path[len(folder) :].lstrip("/")) for seen in found)
-        return FolderAnswer(folder, is_folder=True, entries=tuple(lines))
+        lines = (replace(line_of(seen), path=seen.path[len(folder) :].lstrip("/")) for seen in found)
+        return await self._marked(FolderAnswer(folder, is_folder=True, entries=tuple(lines)))
 
     async def describe(self, path: str) -> FileAnswer:
         seen = await self._namespace.stat(path)
@@ -89,13 +102,20 @@ class Browser:
             root=cid.to_text(seen.row.content.root) if is_single and seen.row else "",
             copies=settings.policy.copies,
             settings=settings,
-            warning=await self._namespace.reader.fallbacks.warning(seen.path, roots[0]) if is_single else "",
+            warning=await self._warning(seen.path, roots[0]) if is_single else "",
             health=status.health.value if status else "",
             changed_unix_ms=max((row.born for row in rows), default=0),
             holders=tuple(
                 HolderLine(cid.peer_id(each), info[each].name, *cells) for each, cells in found.items() if each in info
             ),
         )
+
+    async def _warning(self, path: str, root: Root) -> str:
+        needs = [
+            f"It cannot be read now: {format_need(file)}."
+            for file in (await self._namespace.damaged.page(path, limit=1)).files
+        ]
+        return " ".join([*needs, await self._namespace.reader.fallbacks.warning(path, root)]).strip()
 
     def _keys_of(self, roots: list[bytes]) -> Keys:
         """Return the leaves of these contents, as far as they are known here."""
@@ -110,10 +130,10 @@ def _folder(looking: ReadTransaction, path: str, start: str, limit: int) -> Fold
     if len(found) > limit:
         last = found.pop()
     following = "" if last is None else f"{last.name}/" if last.is_folder else last.name
-    return FolderAnswer(path, is_folder=True, entries=tuple(map(_line, found)), next=following)
+    return FolderAnswer(path, is_folder=True, entries=tuple(map(line_of, found)), next=following)
 
 
-def _line(seen: DirEntry) -> ListingLine:
+def line_of(seen: DirEntry) -> ListingLine:
     if seen.row is None:
         return ListingLine(seen.name, "", kind="directory")
     content, facts = seen.row.content, decode_facts(seen.row.facts)

@@ -80,6 +80,7 @@ class NodeTree:
         self.browse = browser.browse
         self.search = browser.search
         self.describe = browser.describe
+        self.damaged = namespace.damaged.page
         self.history = history.history
         self.trash = history.trash
         self.remove = history.remove

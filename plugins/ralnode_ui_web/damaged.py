@@ -1,0 +1,110 @@
+"""The list of files that cannot be read, and the download of a folder without them."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import AsyncIterator, Set
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from ralnode.api import Listed, NodeApi, Reading, RefusedError
+from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, format_need
+from ralnode_ui_web.guard import parse_number
+from ralnode_ui_web.replies import Replies, as_json
+
+_FILES_SHOWN: Final = 200
+
+
+class DamagedList:
+    """Routes /damaged and /api/v1/damaged."""
+
+    def __init__(self, node: NodeApi, replies: Replies) -> None:
+        self._node = node
+        self._replies = replies
+
+    def routes(self) -> list[Route]:
+        return [
+            Route("/damaged", self.show),
+            Route("/damaged/{path:path}", self.show),
+            Route("/api/v1/damaged", self.facts),
+            Route("/api/v1/damaged/{path:path}", self.facts),
+        ]
+
+    async def show(self, request: Request) -> Response:
+        path, start = request.path_params.get("path", "").strip("/"), request.query_params.get("start", "")
+        found = await self._node.tree.damaged(path, start, _FILES_SHOWN)
+        return self._replies.page(request, "damaged.html", tab="files", damaged=found, start=start, need=format_need)
+
+    async def facts(self, request: Request) -> Response:
+        path, query = request.path_params.get("path", "").strip("/"), request.query_params
+        limit = parse_number(query.get("limit", str(PAGE_FILES_MAX)), "limit", 1, PAGE_FILES_MAX)
+        return as_json(dataclasses.asdict(await self._node.tree.damaged(path, query.get("start", ""), limit)))
+
+
+async def readable_part(node: NodeApi, path: str, folder: Reading) -> Reading:
+    """Return a folder without its damaged files, with a text file that lists them. Raises RefusedError."""
+    page = await node.tree.damaged(path)
+    files = list(page.files)
+    while page.next:
+        page = await node.tree.damaged(path, page.next)
+        files += page.files
+    if any(file.path == page.path for file in files):
+        raise RefusedError("This folder came by its CID. To save its readable files, use `ralnode get` on a machine.")
+    return _Part(folder, page.path, {file.path for file in files}, _Note(files)) if files else folder
+
+
+class _Note:
+    """A `Reading` of the list of what is left out."""
+
+    kind, cid, target, mtime_ms, is_executable = "file", b"", "", 0, False
+
+    def __init__(self, files: list[DamagedFile]) -> None:
+        self.name = "NOT INCLUDED.txt"
+        self._text = "".join(f"{file.path}{'/' * file.is_folder}: {format_need(file)}\n" for file in files).encode()
+        self.size_bytes = len(self._text)
+
+    async def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
+        yield self._text[offset:][:length]
+
+    def entries(self) -> AsyncIterator[Listed]:
+        raise RefusedError(f"{self.name} is no folder")
+
+    async def child(self, listed: Listed) -> Reading:
+        raise RefusedError(f"{self.name} is no folder")
+
+
+class _Part:
+    """A `Reading` of a folder without some paths."""
+
+    kind, cid, size_bytes, target, mtime_ms, is_executable = "directory", b"", 0, "", 0, False
+
+    def __init__(self, folder: Reading, path: str, left_out: Set[str], note: _Note | None = None) -> None:
+        self.name = folder.name
+        self.mode = getattr(folder, "mode", None)
+        self._folder = folder
+        self._prefix = f"{path}/" if path else ""
+        self._left_out = left_out
+        self._note = note
+
+    def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
+        return self._folder.read(offset, length)
+
+    async def entries(self) -> AsyncIterator[Listed]:
+        names = set()
+        async for listed in self._folder.entries():
+            names.add(listed.name)
+            if self._prefix + listed.name not in self._left_out:
+                yield listed
+        if self._note is not None:
+            while self._note.name in names:
+                self._note.name = f"_{self._note.name}"
+            yield Listed(self._note.name, b"", self._note.size_bytes, found=self._note)
+
+    async def child(self, listed: Listed) -> Reading:
+        if isinstance(listed.found, _Note):
+            return listed.found
+        found = await self._folder.child(listed)
+        return _Part(found, self._prefix + listed.name, self._left_out) if found.kind == "directory" else found
