@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
-from functools import partial
 
 from ralnode.api import Root, UnavailableError
 from ralnode.api.paths import path_argument
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.rows import Row
+from ralnode.names.rows import Kind, Row
 from ralnode.node.blocks.copies import Copies
 from ralnode.node.namespace.db import NamespaceDb
 
@@ -34,14 +33,20 @@ class Fallbacks:
 
     async def advice(self, path: str, root: Root) -> str:
         """Name the latest earlier version that machines online have in full; empty if there is none."""
-        rows = await self._db.look(partial(_earlier_versions, path=path, root=root))
-        whole = await self._copies.whole({row.content.root for row in rows}) if rows else set()
-        row = next((row for row in rows if row.content.root in whole), None)
+        row = (await self.last_whole({path: root})).get(path)
         if row is None:
             return ""
-        born = datetime.fromtimestamp(row.born / 1000, UTC)
-        reference = f"{row.path}@{born.isoformat(timespec='milliseconds').replace('+00:00', 'Z')}"
-        return f"The last whole version is from {born:%Y-%m-%d %H:%M} UTC: ralnode get {path_argument(reference)}"
+        born, reference = datetime.fromtimestamp(row.born / 1000, UTC), path_argument(reference_of(row))
+        return f"The last whole version is from {born:%Y-%m-%d %H:%M} UTC: ralnode get {reference}"
+
+    async def last_whole(self, roots: Mapping[str, Root]) -> dict[str, Row]:
+        """Find, by path, the latest earlier version that machines online have in full. The others are asked once for all."""
+        earlier = await self._db.look(
+            lambda looking: {path: _earlier_versions(looking, path, root) for path, root in roots.items()}
+        )
+        candidates = {row.content.root for rows in earlier.values() for row in rows}
+        whole = await self._copies.whole(candidates) if candidates else set()
+        return {path: row for path, rows in earlier.items() for row in reversed(rows) if row.content.root in whole}
 
     async def warning(self, path: str, root: Root) -> str:
         """Warn if this version is not whole and an earlier one is; else return nothing."""
@@ -49,12 +54,26 @@ class Fallbacks:
         return advice and f"Part of this version has no copy on a machine that is online. {advice}"
 
 
+def reference_of(row: Row) -> str:
+    """Return the PATH@TIME under which a version can be read."""
+    born = datetime.fromtimestamp(row.born / 1000, UTC)
+    return f"{row.path}@{born.isoformat(timespec='milliseconds').replace('+00:00', 'Z')}"
+
+
 def _earlier_versions(looking: ReadTransaction, path: str, root: Root) -> list[Row]:
     """List the versions before one, newest first, also under its former names. File managers write empty ones: these are left out."""
     found: list[Row] = []
-    row = next((each for each in looking.versions_at(path) if each.content.root == root), None)
+    row = next((each for each in _versions_at(looking, path) if each.content.root == root), None)
     while row is not None:
-        found += [each for each in looking.versions_at(row.path) if each.born < row.born]
+        found += [each for each in _versions_at(looking, row.path) if each.born < row.born]
         moved = "r.root = :root AND r.root != x'' AND r.ended = :born AND r.born < :born LIMIT 1"
         (row,) = list(looking.table.rows(moved, root=root, born=row.born)) or (None,)
     return [each for each in found if each.content.root != root and each.content.size_bytes]
+
+
+def _versions_at(looking: ReadTransaction, path: str) -> list[Row]:
+    """List a file's versions, newest first, by two lookups in indexes. `versions_at` reads the whole folder for that."""
+    shown = looking.table.shown_at(path)
+    rows = {row.id: row for row in (*looking.table.ever_at(path), *([shown] if shown else ()))}.values()
+    files = (row for row in rows if row.content.kind is Kind.FILE and row.content.root)
+    return sorted(files, key=lambda row: row.born, reverse=True)

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 
-from ralnode.api import UsageError
+from ralnode.api import UnavailableError, UsageError
+from ralnode.api.tree_answers import ListingLine
 from ralnode.core.catalogue import PREFIX
 from ralnode.dag import cid
+from ralnode.names.looking import ReadTransaction
+from ralnode.names.rows import joined
 from ralnode.node.add.car_out import car_of
+from ralnode.node.blocks.patience import bulk_read
 from ralnode.node.commands.jsonable import to_jsonable
 from ralnode.node.commands.registry import run
 from ralnode.node.control.frames import MEDIA_TYPE, Entry, Frame, Tag
@@ -19,6 +24,7 @@ from ralnode.node.identity.backup.archive import pack
 from ralnode.node.identity.backup.collecting import Origin, collect
 from ralnode.node.node import Node
 from ralnode.node.settings.options import parse_query
+from ralnode.node.tree.browser import line_of
 
 PIECE_BYTES = 256 * 1024
 
@@ -29,6 +35,8 @@ class ReadQuery:
     """NAME, NAME/path, CID or CID/path."""
     offset: int = 0
     length: int | None = None
+    keep_going: bool = False
+    """Report what cannot be read inside a folder, and send the rest."""
 
     def __post_init__(self) -> None:
         if self.offset < 0 or (self.length is not None and self.length < 0):
@@ -69,24 +77,48 @@ class Downloads:
         if (asked.offset or asked.length is not None) and top.kind != "file":
             raise UsageError(f"{asked.ref!r} is a {top.kind}; only files have ranges. Leave --offset and --length out")
         await answer.begin(MEDIA_TYPE)
-        async with TreeWriter(answer) as writer:
+        async with TreeWriter(answer, keeps_going=asked.keep_going) as writer:
             await writer.entry(top, "", asked.offset, asked.length)
             if top.kind == "directory":
-                await writer.below(top)
+                with bulk_read():
+                    await writer.below(top)
 
     async def list(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """A line with the thing itself, then one per entry of a folder, in the order of the DAG."""
         asked = parse_query(ListQuery, query, "list")
-        top = await self._node.api.open(asked.ref)
+        try:
+            top = await self._node.api.open(asked.ref)
+        except UnavailableError:  # opening a small file reads it, and its name alone says enough
+            if (line := await self._lost_file(asked.ref)) is None:
+                raise
+            await answer.begin(NDJSON)
+            await answer.line(to_jsonable(line))
+            await answer.end()
+            return
+        damaged = await self._node.namespace.damaged.paths()
+        path = await self._node.namespace.reader.resolve(asked.ref.strip("/")) if damaged.files else ""
+
+        def mark(path: str, root: bytes) -> dict[str, int]:
+            """The root counts for earlier versions and CIDs, which have no path among the present names."""
+            count = damaged.count(path) or int(root in damaged.roots)
+            return {"unreadable_count": count} if count else {}
+
         await answer.begin(NDJSON)
-        await answer.line(to_jsonable(entry_of(top, top.name)) | {"ticket": ""})  # a key of 5bd0c8b, always empty
+        old_keys = {"ticket": ""}  # of 5bd0c8b, always empty
+        await answer.line(to_jsonable(entry_of(top, top.name)) | old_keys | mark(path, top.cid))
         if top.kind == "directory":
             async for listed in top.entries():
                 kind = "" if listed.is_folder is None else "directory" if listed.is_folder else "file"
                 root = cid.to_text(listed.cid) if listed.cid else ""
-                times = {"mtime_unix_ms": listed.mtime_ms, "kind": kind}
-                await answer.line({"path": listed.name, "cid": root, "size_bytes": listed.size_bytes, **times})
+                facts = {"mtime_unix_ms": listed.mtime_ms, "kind": kind} | mark(joined(path, listed.name), listed.cid)
+                await answer.line({"path": listed.name, "cid": root, "size_bytes": listed.size_bytes, **facts})
         await answer.end()
+
+    async def _lost_file(self, reference: str) -> ListingLine | None:
+        namespace = self._node.namespace
+        path = await namespace.reader.resolve(reference.strip("/"))
+        seen = await namespace.look(partial(ReadTransaction.stat, path=path))
+        return None if seen is None or seen.is_folder else replace(line_of(seen), unreadable_count=1)
 
     async def watch(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
         """The status now and after every change, a line each, until the client hangs up."""
