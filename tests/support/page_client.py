@@ -26,6 +26,7 @@ from ralnode.api import (
     Settings,
     StorageFullError,
 )
+from ralnode.api.damaged import DamagedPage
 from ralnode.api.policy import Policy
 from ralnode.api.tree_answers import BroughtBackAnswer, LogAnswer, MovedAnswer, PolicyAnswer, RemovedAnswer, TrashAnswer
 from ralnode.dag import cid
@@ -166,6 +167,9 @@ class RecordingTree(ToldTree):
     async def empty_trash(self, path: str) -> RemovedAnswer:
         self.node.told.append(Told("empty_trash", {"path": path} if path else {}, None))
         return RemovedAnswer(path, 1, 1)
+
+    async def damaged(self, path: str, start: str, limit: int) -> DamagedPage:
+        return DamagedPage(path, 0)
 
     async def history(self, path: str) -> LogAnswer:
         return LogAnswer(path, ())
