@@ -6,8 +6,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
+from ralnode.api.machines import Machine, by_host, listed, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
-from ralnode_ui_web.words import percent
+from ralnode_ui_web.words import counted, percent
 
 UP: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 WELL: Final = (Health.HEALTHY, Health.FULL, Health.MOVING)
@@ -44,16 +45,30 @@ class NodeCard:
     facts: tuple[tuple[str, str], ...]
     """Zone, version, address, uptime …: (label, value)."""
     page_url: str
+    machine: Machine | None = None
+    """The machine that it shares with other nodes; their cards follow each other."""
 
 
 def cards(status: ClusterStatus) -> tuple[NodeCard, ...]:
     """This machine first, then those online, then the others; each by name."""
     ordered = sorted(status.nodes, key=lambda node: (not node.is_me, node.liveness not in UP, node.name, node.id))
     largest_bytes = max((node.capacity_bytes for node in ordered), default=0) or 1
-    return tuple(_card(node, status, largest_bytes) for node in ordered)
+    return tuple(_card(node, each, status, largest_bytes) for each in listed(ordered) for node in each.nodes)
 
 
-def _card(node: NodeStatus, status: ClusterStatus, largest_bytes: int) -> NodeCard:
+def online_summary(status: ClusterStatus) -> str:
+    """Say how many machines are online, and how many of their disks where one is not."""
+    unit, up = unit_of_copies(status.nodes), sum(node.liveness is Liveness.ALIVE for node in status.nodes)
+    if unit != "machine":
+        return f"{up} of {len(status.nodes)} {unit}s online, on one machine"
+    machines = by_host(status.nodes)
+    online = [each for each in machines if each.online_count]
+    said = f"{len(online)} of {counted(len(machines), 'machine', 'machines')} online"
+    missing_count = sum(len(each.nodes) - each.online_count for each in online)
+    return f"{said}, {counted(missing_count, 'disk', 'disks')} offline" if missing_count else said
+
+
+def _card(node: NodeStatus, machine: Machine, status: ClusterStatus, largest_bytes: int) -> NodeCard:
     is_up = node.liveness in UP
     return NodeCard(
         status=node,
@@ -66,6 +81,7 @@ def _card(node: NodeStatus, status: ClusterStatus, largest_bytes: int) -> NodeCa
         countdown_percent=_countdown(node) if not is_up else None,
         facts=_facts(node, status),
         page_url=_page_url(node, status),
+        machine=machine if len(machine.nodes) > 1 else None,
     )
 
 

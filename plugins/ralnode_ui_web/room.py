@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ralnode.api import ClusterStatus, NodeStatus
+from ralnode.api import ClusterStatus
+from ralnode.api.machines import Machine, by_host, unit_of_copies
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.nodecards import UP
 from ralnode_ui_web.words import counted
@@ -31,7 +32,8 @@ class Room:
 
 def room(status: ClusterStatus) -> Room:
     online = (node for node in status.nodes if node.liveness in UP and node.capacity_bytes and not node.draining)
-    live = sorted(online, key=lambda node: (-node.free_bytes, node.name))
+    machines = by_host(online) if unit_of_copies(status.nodes) == "machine" else [Machine((node,)) for node in online]
+    live = sorted(machines, key=lambda machine: (-machine.free_bytes, machine.name))
     copies = max(1, min(status.default_copies, len(live)))
     return Room(
         storable=format_size(status.storable_bytes) if status.storable_bytes else "",
@@ -41,44 +43,48 @@ def room(status: ClusterStatus) -> Room:
     )
 
 
-def _reasons(status: ClusterStatus, live: list[NodeStatus], copies: int) -> list[str]:
-    free = sum(node.free_bytes for node in live)
-    machines = counted(len(live), "machine", "machines")
+def _reasons(status: ClusterStatus, live: list[Machine], copies: int) -> list[str]:
+    free = sum(machine.free_bytes for machine in live)
+    unit = unit_of_copies(status.nodes)
+    machines = counted(len(live), unit, f"{unit}s")
     are = "is" if len(live) == 1 else "are"
     if copies < status.default_copies:
-        return [f"Each copy needs its own machine, and only {machines} {are} online."]
+        return [f"Each copy needs its own {unit}, and only {machines} {are} online."]
     said = [f"{machines} {are} online, with room for {format_size(free)}."]
     if copies > 1:
         differs = any(entry.other_copies or entry.copies != status.default_copies for entry in status.entries)
         subject = "By default a file" if differs else "Each file"
         times = "twice" if copies == 2 else f"{copies} times"
-        said.append(f"{subject} takes up {times} its size: it is stored on {copies} machines.")
+        said.append(f"{subject} takes up {times} its size: it is stored on {copies} {unit}s.")
         unpaired = live[0].free_bytes - status.storable_bytes - status.deficit_bytes
         if unpaired > 0:
             which = "the second copy" if copies == 2 else "the other copies"
             said.append(
-                f"{format_size(unpaired)} on {live[0].name} can't be used: no other machine has room for {which}."
+                f"{format_size(unpaired)} on {live[0].name} can't be used: no other {unit} has room for {which}."
             )
     if status.deficit_bytes:
         said.append(f"Copies still to be made need {format_size(status.deficit_bytes)}.")
     said += [
         f"The disk of {node.name} has only {format_size(node.disk_free_bytes)} free, although its capacity allows another "
         f"{format_size(left)}."
-        for node in live
+        for machine in live
+        for node in machine.nodes
         if (left := node.capacity_bytes - node.used_bytes) > node.free_bytes
     ]
     gone = [node for node in status.nodes if node.liveness not in UP and node.free_bytes]
     if gone:
         offline = "that is offline is" if len(gone) == 1 else "that are offline are"
-        said.append(f"{counted(len(gone), 'machine', 'machines')} {offline} not counted.")
+        is_shared = len(by_host(status.nodes)) < len(status.nodes)
+        what = "disk" if is_shared and unit == "machine" else unit
+        said.append(f"{counted(len(gone), what, f'{what}s')} {offline} not counted.")
     return said
 
 
-def _shares(live: list[NodeStatus]) -> tuple[Share, ...]:
-    free, made, at = max(1, sum(node.free_bytes for node in live)), [], 0
-    for number, node in enumerate(live):
-        width = 1000 * node.free_bytes // free
+def _shares(live: list[Machine]) -> tuple[Share, ...]:
+    free, made, at = max(1, sum(machine.free_bytes for machine in live)), [], 0
+    for number, machine in enumerate(live):
+        width = 1000 * machine.free_bytes // free
         if width:
-            made.append(Share(node.name, format_size(node.free_bytes), at, width, number % 4))
+            made.append(Share(machine.name, format_size(machine.free_bytes), at, width, number % 4))
             at += width
     return tuple(made)

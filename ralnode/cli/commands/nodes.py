@@ -12,7 +12,7 @@ from ralnode.node.commands.answers import NodesAnswer
 def command(ctx: typer.Context) -> None:
     """List the machines in the cluster.
 
-    A star marks this machine.
+    A star marks this node. The disks of a machine that has several are listed below it.
 
     \b
     Examples:

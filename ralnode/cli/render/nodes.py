@@ -9,6 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from ralnode.api import Liveness, NodeStatus
+from ralnode.api.machines import Machine, listed
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.cli.output import grid
 from ralnode.cli.render.health import LIVENESS
@@ -19,8 +20,8 @@ _EIGHTHS: Final = " ▏▎▍▌▋▊▉█"
 
 
 def table(nodes: Sequence[NodeStatus], *, in_full: bool = False) -> Table:
-    """One row per node; those that are gone are grey, with the countdown to repair. Fits 80 columns unless `in_full`; then no
-    column that would be empty is left out."""
+    """One row per node, below a heading if its machine has several. Those that are gone are grey, with the countdown to
+    repair. Fits 80 columns unless `in_full`; then no column that would be empty is left out."""
     figures = {
         "COPIES": [format_size(node.copy_bytes) if node.copy_bytes and in_full else "" for node in nodes],
         "TO GET": [format_size(node.missing_bytes) if node.missing_bytes else "" for node in nodes],
@@ -34,18 +35,32 @@ def table(nodes: Sequence[NodeStatus], *, in_full: bool = False) -> Table:
     }
     columns = {**figures, **where} if in_full else {name: cells for name, cells in figures.items() if any(cells)}
     made = grid("MACHINE", "STATE", "USED OF CAPACITY", *columns, right=figures)
-    for node, *cells in zip(nodes, *columns.values(), strict=True):
-        style = "" if node.liveness in (Liveness.ALIVE, Liveness.SUSPECT) else "dim"
-        name = clean(node.name) + (" *" if node.is_me else "")
-        made.add_row(name, state(node), _used(node), *map(clean, cells), style=style)
+    cells_of = {id(node): cells for node, *cells in zip(nodes, *columns.values(), strict=True)}
+    for machine in listed(nodes):
+        branches = [""]
+        if len(machine.nodes) > 1:
+            _add_heading(made, machine)
+            branches = ["├ "] * (len(machine.nodes) - 1) + ["└ "]
+        for branch, node in zip(branches, machine.nodes, strict=True):
+            style = "" if node.liveness in (Liveness.ALIVE, Liveness.SUSPECT) else "dim"
+            name = branch + clean(node.name) + (" *" if node.is_me else "")
+            used = usage(node.used_bytes, node.capacity_bytes)
+            made.add_row(name, state(node), used, *map(clean, cells_of[id(node)]), style=style)
     return made
 
 
-def _used(node: NodeStatus) -> str:
-    """Nothing of a machine whose record does not count here."""
-    if not node.capacity_bytes:
+def _add_heading(made: Table, machine: Machine) -> None:
+    used = usage(sum(node.used_bytes for node in machine.nodes), sum(node.capacity_bytes for node in machine.nodes))
+    is_partly_up = 0 < machine.online_count < len(machine.nodes)
+    summary = Text(machine.summary, style="yellow" if is_partly_up else "")
+    made.add_row(clean(machine.name), summary, used, style="" if machine.online_count else "dim")
+
+
+def usage(used_bytes: int, capacity_bytes: int) -> str:
+    """Draw a bar with its figures; nothing for a node whose capacity is not known."""
+    if not capacity_bytes:
         return ""
-    return f"{bar(node.used_bytes, node.capacity_bytes, 10)} {format_size(node.used_bytes)} of {format_size(node.capacity_bytes)}"
+    return f"{bar(used_bytes, capacity_bytes, 10)} {format_size(used_bytes)} of {format_size(capacity_bytes)}"
 
 
 def state(node: NodeStatus) -> Text:

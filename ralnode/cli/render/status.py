@@ -8,6 +8,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from ralnode.api import READERS_SHORT, Address, ClusterStatus, GatewayStatus, Health, Liveness
+from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.cli.render import files, health, nodes
 from ralnode.cli.text import clean, count
@@ -72,8 +73,9 @@ def _room(status: ClusterStatus) -> str:
         return f"About {format_size(status.storable_bytes)} more can be stored.{trash}"
     if len(status.nodes) == 1 and status.default_copies > 1:
         return "To add a machine: ralnode invite"
-    if 0 < sum(node.liveness is Liveness.ALIVE for node in status.nodes) < status.default_copies:
-        return f"Too few machines are online for {status.default_copies} copies of new files."
+    unit, online = unit_of_copies(status.nodes), [node for node in status.nodes if node.liveness is Liveness.ALIVE]
+    if 0 < len(by_host(online) if unit == "machine" else online) < status.default_copies:
+        return f"Too few {unit}s are online for {status.default_copies} copies of new files."
     return f"There is no room for more files with {count(status.default_copies, 'copy', 'copies')}.{trash}"
 
 

@@ -1,0 +1,64 @@
+"""Groups the nodes of a status into machines, for showing them. A machine with several disks runs a node for each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from ralnode.api.model import Liveness
+from ralnode.api.status import NodeStatus
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    nodes: tuple[NodeStatus, ...]
+    """By name, so the main node comes before the disks that are named after it."""
+
+    @property
+    def main_name(self) -> str:
+        """Return the name of the node that others are named after, as `nas-disk2` is after `nas`; else nothing."""
+        names = [node.name for node in self.nodes]
+        return next((name for name in names if any(other.startswith(f"{name}-") for other in names)), "")
+
+    @property
+    def name(self) -> str:
+        return self.main_name or " + ".join(node.name for node in self.nodes)
+
+    @property
+    def is_me(self) -> bool:
+        return any(node.is_me for node in self.nodes)
+
+    @property
+    def online_count(self) -> int:
+        return sum(node.liveness is Liveness.ALIVE for node in self.nodes)
+
+    @property
+    def free_bytes(self) -> int:
+        return sum(node.free_bytes for node in self.nodes)
+
+    @property
+    def summary(self) -> str:
+        """Count its nodes: `3 disks`, or `2 of 3 disks online`."""
+        whole = f"{len(self.nodes)} {'disks' if self.main_name else 'nodes'}"
+        return whole if self.online_count == len(self.nodes) else f"{self.online_count} of {whole} online"
+
+
+def by_host(nodes: Iterable[NodeStatus]) -> list[Machine]:
+    """Group nodes by host, in the order of their first appearance. A node that names no host is a machine by itself."""
+    groups: dict[str | int, list[NodeStatus]] = {}
+    for index, node in enumerate(nodes):
+        groups.setdefault(node.host or index, []).append(node)
+    return [Machine(tuple(sorted(group, key=lambda node: (node.name, node.id)))) for group in groups.values()]
+
+
+def listed(nodes: Sequence[NodeStatus]) -> list[Machine]:
+    """As `by_host`, but a pool of unrelated nodes on one host, such as a demo, gets no heading that names them all."""
+    return [Machine((node,)) for node in nodes] if unit_of_copies(nodes) == "node" else by_host(nodes)
+
+
+def unit_of_copies(nodes: Sequence[NodeStatus]) -> str:
+    """Name what each copy needs for itself: a `machine`, or in a pool on one host a `disk` or a `node`."""
+    machines = by_host(nodes)
+    if len(machines) != 1 or len(nodes) == 1:
+        return "machine"
+    return "disk" if machines[0].main_name else "node"
