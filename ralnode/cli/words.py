@@ -56,6 +56,7 @@ CLI_COMMANDS: Final = (
     CliCommand("login-link", "Print a one-time sign-in link for the status page.", NODE),
     CliCommand("token", "Create, list or remove tokens for other programs.", NODE),
     CliCommand("capacity", "Show or change how much space this machine shares.", NODE),
+    CliCommand("disk", "Add, list or remove the disks of this machine's service.", NODE),
     CliCommand("verify", "Check every block on disk against its hash.", NODE),
     CliCommand("rebuild-index", "Rebuild the block index; stop the node first.", NODE),
     CliCommand("move-data", "Move a stopped node to another data folder.", NODE),

@@ -13,10 +13,11 @@ from ralnode.api import RefusedError
 from ralnode.cli.commands.install import IN_WORDS, refuse_without_root
 from ralnode.cli.context import global_options
 from ralnode.cli.install.layout import Layout
-from ralnode.cli.install.removing import check, removing, what_stays
+from ralnode.cli.install.removing import check, purged_folders, removing, what_stays
 from ralnode.cli.install.step import carry_out
 from ralnode.cli.output import show_json
 from ralnode.cli.pathargument import file_path
+from ralnode.cli.text import clean
 
 
 def command(
@@ -48,24 +49,25 @@ def command(
         refuse_without_root("uninstalling", "uninstall")
         if purge_data:
             _ask_for_the_name(layout, confirm)
-    stays = [] if purge_data else what_stays(layout)
+    stays = what_stays(layout, purge_data=purge_data)
     is_json = global_options(ctx).json
     reports = []
     for report in carry_out(removing(layout, purge_data=purge_data), dry_run=dry_run):
         reports.append(report)
         if not is_json:
-            typer.echo(IN_WORDS[report.state] + report.what)
+            typer.echo(IN_WORDS[report.state] + clean(report.what))
     if is_json:
         show_json({"steps": reports, "stays": [str(each) for each in stays]})
     elif stays:
-        typer.echo(f"kept: {', '.join(map(str, stays))}; ralnode install will use it again")
+        then = "delete it yourself if you want" if purge_data else "ralnode install will use it again"
+        typer.echo(f"kept: {clean(', '.join(map(str, stays)))}; {then}")
 
 
 def _ask_for_the_name(layout: Layout, confirm: str | None) -> None:
     """Raises RefusedError unless the name of this machine was typed."""
     name = platform.node()
     if confirm is None and sys.stdin.isatty():
-        folders = ", ".join(map(str, what_stays(layout)))
+        folders = ", ".join(map(str, purged_folders(layout)))
         typer.echo(f"This deletes {folders} for good. Files without a copy on another machine are lost.", err=True)
         confirm = typer.prompt(f"Type this machine's name ({name}) to continue", err=True)
     if confirm != name:

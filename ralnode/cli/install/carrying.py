@@ -91,6 +91,15 @@ def hold_service(layout: Layout) -> Path | None:
     return nodes[0].folder
 
 
+def record_node(layout: Layout, unit: str, data_dir: Path) -> None:
+    """Tell a unit which node is in its data folder: the disk may be missing at the very next start."""
+    state = layout.state_dir(unit)
+    _record(layout, state, DEFAULT_SLOT, data_dir)
+    if node := stored_id(data_dir):
+        with _records_folder(layout, state) as folder:
+            DataDirRecord(data_dir, state).note(node, folder)
+
+
 def _record(layout: Layout, state: Path, slot: str, data_dir: Path) -> None:
     """Tell a service, before its next start, in which folder there is a node."""
     with _records_folder(layout, state) as folder:
@@ -198,10 +207,7 @@ def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan
         if is_running:
             units.systemctl("stop", unit)
         move_node(source, target, account.owner(layout))
-        _record(layout, layout.state_dir(unit), DEFAULT_SLOT, target)
-        if node := stored_id(target):  # its disk may be missing at the very next start
-            with _records_folder(layout, layout.state_dir(unit)) as folder:
-                DataDirRecord(target, layout.state_dir(unit)).note(node, folder)
+        record_node(layout, unit, target)
 
     what = f"move the node from {source} to {target}"
     if source == target:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import tomllib
 from collections.abc import Iterator, Mapping
@@ -11,7 +12,10 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from ralnode.api import ConfigError
+from ralnode.api.files import atomic_write
 from ralnode.api.typed_text import decode_text
+from ralnode.cli.install import account
+from ralnode.cli.install.layout import Layout
 from ralnode.node.settings.toml_file import parse_toml
 
 Key: TypeAlias = tuple[str, ...]
@@ -26,6 +30,19 @@ def read_settings(file: Path) -> dict[Key, Any]:
         return {}
     except ValueError as error:
         raise ConfigError(f"cannot read the configuration {file}: {error}. Nothing was changed") from error
+
+
+def write_config(layout: Layout, file: Path, content: bytes) -> None:
+    """Write a configuration that only root and the service can read."""
+    file.parent.mkdir(parents=True, exist_ok=True)
+    atomic_write(file, content, 0o640)
+    share_with_service(layout, file)
+
+
+def share_with_service(layout: Layout, file: Path) -> None:
+    """Give a configuration to root and the service's group."""
+    if os.geteuid() == 0:
+        os.chown(file, 0, account.group_id(layout) or 0)
 
 
 def _flatten(table: Mapping[str, Any], above: Key = ()) -> Iterator[tuple[Key, Any]]:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 USER: Final = "ralnode"
+DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
+"""The first line of a configuration whose unit is started and purged with the main one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,11 +54,25 @@ class Layout:
         """List the service's configuration, which may not exist yet, and those of the template's instances."""
         return sorted({self.config, *self.config_dir.glob("*.toml")})
 
+    @property
+    def instances(self) -> list[Path]:
+        """List the configurations of the template's instances."""
+        return [config for config in self.configs if config != self.config]
+
+    @property
+    def disk_configs(self) -> list[Path]:
+        """List the configurations that `ralnode disk add` has made, as far as this user can read them."""
+        readable = (config for config in self.instances if os.access(config, os.R_OK))
+        return [config for config in readable if config.read_bytes().startswith(DISK_HEAD.encode())]
+
     def unit_of(self, config: Path) -> str:
         return "ralnode" if config == self.config else f"ralnode@{config.stem}"
 
     def state_dir(self, unit: str) -> Path:
         return self.at("/var/lib") / unit.replace("@", "-", 1)
+
+    def runtime_dir(self, unit: str) -> Path:
+        return self.at("/run") / unit.replace("@", "-", 1)
 
     def drop_in_dir(self, unit: str) -> Path:
         return self.at(f"/etc/systemd/system/{unit}.service.d")

@@ -9,8 +9,8 @@ from functools import partial
 from pathlib import Path
 
 from ralnode.api import RefusedError
-from ralnode.api.files import atomic_write
 from ralnode.cli.install import account, datafolder, units
+from ralnode.cli.install.configfile import write_config
 from ralnode.cli.install.layout import USER, Layout
 from ralnode.cli.install.program import Program, build_of
 from ralnode.cli.install.step import Plan, Step, never, writing
@@ -89,6 +89,11 @@ def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: 
             yield Step(f"restart {unit} with its new folders", never, partial(units.restart, unit))
     if start and "ralnode" not in nodes.faults:
         yield Step("start ralnode.service, now and at every boot", never, units.start_now_and_at_boot)
+    for unit in map(layout.unit_of, layout.disk_configs if start else ()):
+        if unit not in nodes.faults:
+            yield Step(
+                f"start {unit}.service, now and at every boot", never, partial(units.start_now_and_at_boot, unit)
+            )
 
 
 def _put_program(layout: Layout, program: Program) -> None:
@@ -127,13 +132,9 @@ def _configuration(layout: Layout, paper: Path) -> Step:
             return file.exists()
         return not (shipped.exists() and shipped.read_bytes() == file.read_bytes())
 
-    def write() -> None:
-        file.parent.mkdir(parents=True, exist_ok=True)
-        atomic_write(file, paper.read_bytes(), 0o640)
-        if os.geteuid() == 0:
-            os.chown(file, 0, account.group_id(layout) or 0)
-
-    return Step(f"write {file} (your own changes are kept)", is_done, write)
+    return Step(
+        f"write {file} (your own changes are kept)", is_done, lambda: write_config(layout, file, paper.read_bytes())
+    )
 
 
 def _text(paper: Path, place: Path) -> Step:

@@ -9,10 +9,11 @@ import typer
 
 from ralnode.api import RefusedError
 from ralnode.cli.install import datafolder, units
-from ralnode.cli.install.access import read_grants
+from ralnode.cli.install.access import configured_path, read_grants
 from ralnode.cli.install.grants import Service
-from ralnode.cli.install.layout import Layout
+from ralnode.cli.install.layout import USER, Layout
 from ralnode.cli.install.step import Step, never
+from ralnode.node.identity.move_marker import is_occupied
 
 
 def check(layout: Layout) -> None:
@@ -36,7 +37,7 @@ def removing(layout: Layout, *, purge_data: bool) -> list[Step]:
         steps.append(Step("reload systemd", never, units.reload_units))
     if purge_data:
         steps += [_revoking(Service(layout, each), folder) for each in layout.configs for folder in read_grants(each)]
-        steps += [_folder(folder) for folder in (*layout.data_dirs, layout.config_dir)]
+        steps += [_folder(folder) for folder in purged_folders(layout)]
     # Last: until here this may be the program that runs.
     return [*steps, _folder(layout.program_dir)]
 
@@ -57,5 +58,19 @@ def _folder(folder: Path) -> Step:
     return Step(f"remove {folder} and everything in it", lambda: not folder.exists(), lambda: shutil.rmtree(folder))
 
 
-def what_stays(layout: Layout) -> list[Path]:
-    return [folder for folder in (*layout.data_dirs, layout.config_dir) if folder.exists()]
+def purged_folders(layout: Layout) -> list[Path]:
+    """List what --purge-data deletes: the service's own folders, and the nodes that `ralnode disk add` has made."""
+    disks = _data_dirs(layout, layout.disk_configs)
+    own = [folder for folder in disks if folder.name == USER and is_occupied(folder) and not folder.is_mount()]
+    return [folder for folder in dict.fromkeys((*own, *layout.data_dirs, layout.config_dir)) if folder.exists()]
+
+
+def what_stays(layout: Layout, *, purge_data: bool = False) -> list[Path]:
+    """List the folders with data or settings that are left, also on disks that are not mounted."""
+    purged = purged_folders(layout)
+    others = [each for each in _data_dirs(layout, layout.configs) if not any(map(each.is_relative_to, purged))]
+    return others if purge_data else [*others, *purged]
+
+
+def _data_dirs(layout: Layout, configs: list[Path]) -> list[Path]:
+    return [layout.at(str(folder)) for config in configs if (folder := configured_path(config, "data_dir"))]

@@ -48,13 +48,20 @@ def missing_mount(folder: Path) -> Path | None:
     return None
 
 
-def start_now_and_at_boot() -> None:
-    systemctl("reset-failed", "ralnode.service", may_fail=True)
-    systemctl("enable", "--now", "ralnode.service")
+def copy_address_filter(source: str, unit: str) -> None:
+    """Let a unit reach the addresses that the owner has allowed for another."""
+    if more := set(show(source, "IPAddressAllow").split()) - set(show(unit, "IPAddressAllow").split()):
+        systemctl("set-property", unit, f"IPAddressAllow={' '.join(sorted(more))}")
 
 
-def stop_for_good() -> None:
-    names = {*running(), *enabled()}
+def start_now_and_at_boot(unit: str = "ralnode") -> None:
+    systemctl("reset-failed", f"{unit}.service", may_fail=True)
+    systemctl("enable", "--now", f"{unit}.service")
+
+
+def stop_for_good(unit: str | None = None) -> None:
+    """Stop and disable one unit, or those of all nodes."""
+    names = {unit} if unit else {*running(), *enabled()}
     if names:
         systemctl("disable", "--now", *sorted(names))
         systemctl("reset-failed", *sorted(names), may_fail=True)
@@ -62,7 +69,8 @@ def stop_for_good() -> None:
 
 def enabled() -> list[str]:
     lines = systemctl("list-unit-files", "--plain", "--no-legend", "--state=enabled", *NODES).splitlines()
-    return [line.split()[0] for line in lines if line.strip()]
+    instances = Path("/etc/systemd/system").glob("*.wants/ralnode@*.service")  # no unit files, so not listed
+    return [*(line.split()[0] for line in lines if line.strip()), *(link.name for link in instances)]
 
 
 def systemctl(*words: str, may_fail: bool = False) -> str:
@@ -70,5 +78,6 @@ def systemctl(*words: str, may_fail: bool = False) -> str:
     done = system.run(["systemctl", *words])
     if done.returncode and not may_fail:
         said = " ".join(done.stderr.split())
-        raise LocalError(f"systemctl {' '.join(words)} failed: {said}. See: journalctl -u ralnode -n 20")
+        unit = next((word for word in words if word.startswith("ralnode@") and "*" not in word), "ralnode")
+        raise LocalError(f"systemctl {' '.join(words)} failed: {said}. See: journalctl -u {unit} -n 20")
     return done.stdout

@@ -1,0 +1,52 @@
+"""Finds the mount that a folder is on, and the physical disks below it: those that would fail together."""
+
+from __future__ import annotations
+
+import json
+import os
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import LocalError
+from ralnode.cli import system
+
+_BY_NUMBER: Final = Path("/sys/dev/block")
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    point: Path
+    disks: frozenset[str]
+    """Kernel names such as `sda`. Where there is no block device: the ZFS pool, or the file system's number."""
+
+
+def mount_of(folder: Path) -> Mount:
+    """Describe the mount that holds `folder`, which need not exist. Raises LocalError."""
+    nearest = next(each for each in (folder, *folder.parents) if os.path.exists(each))  # noqa: PTH110  (false on EIO too)
+    done = system.run(["findmnt", "--json", "--nofsroot", "-o", "TARGET,SOURCE,FSTYPE,MAJ:MIN", "--target", nearest])
+    try:
+        row = json.loads(done.stdout)["filesystems"][-1]  # a later mount hides those before it
+    except (ValueError, LookupError):
+        raise LocalError(f"cannot tell which disk {folder} is on: findmnt said {done.stderr.strip()!r}") from None
+    source, number = row["source"] or "", row["maj:min"].strip()
+    if row["fstype"] == "zfs":
+        return Mount(Path(row["target"]), frozenset({source.partition("/")[0]}))
+    if source.startswith("/dev/") and Path(source).is_block_device():  # btrfs and FUSE have made-up numbers
+        device = Path(source).stat().st_rdev
+        number = f"{os.major(device)}:{os.minor(device)}"
+    entry = _BY_NUMBER / number
+    return Mount(Path(row["target"]), disks_below(entry) if entry.exists() else frozenset({f"file system {number}"}))
+
+
+def disks_below(entry: Path) -> frozenset[str]:
+    """Follow a block device's entry in sysfs through partitions, LVM, LUKS, RAID and images to whole disks."""
+    entry = entry.resolve()
+    if (entry / "partition").exists():
+        return disks_below(entry.parent)
+    if below := list(entry.glob("slaves/*")):
+        return frozenset().union(*map(disks_below, below))
+    backing = entry / "loop/backing_file"
+    if backing.exists() and (image := Path(os.fsdecode(backing.read_bytes().rstrip(b"\n")))).is_file():
+        return mount_of(image).disks
+    return frozenset({entry.name})
