@@ -8,13 +8,13 @@ from typing import Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
-from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, Liveness, NodeStatus, PlanChange
+from ralnode.api import READERS_SENTENCES, Activity, ClusterStatus, Health, NodeStatus, PlanChange
 from ralnode.api.policy_text import format_change, format_keep, format_quota_use
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.copies import Copies, copies
 from ralnode_ui_web.filelist import State, short
 from ralnode_ui_web.history import History
-from ralnode_ui_web.nodecards import NodeCard, cards
+from ralnode_ui_web.nodecards import NodeCard, cards, online_summary
 from ralnode_ui_web.repairs import Repair, repairs
 from ralnode_ui_web.room import Room, room
 from ralnode_ui_web.words import address, clock, counted, day, iso, marked, quoted, version
@@ -93,10 +93,9 @@ def moved(change: PlanChange) -> str:
 
 
 def truth(status: ClusterStatus) -> Truth:
-    up = sum(node.liveness is Liveness.ALIVE for node in status.nodes)
     files = sum(entry.file_count for entry in status.entries)
     css = status.health.value.replace(" ", "-")
-    nodes = f"{up} of {counted(len(status.nodes), 'machine', 'machines')} online"
+    nodes = online_summary(status)
     return Truth(
         sentence=status.sentence,
         spoken=status.sentence.partition(":")[0].replace("`", ""),

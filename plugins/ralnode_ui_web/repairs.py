@@ -78,6 +78,9 @@ def _away(status: ClusterStatus) -> Iterator[Repair]:
             text = "It is not known yet whether its copies are needed."
         else:
             level, text = "warning", "Switch it on: nothing can be copied until another machine is online."
+        if node.host and any(up.host == node.host and node.name.startswith(f"{up.name}-") for up in _up(status)):
+            text = text.replace("Switch it on", "Start it").replace("switch it on", "start it")
+            text += " Its machine is on; `sudo ralnode disk list` there says what is wrong."
         yield Repair(level, title, text)
 
 
