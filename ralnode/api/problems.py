@@ -19,9 +19,13 @@ DISK_KINDS: Final = (READ_ONLY, UNREADABLE, DISK_FILLED)
 UNREACHABLE: Final = "peer unreachable"
 NAMES_STUCK: Final = "names not merging"
 COPIES_LOST: Final = "copies lost"
-RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST)
+NAMES_DAMAGED: Final = "names damaged"
+NAMES_MISSING: Final = "names missing"
+NAMES_DIFFERED: Final = "names differed"
+RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST, NAMES_DAMAGED)
 """These matter only while their node is online: afterwards its copies are replaced like those of any other."""
 
+_ACCEPT: Final = "`ralnode verify --accept-loss` on that machine"
 _LIST: Final = "`ralnode watch left-out`"
 _WORDS: Final = {
     WATCH_MISSING: ("watched folder is missing", "watched folders are missing", "mount its disk, or stop watching it with `ralnode watch remove`"),
@@ -36,6 +40,9 @@ _WORDS: Final = {
     COPIES_LOST: ("damaged block is being fetched again", "damaged blocks are being fetched again", "if this recurs, check that machine's disk"),
     UNREACHABLE: ("machine cannot be reached", "machines cannot be reached", "let TCP through to that machine's [node] transport_port (10090)"),
     NAMES_STUCK: ("machine's changes cannot be taken in", "machines' changes cannot be taken in", "see the logs of both machines"),
+    NAMES_DAMAGED: ("list of files is being repaired", "lists of files are being repaired", "keep that machine on until it is done"),
+    NAMES_MISSING: ("list of files is incomplete", "lists of files are incomplete", f"switch on the other machines, or restore a backup; if the missing names are gone for good, run {_ACCEPT}"),
+    NAMES_DIFFERED: ("file differed from another machine's list", "files differed from another machine's list", f"bring back what you miss from `ralnode ls --deleted`, then run {_ACCEPT}"),
 }  # fmt: skip
 """For each kind: singular, plural and advice."""
 KINDS: Final = tuple(_WORDS)

@@ -436,7 +436,7 @@ class Engine:
     def _alarm(self, now: Instant) -> str:
         if self._catalogue.is_outdated(self.me.id):
             return f"{TURNED_AWAY[0].upper()}{TURNED_AWAY[1:]}."
-        return self.clock_fault(now) or (_LOST if self._files.is_lost else "")
+        return self.clock_fault(now) or (_LOST if self._files.is_all_lost else "")
 
     def _upgrade_advice(self, info: NodeInfo) -> str:
         if self._catalogue.is_outdated(info.id):

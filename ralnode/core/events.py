@@ -114,6 +114,10 @@ class NamesChanged:
     """Of which of these the blocks are known: of all that was added here."""
     notes: tuple[str, ...] = ()
     """Lines for the event log."""
+    is_incomplete: bool = False
+    """The table lacks something that it once had, until a peer sends that or the owner accepts the loss."""
+    differing_count: int = 0
+    """Files in which this table differed from a peer's without a change, since the owner last accepted that."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,7 +40,11 @@ class Files:
         self.expired_ms = 0
         """The clock of the trash."""
         self.is_lost = False
+        """Some or all names are missing here, so blocks of no known file may still belong to one."""
+        self.is_all_lost = False
         """See `NamesChanged.is_lost`."""
+        self.differing_count = 0
+        """See `NamesChanged.differing_count`."""
         self.interior_bytes = 0
         self.trash_bytes = 0
         """Of contents that only deleted files and old versions have, each once."""
@@ -86,7 +90,8 @@ class Files:
         if changed.keys is not None:
             self.keys = changed.keys
         self.seen, self.mark, self.latest_ms = changed.seen, changed.mark, changed.latest_ms
-        self.expired_ms, self.is_lost = changed.expired_ms, changed.is_lost
+        self.expired_ms, self.differing_count = changed.expired_ms, changed.differing_count
+        self.is_lost, self.is_all_lost = changed.is_lost or changed.is_incomplete, changed.is_lost
         self._numbers.clear()
         for writer, number in self.seen.items():
             self._numbers[writer[:32]] = self._numbers.get(writer[:32], 0) + number

@@ -6,9 +6,10 @@ knows all that its writer had seen. The result is the same in every order and ho
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import islice
+from functools import partial
+from itertools import islice, pairwise
 from typing import Any, Final, TypeVar
 
 from ralnode.api import PeerError
@@ -17,7 +18,11 @@ from ralnode.core import dagcbor, fields
 from ralnode.core.files import HIDDEN
 from ralnode.dag.cid import is_hash
 from ralnode.dag.dagcbor import decode_plain
+from ralnode.names.checking import check_part, count_rows, numbers_held
+from ralnode.names.checksums import ENTRIES, META, WRITERS, DamagedError, digest_of
 from ralnode.names.clashing import resolve
+from ralnode.names.keys import KEYS
+from ralnode.names.lacking import RowSet
 from ralnode.names.policy import POLICIES, path_in
 from ralnode.names.reviving import Revival
 from ralnode.names.row_writer import BLANK
@@ -39,7 +44,6 @@ from ralnode.names.rows import (
     decode_facts,
     join,
     joined,
-    split,
 )
 from ralnode.names.table import COLUMNS, Table
 from ralnode.names.writing import WriteBatch
@@ -58,51 +62,67 @@ _TIMES: Final = f"SELECT coalesce(max(r.born), 0), coalesce(max(iif(r.ended = {N
 _LATEST_BORN: Final = f"{_TIMES} FROM rows r WHERE r.writer = ? AND r.number > ?"
 _LATEST_CHANGED: Final = f"{_TIMES} {_SINCE}"
 _OPTIONS: Final = (
-    "SELECT name, copies, priority, origin, said, writer, number FROM entries WHERE writer = ? AND number > ?"
+    f"SELECT name, copies, priority, origin, said, writer, number, require({ENTRIES.checksum('e')} IS {ENTRIES.stored('e')}) "
+    "FROM entries e WHERE writer = ? AND number > ?"
 )
 _ROOT_BYTES_MAX: Final = 128
 _CHANGES_MAX: Final = 10_000
 
 
 def news_for(table: Table, seen: Mapping[Writer, int]) -> bytes:
-    """All that a node lacks which has seen this much: a head, then the rows in portions, so that neither side holds more than the bytes."""
+    """All that a node lacks which has seen this much: a head, then the rows in portions, so that neither side holds more than the bytes.
+
+    All of it is compared with its checksums. Raises DamagedError, and sqlite3.Error.
+    """
     db = table.db
+    for part in (META, WRITERS):
+        check_part(db, part)
     writers = db.execute("SELECT id, writer, machine, seen, gone FROM writers ORDER BY id").fetchall()
     places = {number: place for place, (number, *_) in enumerate(writers)}
     since = {number: seen.get(writer, 0) for number, writer, *_ in writers}
     news = [(number, since[number]) for number, _, _, last, _ in writers if last > since[number]]
     latest, entries = 0, list[list[Any]]()
     for each in news:
-        for query in (_LATEST_BORN, _LATEST_CHANGED):
-            latest = max(latest, *db.execute(query, each).fetchone())
+        times = [time for query in (_LATEST_BORN, _LATEST_CHANGED) for time in db.execute(query, each).fetchone()]
+        latest = max(latest, *(time for time in times if type(time) is int))  # a damaged row is refused below
         entries += [[*entry[:5], places[entry[5]], entry[6]] for entry in db.execute(_OPTIONS, each)]
     # A row that went here after an end which the other has not heard of: only what is left can tell that.
     held = None
     if seen and any(gone > since[number] for number, _, _, _, gone in writers):
-        numbers = "SELECT number FROM rows WHERE writer = ? ORDER BY number"
-        held = [Runs.pack(number for (number,) in db.execute(numbers, (writer,))) for writer in places]
+        held = numbers_held(db, places)
     head = [VERSION, table.value("expired"), latest, [list(writer[1:]) for writer in writers], entries, held]
-    found = bytearray(_framed(head))
-    for portion in batched(_rows_since(table, news, since, places), _PORTION):
+    found = bytearray(_framed([*head, digest_of(db)]))
+    last = {number: each for number, _, _, each, _ in writers}
+    for portion in batched(_rows_since(table, news, since, partial(_told, table, places, last)), _PORTION):
         found += _framed(portion)
     return bytes(found)
 
 
 def _rows_since(
-    table: Table, news: Sequence[tuple[int, int]], since: Mapping[int, int], places: Mapping[int, int]
+    table: Table, news: Sequence[tuple[int, int]], since: Mapping[int, int], told: Callable[[Sequence[Any]], list[Any]]
 ) -> Iterator[list[Any]]:
     for each in news:
+        count, last = 0, each[1]
         for row in table.db.execute(_BORN, each):
-            yield _told(row, places)
+            yield told(row)
+            count, last = count + (row[0] == each[0] and row[1] > last), row[1]
+        if count != count_rows(table.db, *each):
+            raise DamagedError("rows are missing")
         for row in table.db.execute(_CHANGED, each):
+            found = told(row)
             if row[1] <= since[row[0]]:  # else it is among those that were born since
-                yield _told(row, places)
+                yield found
 
 
-def _told(row: Sequence[Any], places: Mapping[int, int]) -> list[Any]:
-    *fixed, changes = row
-    pairs = [int(number) for number in changes.split()] if changes else []
-    named = [number if at % 2 else places[number] for at, number in enumerate(pairs)]
+def _told(table: Table, places: Mapping[int, int], last: Mapping[int, int], row: Sequence[Any]) -> list[Any]:
+    table.check_row(row)
+    *fixed, _, changes = row
+    words, named = changes.split() if changes else [], list[int]()
+    for changer, number in zip(words[::2], words[1::2], strict=False):
+        if (
+            changer.isdecimal() and number.isdecimal() and int(number) <= last.get(int(changer), -1)
+        ):  # else it is damage
+            named += places[int(changer)], int(number)
     return [places[fixed[0]], fixed[1], joined(fixed[2], fixed[3]), *fixed[4:], named]
 
 
@@ -130,19 +150,29 @@ class News:
     entries: Sequence[tuple[str, int, int, str, int, int, int]]
     """(name, copies, priority, origin, said, place of the writer, number)"""
     held: Sequence[Sequence[tuple[int, int]]] | None
-    portions: Sequence[memoryview]
+    rows: Callable[[], Iterator[tuple[Row, list[tuple[int, int]]]]]
+    """With the changes, as (place of the writer, number). Raises PeerError."""
+    digest: int | None = None
+    """Of all the sender's rows. 636bb0d sends none."""
 
-    def rows(self) -> Iterator[tuple[Row, list[tuple[int, int]]]]:
-        """With the changes, as (place of the writer, number). Raises PeerError."""
-        for portion in self.portions:
-            try:
-                rows = fields.array(decode_plain(bytes(portion), 8, _ELEMENTS_MAX), "the rows", 1, _PORTION)
-                found = [_row(each, self.writers) for each in rows]
-                if any(time > self.latest for row, _ in found for time in (row.born, row.ended) if time != NEVER):
-                    raise ValueError("a row is later than it may be")
-            except ValueError as error:
-                raise _malformed(error) from error
-            yield from found
+    def is_level_with(self, table: Table) -> bool:
+        """Tell whether both sides have seen the same changes, so that their rows must be equal."""
+        seen = {writer: seen for writer, _, seen, _ in self.writers if seen}
+        return seen == table.seen() and self.expired == table.value("expired")
+
+
+def _rows_in(
+    portions: Sequence[memoryview], writers: Sequence[tuple[Writer, str, int, int]], latest: int
+) -> Iterator[tuple[Row, list[tuple[int, int]]]]:
+    for portion in portions:
+        try:
+            rows = fields.array(decode_plain(bytes(portion), 8, _ELEMENTS_MAX), "the rows", 1, _PORTION)
+            found = [read_row(each, writers) for each in rows]
+            if any(time > latest for row, _ in found for time in (row.born, row.ended) if time != NEVER):
+                raise ValueError("a row is later than it may be")
+        except ValueError as error:
+            raise _malformed(error) from error
+        yield from found
 
 
 def read_news(data: bytes, now_ms: int) -> News:
@@ -159,9 +189,10 @@ def read_news(data: bytes, now_ms: int) -> News:
             fields.integer(expired, "the clock of the trash", now_ms + AHEAD_MS_MAX + DAY_MS),
             fields.integer(latest, "a time"),
             known,
-            [_entry(each, len(known)) for each in fields.array(entries, "the entries")],
+            [read_entry(each, len(known)) for each in fields.array(entries, "the entries")],
             None if runs is None else [_runs(each) for each in runs],
-            portions,
+            partial(_rows_in, portions, known, latest),
+            values[6] if len(values) > 6 and type(values[6]) is int else None,  # 636bb0d accepts anything here
         )
     except ValueError as error:
         raise _malformed(error) from error
@@ -200,7 +231,8 @@ def _writer(value: Any) -> tuple[Writer, str, int, int]:
     )
 
 
-def _entry(value: Any, writer_count: int) -> tuple[str, int, int, str, int, int, int]:
+def read_entry(value: Any, writer_count: int) -> tuple[str, int, int, str, int, int, int]:
+    """Check an entry as it is sent. Raises ValueError."""
     name, copies, priority, origin, said, writer, number = fields.array(value, "an entry", 7)[:7]
     return (
         check_path(fields.text(name, "a name", 255)),
@@ -211,7 +243,8 @@ def _entry(value: Any, writer_count: int) -> tuple[str, int, int, str, int, int,
     )
 
 
-def _row(value: Any, writers: Sequence[tuple[Writer, str, int, int]]) -> tuple[Row, list[tuple[int, int]]]:
+def read_row(value: Any, writers: Sequence[tuple[Writer, str, int, int]]) -> tuple[Row, list[tuple[int, int]]]:
+    """Check a row as it is sent. Raises ValueError."""
     items = fields.array(value, "a row", 17)
     writer, number, path, kind, root, size, dag, leaves, leaf_bytes, interiors, interior_bytes = items[:11]
     facts, born, ended, until, beside, changes = items[11:17]
@@ -251,7 +284,10 @@ def _row(value: Any, writers: Sequence[tuple[Writer, str, int, int]]) -> tuple[R
 
 def _runs(value: Any) -> list[tuple[int, int]]:
     numbers = [fields.integer(each, "a number") for each in fields.array(value, "the numbers")]
-    return Runs.unpack(numbers)
+    runs = Runs.unpack(numbers)
+    if any(earlier[1] >= later[0] for earlier, later in pairwise(runs)):
+        raise ValueError("the numbers of its rows are out of order, so its table is damaged")
+    return runs
 
 
 # --- taking it in -----------------------------------------------------------------------------------------------------
@@ -260,6 +296,16 @@ def _runs(value: Any) -> list[tuple[int, int]]:
 def merge(writing: WriteBatch, news: News) -> None:
     """All that either has, less what one of them has let go."""
     _Merge(writing, news).run()
+
+
+def merge_whole(writing: WriteBatch, news: News, holes: RowSet | None) -> int:
+    """Merge news that hold every row of their sender. They fill `holes`, and settle what differs without a change.
+
+    Returns how many files differed in that way.
+    """
+    merging = _WholeMerge(writing, news, holes)
+    merging.run()
+    return merging.differing_count
 
 
 class _Merge:
@@ -284,14 +330,14 @@ class _Merge:
     def run(self) -> None:
         for row, changes in self._news.rows():
             self._take(row, changes)
-        if self._news.held is not None:
-            self._let_go(self._news.held)
+        if (held := self._held()) is not None:
+            self._let_go(held)
         self._take_options()
         writing = self._writing
         revived = self._revival.finish()
         writing.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
         self._table.db.executemany(
-            "UPDATE writers SET seen = max(seen, ?), gone = max(gone, ?) WHERE id = ?",
+            "UPDATE writers SET seen = max(seen, ?1), gone = max(gone, ?2) WHERE id = ?3 AND (seen < ?1 OR gone < ?2)",
             [(seen, gone, place) for place, (_, _, seen, gone) in zip(self._places, self._news.writers, strict=True)],
         )
         writing.rows.expire(writing.rows.expired)
@@ -300,6 +346,12 @@ class _Merge:
         if self._policy_paths:
             writing.policy_changed(self._policy_paths)
 
+    def _held(self) -> Sequence[Sequence[tuple[int, int]]] | None:
+        return self._news.held
+
+    def _is_known(self, row: Id) -> bool:
+        return row.number <= self._seen.get(row.writer, 0)
+
     def _note(self, row: Row) -> None:
         self._paths.add(row.path)
         if row.path.startswith(POLICIES):
@@ -307,7 +359,7 @@ class _Merge:
 
     def _take(self, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
         writing, table, writer = self._writing, self._table, self._table.number_of(theirs.id.writer)
-        is_known = theirs.id.number <= self._seen.get(theirs.id.writer, 0)
+        is_known = self._is_known(theirs.id)
         mine = table.by_id(theirs.id) if is_known else None
         if mine is None and is_known:
             return  # let go here
@@ -316,9 +368,7 @@ class _Merge:
         key = (writer, row.id.number)
         self._note(row)
         if mine is None:
-            name = split(row.path)[1] if row.ended == NEVER else None
-            times = (row.born, row.ended, row.until, int(row.is_beside))
-            writing.rows.insert(key, row.path, row.content, row.facts, times, name)
+            writing.rows.insert_copy(key, row)
         elif row != mine:
             self._alter(key, mine, row)
         table.db.executemany(
@@ -389,6 +439,61 @@ class _Merge:
             is_concurrent = my_number > their_seen.get(my_writer, 0) and number > self._seen.get(writer, 0)
             if is_concurrent and most > winner[0]:  # as a change of its own, which earlier releases follow too
                 writing.set_options(name, most, winner[1], winner[2])
+
+
+class _WholeMerge(_Merge):
+    def __init__(self, writing: WriteBatch, news: News, holes: RowSet | None) -> None:
+        self._is_level = news.is_level_with(writing.table)
+        super().__init__(writing, news)
+        self.differing_count = 0
+        self._holes = holes
+        self._numbers: dict[Writer, list[int]] = {}
+        self._refilled: set[Id] = set()
+
+    def _is_known(self, row: Id) -> bool:
+        return super()._is_known(row) and row not in self._refilled
+
+    def _take(self, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
+        self._numbers.setdefault(theirs.id.writer, []).append(theirs.id.number)
+        if super()._is_known(theirs.id):
+            mine = self._table.by_id(theirs.id)
+            if mine is None:
+                if self._holes is not None and theirs.id in self._holes:
+                    self._refilled.add(theirs.id)
+            elif not is_same_version(mine, theirs):
+                self._part(mine, theirs)
+        super()._take(theirs, changes)
+
+    def _part(self, mine: Row, theirs: Row) -> None:
+        """Give up a number that stands for two versions. A salvaged row yields; otherwise nobody knows which is right."""
+        rows = self._writing.rows
+        self._note(mine)
+        rows.touch(mine.path, mine.content.root)
+        rows.drop([rows.key(mine)])
+        if self._holes is not None:
+            self._refilled.add(theirs.id)
+            return
+        self.differing_count += 1
+        for row in (mine, theirs):
+            if not row.path.startswith(KEYS):
+                self._note(row)
+                rows.insert_copy(rows.next_key(), row)
+
+    def _held(self) -> Sequence[Sequence[tuple[int, int]]]:
+        return [Runs.unpack(Runs.pack(sorted(self._numbers.get(each[0], ())))) for each in self._news.writers]
+
+    def _let_go(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
+        before = len(self._lost)
+        super()._let_go(held)
+        self.differing_count += len(self._lost) - before if self._is_level else 0
+
+
+def is_same_version(one: Row, other: Row) -> bool:
+    """Tell whether two rows agree in what never changes. Erasing empties the content."""
+    is_erased = any(row.ended != NEVER and row.content == Content(row.content.kind) for row in (one, other))
+    return (one.path, one.facts, one.content.kind) == (other.path, other.facts, other.content.kind) and (
+        is_erased or one.content == other.content
+    )
 
 
 def _is_file(row: Row) -> bool:

@@ -14,6 +14,7 @@ from typing import Any, Final
 from ralnode.api import Facts
 from ralnode.api.policy import RANGES, Policy, PolicyChange
 from ralnode.core.files import HIDDEN
+from ralnode.names.checksums import INTACT
 from ralnode.names.rows import decode_facts, encode_facts, entry_of, folders_above, is_within
 from ralnode.names.table import Table
 
@@ -92,7 +93,7 @@ class Policies:
         """Return the settings made in one top-level name, by path."""
         if name not in self._by_entry:
             found: dict[str, dict[str, int]] = {}
-            query = "SELECT name, facts FROM rows WHERE parent = ? AND shown IS NOT NULL"
+            query = f"SELECT name, facts FROM rows r WHERE parent = ? AND shown IS NOT NULL AND {INTACT}"
             for row_name, facts in self._table.db.execute(query, (POLICIES + name,)):
                 meta, setting = decode_facts(facts).meta, row_name.partition(".")[2]
                 with suppress(KeyError, ValueError):  # from a faulty peer, or a later release

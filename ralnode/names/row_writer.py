@@ -8,6 +8,7 @@ from typing import Any
 
 from ralnode.api import Root
 from ralnode.core.files import HIDDEN
+from ralnode.names.checksums import row_checksum
 from ralnode.names.rows import (
     HOLD_MS,
     NEVER,
@@ -23,7 +24,7 @@ from ralnode.names.rows import (
 from ralnode.names.table import BELOW, Table
 
 BLANK = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
-_INSERT = f"INSERT OR FAIL INTO rows VALUES({', '.join('?' * 19)})"
+_INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
 """Any error rolls the whole transaction back. Without OR FAIL, SQLite journals ten pages a row to undo it singly."""
 
 
@@ -84,6 +85,11 @@ class RowWriter:
         self.insert(self.next_key(), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
         return Id(self._writer, self._number)
 
+    def insert_copy(self, key: tuple[int, int], row: Row) -> None:
+        """Insert a row that was written elsewhere or before. The caller resolves clashes at its path."""
+        times = (row.born, row.ended, row.until, int(row.is_beside))
+        self.insert(key, row.path, row.content, row.facts, times, split(row.path)[1] if row.ended == NEVER else None)
+
     def insert(
         self,
         row: tuple[int, int],
@@ -95,10 +101,11 @@ class RowWriter:
     ) -> None:
         parent, name = split(path)
         values: tuple[Any, ...] = (
-            *row, self.touch(path, content.root), parent, name, int(content.kind), content.root, content.size_bytes, content.dag_bytes,
-            content.leaf_count, content.leaf_bytes, content.interior_count, content.interior_bytes, facts, *times, shown,
+            row[1], parent, name, int(content.kind), content.root, content.size_bytes, content.dag_bytes,
+            content.leaf_count, content.leaf_bytes, content.interior_count, content.interior_bytes, facts, *times,
         )  # fmt: skip
-        self.table.db.execute(_INSERT, values)
+        checksum = row_checksum(self.table.writer_of(row[0]), values)
+        self.table.db.execute(_INSERT, (*row, self.touch(path, content.root), *values[1:], shown, checksum))
         for folder in self.table.usage_bounds:
             self.table.usage_bounds[folder] += content.size_bytes if is_within(path, folder) else 0
 

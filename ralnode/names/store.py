@@ -8,23 +8,27 @@ from __future__ import annotations
 import hashlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from ralnode.api import Entry, LocalError, NodeId, Root, Source
+from ralnode.api import Entry, NodeId, PeerError, Root, Source
 from ralnode.api.database import database_error
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.core.events import NamesChanged
 from ralnode.core.files import HIDDEN
+from ralnode.names import lacking
+from ralnode.names.checking import damage_in
+from ralnode.names.checksums import DamagedError, digest_of
 from ralnode.names.keys import KEYS, keys_in
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.merging import merge, news_for, read_news
+from ralnode.names.merging import merge, merge_whole, news_for, read_news
 from ralnode.names.policy import Policies
 from ralnode.names.row_writer import Touched
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer, entry_of, joined, node_of
 from ralnode.names.table import FILE, Table
+from ralnode.names.witness import Witness
 from ralnode.names.writing import DEFAULT_RULES, WriteBatch
 
 T = TypeVar("T")
@@ -43,13 +47,18 @@ class Names:
     twice. `lost_ms`: the time, when a table that has to be made now takes the place of one that was lost; see `NamesChanged.is_lost`."""
 
     def __init__(self, place: Path | str | Table, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> None:
-        self.table = place if isinstance(place, Table) else Table(place)
-        self.looking = ReadTransaction(self.table)
         self.rules = DEFAULT_RULES
-        self._machine = machine
+        self.machine = machine
+        self.node = me
+        self._witness: Witness | None = None
+        self._begin(place if isinstance(place, Table) else Table(place), token, lost_ms)
+
+    def _begin(self, table: Table, token: bytes, lost_ms: int) -> None:
+        self.table = table
+        self.looking = ReadTransaction(self.table)
         self._beside: dict[int, set[str]] = {}
         """Names that were told of what stands beside an entry."""
-        self._me: Writer = me + token
+        self._me: Writer = self.node + token
         self._at_start = self._told = self.table.seen().get(self._me, 0)
         """Own numbers that others may know: nobody can know higher ones than this node has used and told."""
         with self._transaction():
@@ -60,14 +69,29 @@ class Names:
             self.table.clear_caches()
 
     @classmethod
-    def in_folder(cls, folder: Path, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> Names:
-        """Raises LocalError, DamagedError."""
-        table = Table(folder / FILE)
+    def in_folder(
+        cls, folder: Path, me: NodeId, machine: str, token: bytes, lost_ms: int = 0, *, table: Table | None = None
+    ) -> Names:
+        """Open a node's own table, unless it is given, and notice if it has lost changes. Raises LocalError, DamagedError."""
+        table = table or Table(folder / FILE)
         try:
-            return cls(table, me, machine, token, lost_ms)
+            names = cls(table, me, machine, token, lost_ms)
+            names._consult(Witness(folder))
         except BaseException:
             table.close()
             raise
+        return names
+
+    def reopen(self, folder: Path, table: Table, token: bytes) -> None:
+        """Go on, after `close`, with the table that was salvaged in this folder."""
+        self._begin(table, token, 0)
+        self._consult(Witness(folder))
+
+    def _consult(self, witness: Witness) -> None:
+        with self._transaction():
+            lacking.want(self.table, witness.read().seen)
+        self._witness = witness
+        witness.write(self.table)
 
     def close(self) -> None:
         self.table.close()
@@ -84,7 +108,7 @@ class Names:
                 result, changed = self.change(works[0], now_ms)
                 return [result], changed
             except Exception as error:
-                if isinstance(error.__cause__, sqlite3.Error):
+                if isinstance(error, DamagedError) or isinstance(error.__cause__, sqlite3.Error):
                     raise
                 return [error], self._changed(Touched())
         results: list[T | Exception] = []
@@ -98,7 +122,7 @@ class Names:
                     writing.rows.finish()
                     results.append(result)
                     touched.add(writing.touched)
-                except sqlite3.Error:
+                except (sqlite3.Error, DamagedError):
                     raise
                 except Exception as error:
                     self.table.db.execute("ROLLBACK TO work")
@@ -116,19 +140,35 @@ class Names:
             writing.rows.finish()
             return result, self._changed(writing.touched)
 
-    def merge(self, data: bytes, now_ms: int) -> NamesChanged:
-        """Takes in what another node has said. Raises PeerError, and nothing was changed."""
+    def merge(self, data: bytes, now_ms: int, asked: Mapping[Writer, int] | None = None) -> NamesChanged:
+        """Takes in what another node has said. Raises PeerError, and nothing was changed.
+
+        `asked`: the counters that it was given. If they were empty, its news also mend this table.
+        """
         news = read_news(data, now_ms)
         with self._transaction():
+            if asked and lacking.beyond(asked, self.table.seen()):
+                raise PeerError("the names were asked for before this table was repaired; they will be asked for again")
             self._look_for_lost_numbers({writer: seen for writer, _, seen, _ in news.writers})
             writing = self._writing(now_ms)
-            merge(writing, news)
+            if asked is None or asked:
+                merge(writing, news)
+            else:
+                holes = lacking.RowSet.load(self.table, lacking.HOLES)
+                lacking.note_differing(writing, merge_whole(writing, news, holes))
+                lacking.close_holes(writing, news.writers)
+            lacking.end_returned(writing)
             writing.rows.finish()
             self._look_whether_found()
+            lacking.look_whether_found(self.table)
             return self._changed(writing.touched)
 
+    def accept_loss(self, now_ms: int) -> NamesChanged:
+        """Stop waiting for names that are gone. If they do come back, they are still no removal."""
+        return self.change(lambda writing: lacking.accept(writing.table), now_ms)[1]
+
     def _writing(self, now_ms: int) -> WriteBatch:
-        self.table.number_of(self._me, self._machine)
+        self.table.number_of(self._me, self.machine)
         return WriteBatch(self.table, self._me, now_ms, self.rules)
 
     def _look_whether_found(self) -> None:
@@ -159,6 +199,17 @@ class Names:
     def seen(self) -> dict[Writer, int]:
         return self.table.seen()
 
+    def counters_to_ask_with(self) -> dict[Writer, int]:
+        """Return `seen`, or nothing while the table has holes, which only all of a peer's rows can fill."""
+        return {} if lacking.has_holes(self.table) else self.table.seen()
+
+    def agrees_with(self, data: bytes) -> bool | None:
+        """Tell whether the sender of these merged news has the same rows. None: one side has seen more than the other."""
+        news = read_news(data, NEVER)
+        if news.digest is None:
+            return True
+        return news.digest == digest_of(self.table.db) if news.is_level_with(self.table) else None
+
     def mark(self) -> bytes:
         """Equal where two tables are."""
         return _mark(self.table.seen(), self.table.value("expired"))
@@ -168,15 +219,23 @@ class Names:
         self.compare(seen)
         return self.tell(seen, self.table)
 
-    def compare(self, seen: Mapping[Writer, int]) -> None:
-        """To be done before `tell`."""
+    def compare(self, seen: Mapping[Writer, int]) -> NamesChanged | None:
+        """To be done before `tell`. Returns the change if holes had to be closed, since the asker has nothing to fill them."""
         with self._transaction():
             self._look_for_lost_numbers(seen)
+            if seen or not lacking.has_holes(self.table):
+                return None
+            writing = self._writing(0)
+            lacking.close_holes(writing, ())
+            writing.rows.finish()
+            return self._changed(writing.touched)
 
     def tell(self, seen: Mapping[Writer, int], table: Table) -> bytes:
         """As `news_for`. `table`: a second connection, beside which this one goes on writing."""
         table.db.execute("BEGIN")
         try:
+            if lacking.has_holes(table):
+                raise PeerError("its list of files is being repaired from the other machines")
             self._told = max(self._told, table.seen().get(self._me, 0))
             return news_for(table, seen)
         finally:
@@ -205,7 +264,8 @@ class Names:
     ) -> NamesChanged:
         names = [each for entry in sorted(entries) for each in self._entries(entry)]
         seen = self.table.seen()
-        latest_ms, expired_ms, lost_ms = self.table.values("clock", "expired", "lost")
+        latest_ms, expired_ms, lost_ms, *flags = self.table.values("clock", "expired", "lost", *lacking.FLAGS)
+        wanted, options_lost, differing_count = flags
         return NamesChanged(
             sources=tuple(sources),
             gone=gone,
@@ -217,6 +277,8 @@ class Names:
             latest_ms=latest_ms,
             expired_ms=expired_ms,
             is_lost=lost_ms > max(0, latest_ms - KEEP_MS),
+            is_incomplete=bool(wanted or options_lost),
+            differing_count=differing_count,
         )
 
     def _sources(self, roots: str, values: Sequence[Root] = ()) -> list[Source]:
@@ -325,8 +387,10 @@ class Names:
             if self._me != numbers[0]:  # only then: `tell` may have raised `_told` meanwhile, in another thread
                 self._me, self._at_start, self._told = numbers
             if isinstance(error, sqlite3.Error):
-                raise database_error("the table of names cannot be written", error) from error
+                raise damage_in(error) or database_error("the table of names cannot be written", error) from error
             raise
+        if self._witness is not None:
+            self._witness.write(self.table)
 
     def _look_for_lost_numbers(self, seen: Mapping[Writer, int]) -> None:
         """Others know numbers of this node that it has not used: its disk was set back to an earlier state. What it has written since its
@@ -338,7 +402,7 @@ class Names:
         token = hashlib.blake2b(self._me + theirs.to_bytes(8, "big"), digest_size=4).digest()
         since, last = self._at_start, self.table.seen().get(self._me, 0)
         self._me = self._me[:32] + token
-        new = self.table.number_of(self._me, self._machine)
+        new = self.table.number_of(self._me, self.machine)
         values = {"old": old, "new": new, "since": since}
         db.execute(
             "UPDATE changes SET row_writer = :new, row_number = row_number - :since WHERE row_writer = :old AND row_number > :since",
@@ -356,20 +420,6 @@ class Names:
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (since, old))
         db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last - since, new))
         self._at_start = self._told = 0
-
-
-def move_aside(folder: Path) -> Path:
-    """A damaged table, so that a new one can be made. Returns where it is then. Raises LocalError."""
-    path, number = folder / FILE, 1
-    while (aside := path.with_name(f"{path.stem}-damaged-{number}{path.suffix}")).exists():
-        number += 1
-    try:
-        for ending in ("", "-wal", "-shm"):  # a new table does not take the changes of an old one
-            with suppress(FileNotFoundError):
-                path.with_name(path.name + ending).rename(aside.with_name(aside.name + ending))
-    except OSError as error:
-        raise LocalError(f"cannot move the damaged {path} aside: {error.strerror}. Nothing is lost") from error
-    return aside
 
 
 def _mark(seen: Mapping[Writer, int], expired_ms: int) -> bytes:

@@ -3,60 +3,24 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Sequence
-from functools import partial
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import LocalError
 from ralnode.api.database import database_uri
-from ralnode.api.migrations import Schema, migrate, run_script
+from ralnode.api.migrations import migrate
+from ralnode.names import checksums
+from ralnode.names.checking import check_all, check_structure, check_version, damage_in
+from ralnode.names.checksums import STORED, DamagedError, row_checksum
 from ralnode.names.rows import NEVER, Content, Id, Kind, Row, Writer, joined, split
+from ralnode.names.schema import SCHEMA as SCHEMA
 
 FILE: Final = "names.db"
-VERSION: Final = 1
 MEMORY: Final = ":memory:"
-_TABLES: Final = f"""
-CREATE TABLE meta(key TEXT PRIMARY KEY, value ANY) WITHOUT ROWID;
-CREATE TABLE writers(id INTEGER PRIMARY KEY, writer BLOB UNIQUE NOT NULL, machine TEXT NOT NULL, seen INTEGER NOT NULL, gone INTEGER NOT NULL);
-CREATE TABLE entries(
-    id INTEGER PRIMARY KEY, name TEXT UNIQUE NOT NULL, copies INTEGER NOT NULL DEFAULT 2, priority INTEGER NOT NULL DEFAULT 0,
-    origin TEXT NOT NULL DEFAULT '', said INTEGER NOT NULL DEFAULT 0, writer INTEGER NOT NULL DEFAULT 0, number INTEGER NOT NULL DEFAULT 0,
-    file_count INTEGER NOT NULL DEFAULT 0, size_bytes INTEGER NOT NULL DEFAULT 0);
-CREATE INDEX entries_by_number ON entries(writer, number);
-CREATE TABLE rows(
-    writer INTEGER, number INTEGER, entry INTEGER NOT NULL, parent TEXT NOT NULL, name TEXT NOT NULL, kind INTEGER NOT NULL, root BLOB NOT NULL,
-    size INTEGER NOT NULL, dag INTEGER NOT NULL, leaves INTEGER NOT NULL, leaf_bytes INTEGER NOT NULL, interiors INTEGER NOT NULL,
-    interior_bytes INTEGER NOT NULL, facts BLOB NOT NULL, born INTEGER NOT NULL, ended INTEGER NOT NULL, until INTEGER NOT NULL,
-    beside INTEGER NOT NULL, shown TEXT, PRIMARY KEY(writer, number)) WITHOUT ROWID;
-CREATE INDEX by_place ON rows(parent, name);
-CREATE INDEX by_shown ON rows(parent, shown) WHERE shown IS NOT NULL;
-CREATE INDEX by_root ON rows(root) WHERE root != x'';
-CREATE INDEX by_end ON rows(until) WHERE until < {NEVER};
-CREATE INDEX by_entry ON rows(entry, born);
-CREATE INDEX by_entry_end ON rows(entry, ended);
-CREATE TABLE changes(
-    writer INTEGER, number INTEGER, row_writer INTEGER, row_number INTEGER,
-    PRIMARY KEY(writer, number, row_writer, row_number)) WITHOUT ROWID;
-CREATE INDEX changes_of ON changes(row_writer, row_number);
-CREATE TABLE folders(id INTEGER PRIMARY KEY, path TEXT NOT NULL, time INTEGER NOT NULL, root BLOB NOT NULL);
-CREATE TABLE folder_blocks(key INTEGER PRIMARY KEY, folder INTEGER NOT NULL);
-CREATE INDEX folder_blocks_of ON folder_blocks(folder);
-CREATE TRIGGER comes AFTER INSERT ON rows WHEN new.shown IS NOT NULL AND new.kind != 3 BEGIN
-    UPDATE entries SET file_count = file_count + 1, size_bytes = size_bytes + new.size WHERE id = new.entry; END;
-CREATE TRIGGER goes AFTER DELETE ON rows WHEN old.shown IS NOT NULL AND old.kind != 3 BEGIN
-    UPDATE entries SET file_count = file_count - 1, size_bytes = size_bytes - old.size WHERE id = old.entry; END;
-CREATE TRIGGER alters AFTER UPDATE OF shown, size ON rows
-WHEN new.kind != 3 AND (old.shown IS NOT new.shown OR old.size != new.size) BEGIN
-    UPDATE entries SET
-        file_count = file_count + (new.shown IS NOT NULL) - (old.shown IS NOT NULL),
-        size_bytes = size_bytes + iif(new.shown IS NULL, 0, new.size) - iif(old.shown IS NULL, 0, old.size)
-    WHERE id = new.entry; END;
-"""
-SCHEMA: Final = Schema("the table of names", VERSION, partial(run_script, script=_TABLES))
 COLUMNS: Final = (
     "r.writer, r.number, r.parent, r.name, r.kind, r.root, r.size, r.dag, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, "
-    "r.facts, r.born, r.ended, r.until, r.beside"
+    f"r.facts, r.born, r.ended, r.until, r.beside, {STORED}"
 )
 """Of `rows r`, as `Table.row` takes them."""
 BELOW: Final = "(r.parent = :path OR (r.parent > :path || '/' AND r.parent < :path || '0'))"
@@ -72,7 +36,6 @@ _ANY_USE: Final = (
     f"SELECT 1 FROM rows WHERE parent = :parent AND name = :name AND ended = {NEVER} "
     f"UNION ALL SELECT 1 FROM rows WHERE parent = :parent AND shown = :name UNION ALL {_ANY_BELOW}"
 )
-_DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
 def within(path: str) -> tuple[str, dict[str, str]]:
@@ -82,15 +45,16 @@ def within(path: str) -> tuple[str, dict[str, str]]:
     return where, {"parent": parent, "name": name, "path": path}
 
 
-class DamagedError(LocalError):
-    """The file is no table of names any more."""
-
-
 class Table:
     """One connection. Only one thread at a time uses it; a second one may read beside a first that writes."""
 
-    def __init__(self, place: Path | str, *, is_reader: bool = False) -> None:
-        """Raises LocalError: the file cannot be opened, or is of a newer version; DamagedError."""
+    def __init__(
+        self, place: Path | str, *, is_reader: bool = False, report: Callable[[str], None] = lambda _line: None
+    ) -> None:
+        """Unless `is_reader`, check the whole file and upgrade it; `report` hears of that.
+
+        Raises LocalError: the file cannot be opened, or is of a newer version; DamagedError.
+        """
         try:
             if not is_reader and str(place) != MEMORY:
                 Path(place).touch(0o600)  # others on this machine need not know what files there are
@@ -100,13 +64,13 @@ class Table:
         except (sqlite3.Error, OSError) as error:
             raise LocalError(f"cannot open the table of names {place}: {error}") from error
         try:
+            checksums.add_functions(self.db)
             if not is_reader:
-                self._prepare(Path(place))
+                self._prepare(Path(place), report)
             self.db.execute(f"PRAGMA cache_size = -{4096 if is_reader else 16384}")
-        except sqlite3.Error as error:
+        except (sqlite3.Error, UnicodeDecodeError) as error:
             self.db.close()
-            kind = DamagedError if getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGED else LocalError
-            raise kind(f"cannot open the table of names {place}: {error}") from error
+            raise damage_in(error) or LocalError(f"cannot open the table of names {place}: {error}") from error
         except LocalError:
             self.db.close()
             raise
@@ -117,13 +81,18 @@ class Table:
         self.usage_bounds: dict[str, int] = {}
         """For folders with a quota: what they use at most, so that few writes have to add up their rows."""
 
-    def _prepare(self, path: Path) -> None:
+    def _prepare(self, path: Path, report: Callable[[str], None]) -> None:
         self.db.execute("PRAGMA journal_mode = WAL")
         self.db.execute("PRAGMA synchronous = FULL")
-        (found,) = self.db.execute("PRAGMA quick_check(1)").fetchone()
-        if found != "ok":
-            raise DamagedError(f"the table of names is damaged: {found.splitlines()[-1]}")
-        migrate(self.db, path, SCHEMA)
+        self.db.execute("PRAGMA secure_delete = ON")  # or salvage might find deleted rows in free pages
+        check_version(self.db)
+        migrate(self.db, path, SCHEMA, report)
+        if checksums.are_current(self.db):
+            check_all(self.db)
+        else:
+            check_structure(self.db)
+            migrate(self.db, path, checksums.SCHEMA, report)
+        checksums.keep_current(self.db)
 
     def close(self) -> None:
         self.db.close()
@@ -140,7 +109,7 @@ class Table:
         return tuple(self.db.execute(query, keys).fetchone())
 
     def set_value(self, key: str, value: Any) -> None:
-        self.db.execute("INSERT OR REPLACE INTO meta VALUES(?, ?)", (key, value))
+        self.db.execute("INSERT INTO meta VALUES(?1, ?2) ON CONFLICT(key) DO UPDATE SET value = ?2", (key, value))
 
     # --- writers ----------------------------------------------------------------------------------------------------
 
@@ -161,8 +130,10 @@ class Table:
 
     def writer_of(self, number: int) -> Writer:
         if number not in self._writer_of:
-            (writer,) = self.db.execute("SELECT writer FROM writers WHERE id = ?", (number,)).fetchone()
-            self._writer_of[number] = writer
+            found = self.db.execute("SELECT writer FROM writers WHERE id = ?", (number,)).fetchone()
+            if found is None:
+                raise DamagedError("a record names a writer that is not there")
+            self._writer_of[number] = found[0]
         return self._writer_of[number]
 
     def machine_of(self, writer: Writer) -> str:
@@ -176,12 +147,18 @@ class Table:
     # --- rows -------------------------------------------------------------------------------------------------------
 
     def row(self, found: Sequence[Any]) -> Row:
-        """From COLUMNS."""
-        writer, number, parent, name, kind, root, *sizes, facts, born, ended, until, beside = found
+        """From COLUMNS. Raises DamagedError."""
+        self.check_row(found)
+        writer, number, parent, name, kind, root, *sizes, facts, born, ended, until, beside, _ = found
         content = Content(Kind(kind), root, *sizes)
         return Row(
             Id(self.writer_of(writer), number), joined(parent, name), content, facts, born, ended, until, bool(beside)
         )
+
+    def check_row(self, found: Sequence[Any]) -> None:
+        """Raise DamagedError unless these COLUMNS match their checksum."""
+        if row_checksum(self.writer_of(found[0]), found[1:17]) != found[17]:
+            raise DamagedError("a row does not match its checksum")
 
     def rows(self, where: str, **values: Any) -> Iterator[Row]:
         """`where`: a condition on `rows r`, with what may follow it."""

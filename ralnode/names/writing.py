@@ -215,8 +215,8 @@ class WriteBatch:
             raise NotFoundError(f"there is no file or folder {path!r}. Nothing was changed")
         rows = [*(twins_of(self.table, found) if found else ()), *below]
         held = {row.path for row in retention.held_within(self.table, path)}
-        self._end([row for row in rows if row.path in held], HOLD_MS)  # see `Hold.was_moved`
-        self._end([row for row in rows if row.path not in held])
+        self.end([row for row in rows if row.path in held], HOLD_MS)  # see `Hold.was_moved`
+        self.end([row for row in rows if row.path not in held])
         self._emptied.update((path, *folders_above(path), *self.policies.within(path)))
         self._leave_beside([path, *folders_above(path)])
         self._folders.clear()
@@ -287,7 +287,7 @@ class WriteBatch:
             raise NotFoundError(f"there is no file or folder {path!r}, and none was deleted. Nothing was changed")
         rows += expanded_folders(self.table, path, {row.born for row in rows})
         rows += rows_before_moves(self.table, rows)
-        self._end([row for row in rows if row.ended == NEVER])
+        self.end([row for row in rows if row.ended == NEVER])
         self._blank(rows)
         self._leave_beside([path, *folders_above(path)])
         if any(row.ended == NEVER for row in rows):
@@ -374,7 +374,7 @@ class WriteBatch:
     def _write_settings(self, path: str, change: PolicyChange) -> None:
         for setting, value in change.items():
             place = policy.row_path(path, setting)
-            self._end(self.table.live_at(place))
+            self.end(self.table.live_at(place))
             if value is not None:
                 self.rows.insert_live(place, Content(Kind.FOLDER), policy.row_facts(path, value))
         self.policy_changed([path])
@@ -442,9 +442,9 @@ class WriteBatch:
             day = self.clock // DAY_MS * DAY_MS
             today = list(self.table.rows(f"{where} ORDER BY r.ended, r.number", parent=parent, name=name, day=day))
             self.rows.shorten(today[1:], INTERMEDIATE_MS)
-        self._end(rows, (HOLD_MS if is_other else 0) + (REWRITTEN_MS if is_rewrite else 0))
+        self.end(rows, (HOLD_MS if is_other else 0) + (REWRITTEN_MS if is_rewrite else 0))
 
-    def _end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:
+    def end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:
         """End live rows. Each stays for a day at least, since its end needs time to get round."""
         ended = []
         for row in rows:
@@ -467,5 +467,6 @@ class WriteBatch:
         """What others have removed long ago, and was still here: from today on it can be brought back for 30 days. `latest_ms`: no change is
         known that is later."""
         for row in rows:
-            times = row.born, latest_ms, max(latest_ms, self.rows.expired) + max(KEEP_MS, self._kept_ms(row.path)), 0
+            ended = max(latest_ms, row.born + 1)  # content that ends when it begins would count as moved
+            times = row.born, ended, max(latest_ms, self.rows.expired) + max(KEEP_MS, self._kept_ms(row.path)), 0
             self.rows.insert(self.rows.next_key(), row.path, row.content, row.facts, times, None)

@@ -60,8 +60,8 @@ from ralnode.core.features import PATH_POLICY
 from ralnode.core.fields import INT_MAX
 from ralnode.names.adding import Outcome
 from ralnode.names.policy import Policies
-from ralnode.names.store import Names, move_aside
-from ralnode.names.table import DamagedError
+from ralnode.names.salvage import open_table
+from ralnode.names.store import Names
 from ralnode.names.writing import WriteRules
 from ralnode.node import limits
 from ralnode.node.add.earlier import EarlierAdds
@@ -102,6 +102,7 @@ from ralnode.node.metrics.rates import Rates
 from ralnode.node.metrics.table import sample
 from ralnode.node.namespace.db import NamespaceDb
 from ralnode.node.namespace.folders import Folders
+from ralnode.node.namespace.guard import NamesGuard
 from ralnode.node.namespace.sync import NamespaceSync
 from ralnode.node.problems import ProblemReporter
 from ralnode.node.process.background import BackgroundService
@@ -167,6 +168,7 @@ class Node:
     keeper: NamespaceDb
     """The names of files."""
     pulling: NamespaceSync
+    names_guard: NamesGuard
 
     # What people's commands use.
     writes: WritePath
@@ -310,7 +312,8 @@ class Node:
 
         self._format1 = Format1Upgrade(self.storage, self.data, self.say)
         await self._format1.load()
-        names = await asyncio.to_thread(self._open_names)
+        repairs: list[str] = []
+        names = await asyncio.to_thread(self._open_names, repairs)
         self.keeper = NamespaceDb(names, self.data.path, clock, lambda event: self.core_loop.turn([event]))
         closing("the table of names", self.keeper.close, limits.STORE_STOP_SECONDS)
         if self._format1.is_due:
@@ -329,6 +332,13 @@ class Node:
         if PATH_POLICY not in self.engine.active_features and Policies(names.table).within(""):
             self.core_loop.turn([FeatureActivated(PATH_POLICY)])  # the record that said so was lost with the index
         self.is_open = True
+        self.engine.events.extend(EventLine(clock().unix_ms, "error", text) for text in repairs)
+        if everything.is_incomplete and not everything.is_lost:
+            self.say(
+                "warning",
+                "part of the list of files is missing on this machine: names.db was damaged, or is older than the blocks. "
+                "It comes back from any machine that knows it; until then no block is freed here",
+            )
         if everything.is_lost:
             self.say(
                 "warning",
@@ -432,17 +442,18 @@ class Node:
                 f"{format_size(capacity_bytes)} until it has more",
             )
 
-    def _open_names(self) -> Names:
-        """Where blocks are, there was a table. Raises LocalError."""
-        now_ms, token = clock().unix_ms, secrets.token_bytes(4)
-        lost_ms = now_ms if self.storage.usage().block_count and not self._format1.is_due else 0
-        make = partial(Names.in_folder, self.data.path, self.identity.id, self.settings.name, token, lost_ms)
-        try:
-            return make()
-        except DamagedError as error:
-            aside = move_aside(self.data.path)
-            self.say("error", f"{error}. It was moved to {aside}")
-            return make()
+    def _open_names(self, repairs: list[str]) -> Names:
+        """Where blocks are, there was a table. `repairs` gets the lines for the event log. Raises LocalError."""
+
+        def say(level: str, text: str) -> None:
+            self.say(level, text)
+            if level == "error":
+                repairs.append(text.encode(errors="backslashreplace").decode())
+
+        folder, me, name = self.data.path, self.identity.id, self.settings.name
+        lost_ms = clock().unix_ms if self.storage.usage().block_count and not self._format1.is_due else 0
+        table = open_table(folder, me + secrets.token_bytes(4), name, say)
+        return Names.in_folder(folder, me, name, secrets.token_bytes(4), lost_ms, table=table)
 
     def _make_core(self) -> None:
         node, settings = self.config.node, self.settings
@@ -483,6 +494,8 @@ class Node:
 
     def _make_jobs(self) -> None:
         self.folders = Folders(self.storage, self.keeper)
+        self.names_guard = NamesGuard(self.keeper, self.pulling, self.folders, self.engine, self.say)
+        self.problems.sources.append(self.names_guard.problems)
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
         self.namespace = NamespaceAccess(self.keeper, self.engine, self.finder, clock, self.check_clock)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
@@ -501,7 +514,7 @@ class Node:
         contents = ContentWriter(self.namespace, self.staging, self.writes, self.trash, self.engine, clock)
         browser = Browser(self.namespace, self.policies, self.engine, self.finder, self.status)
         self.tree = NodeTree(self.namespace, contents, browser, self.policies, self.engine, clock)
-        self.verify_job = VerifyJob(lambda: self.storage)
+        self.verify_job = VerifyJob(lambda: self.storage, check_names=self.names_guard.check)
         self.rotation = Rotation(self.identity, self.data, self.engine, self.request_reopening)
 
     def _run_core(self) -> None:
@@ -519,6 +532,8 @@ class Node:
             "parts of adds": self.writes.spiller.run(),
             "abandoned writes": self.writes.run(),
             "names": self.keeper.run(),
+            "repair of names": self.names_guard.repair_when_damaged(),
+            "comparison of names": self.names_guard.compare_after_starts(),
             "small files": self.writes.group_commit.run(),
             "trash": self.trash.run(),
         }

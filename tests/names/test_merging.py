@@ -15,6 +15,8 @@ from hypothesis import strategies as st
 
 from ralnode.api import RalnodeError
 from ralnode.names import merging
+from ralnode.names.checking import check_all
+from ralnode.names.checksums import digest_of
 from ralnode.names.rows import (
     AHEAD_MS_MAX,
     DAY_MS,
@@ -246,6 +248,9 @@ def check_meeting(world: World) -> None:
     tables = [dump(node.names) for node in world.nodes]
     assert all(table == tables[0] for table in tables), "the nodes disagree"
     assert len({node.names.mark() for node in world.nodes}) == 1
+    assert len({digest_of(node.names.table.db) for node in world.nodes}) == 1
+    for node in world.nodes:
+        check_all(node.names.table.db)
     live = {(plain(path), row.content.root) for path, row in world.nodes[0].tree().items()}
     for made in world.made:
         if not world.is_gone(made, wholly=False):

@@ -19,6 +19,11 @@ from ralnode.node.commands.answers import VerifyAnswer
 
 _LOOK_SECONDS: Final = 0.2
 """Between two looks at the progress."""
+_NAMES_FOUND: Final = {
+    "repaired": "the list of files was damaged, and has been repaired",
+    "incomplete": "part of the list of files is missing. It comes back from any machine that knows it; if there is "
+    "none: ralnode verify --accept-loss",
+}
 
 
 def command(
@@ -34,20 +39,30 @@ def command(
     limit: Annotated[
         str | None, typer.Option("--limit", metavar="SIZE", help="Read at most this much per second.")
     ] = None,
+    accept_loss: Annotated[
+        bool,
+        typer.Option("--accept-loss", help="Stop waiting for missing names, and let their blocks be freed."),
+    ] = False,
 ) -> None:
     """Check every block on disk against its hash.
 
-    Every node does this by itself every 30 days, slowly. Damaged blocks are replaced from another machine. Exits with code 1
-    if there were any.
+    The list of files is checked too, and compared with the other machines'. Every node does this by itself every 30 days,
+    slowly. What is damaged is replaced from another machine. Exits with code 1 if there was any damage.
 
     \b
     Examples:
       ralnode verify
       ralnode verify --limit 20MB --background
       ralnode verify --progress
+      ralnode verify --accept-loss
     """
     client = node_client(ctx)
     wishes = {"stop": stop, "pause": pause, "resume": resume, "progress": progress}
+    if accept_loss:
+        if any(wishes.values()) or background or limit is not None:
+            raise UsageError("--accept-loss takes no other option. Nothing was changed")
+        show(ctx, _ask(client, {"action": "accept-loss"}), _format_accepted)
+        return
     if action := next((name for name, is_meant in wishes.items() if is_meant), ""):
         answer = _ask(client, {"action": action})
     else:
@@ -55,7 +70,7 @@ def command(
         if not background:
             answer = _follow(ctx, client)
     show(ctx, answer, _format)
-    if answer.bad_count or answer.state == "failed":
+    if answer.bad_count or answer.state == "failed" or answer.names in _NAMES_FOUND:
         raise typer.Exit(1)
 
 
@@ -82,7 +97,19 @@ def _parsed(limit: str | None) -> int | None:
         raise UsageError(f"--limit: {error}") from error
 
 
+def _format_accepted(answer: VerifyAnswer) -> Text:
+    return Text(f"{clean(answer.node)}: no longer waits for missing names; blocks of no known file may now be freed")
+
+
 def _format(answer: VerifyAnswer) -> Text:
+    if answer.names not in _NAMES_FOUND:
+        return _format_blocks(answer)
+    return Text("\n").join(
+        [_format_blocks(answer), Text(f"{clean(answer.node)}: {_NAMES_FOUND[answer.names]}", style="bold red")]
+    )
+
+
+def _format_blocks(answer: VerifyAnswer) -> Text:
     checked = f"{count(answer.checked_count, 'block')} ({format_size(answer.checked_bytes)})"
     if answer.state == "idle":
         return Text(f"{clean(answer.node)}: {_last(answer)}; the next check starts in {_until(answer.due_unix_ms)}")
@@ -94,6 +121,8 @@ def _format(answer: VerifyAnswer) -> Text:
     if answer.state == "failed":
         return Text(f"{clean(answer.node)}: failed after {checked}: {clean(answer.reason)}", style="red")
     verb = "stopped after" if answer.state == "stopped" else "checked"
+    if not answer.bad_count and answer.names in _NAMES_FOUND:
+        return Text(f"{clean(answer.node)}: {verb} {checked}, none bad")
     if not answer.bad_count:
         return Text(f"{clean(answer.node)}: {verb} {checked}, all good", style="green")
     return Text(

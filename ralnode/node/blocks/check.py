@@ -1,11 +1,11 @@
-"""The check of every block on disk against its hash: one at a time, begun by a person, or by itself every month."""
+"""The check of every block on disk against its hash, and of the names: one at a time, begun by a person, or by itself every month."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 import random
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -37,6 +37,8 @@ class VerifyState:
     """When all blocks had been checked last; 0 is never. A check that found no blocks does not count."""
     due_unix_ms: int = 0
     """When the next check begins by itself, or the one that was cut off goes on."""
+    names: str = ""
+    """What the check of the names found: good, repaired or incomplete. Empty until it has ended."""
 
     @property
     def status(self) -> CheckStatus:
@@ -54,7 +56,10 @@ class VerifyJob:
         storage: Callable[[], Storage],
         unix_ms: Callable[[], int] = lambda: clock().unix_ms,
         rng: random.Random | None = None,
+        *,
+        check_names: Callable[[], Awaitable[str]] | None = None,
     ) -> None:
+        self._check_names = check_names
         self._storage = storage
         self._unix_ms = unix_ms
         self._rng = rng or random.SystemRandom()
@@ -168,6 +173,9 @@ class VerifyJob:
         loop = asyncio.get_running_loop()
         save_at = loop.time() + CHECK_SAVE_SECONDS
         try:
+            if self._check_names is not None:
+                names = await self._check_names()
+                self.state = replace(self.state, names=names)
             async for progress in self._storage().verify(bytes_per_second=bytes_per_second, after=position):
                 self._advance(progress)
                 if loop.time() >= save_at:

@@ -13,6 +13,7 @@ from ralnode.api import (
     ManagedUi,
     NodeInfo,
     NotFoundError,
+    RefusedError,
     UnavailableError,
     UsageError,
 )
@@ -162,6 +163,11 @@ async def verify(node: Node, params: VerifyParams) -> answers.VerifyAnswer:
         job.pause()
     elif params.action == "resume":
         job.resume()
+    elif params.action == "accept-loss":
+        if not node.engine.files.is_lost and not node.engine.files.differing_count:
+            raise RefusedError(f"no names are missing on {node.engine.me.name}. Nothing was changed")
+        await node.keeper.accept_loss()
+        node.say("warning", "the owner has accepted the loss of names: blocks of no known file may now be freed")
     state = job.state
     return answers.VerifyAnswer(
         node=node.engine.me.name,
@@ -174,4 +180,5 @@ async def verify(node: Node, params: VerifyParams) -> answers.VerifyAnswer:
         reason=state.reason,
         ended_unix_ms=state.ended_unix_ms,
         due_unix_ms=state.due_unix_ms,
+        names=state.names,
     )

@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 import sqlite3
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar, cast
 
-from ralnode.api import Instant, RalnodeError, UnavailableError, UsageError
+from ralnode.api import Instant, PeerError, RalnodeError, UnavailableError, UsageError
 from ralnode.api.ballast import BALLAST_FILES, Ballast
 from ralnode.api.database import database_error
 from ralnode.api.workers import Workers
 from ralnode.core.events import Event, Listed, NamesChanged
+from ralnode.core.files import Files
+from ralnode.names.checking import check_all, damage_in
+from ralnode.names.checksums import DamagedError
 from ralnode.names.looking import ReadTransaction
+from ralnode.names.salvage import open_table
 from ralnode.names.store import Names
 from ralnode.names.table import FILE, Table
 from ralnode.names.writing import WriteBatch
@@ -24,6 +29,8 @@ from ralnode.names.writing import WriteBatch
 T = TypeVar("T")
 _AT_ONCE_MAX: Final = 256
 """Changes that wait for the disk together."""
+_INSTRUCTIONS: Final = 1_000_000
+"""SQLite instructions between two looks whether a check is still wanted: a few milliseconds."""
 
 
 class _Work(NamedTuple):
@@ -38,34 +45,46 @@ class NamespaceDb:
     def __init__(self, names: Names, folder: Path, clock: Callable[[], Instant], tell: Callable[[Event], None]) -> None:
         self.change_count = 0
         """Grows whenever the table may have changed, before that is answered."""
+        self.is_damaged = asyncio.Event()
+        """Set from the first sign of damage until `repair`. No news are sent meanwhile."""
         self._names = names
-        with ExitStack() as on_failure:
-            on_failure.callback(names.close)
-            self._looking = ReadTransaction(on_failure.enter_context(closing(Table(folder / FILE, is_reader=True))))
-            self._telling = Table(folder / FILE, is_reader=True)
-            on_failure.pop_all()
+        self._folder = folder
+        self._open_readers()
+        self._is_readable = asyncio.Event()
+        self._is_readable.set()
         self._ballast = Ballast(folder)
         self._clock = clock
         self._tell = tell
         self._writer = Workers("names")
         self._reader = Workers("names read")
         self._teller = Workers("names told")
+        self._checker = Workers("names check")
         self._under_way: set[asyncio.Task[NamesChanged]] = set()
         self._lock = asyncio.Lock()
         self._waiting: list[_Work] = []
         self._news = asyncio.Event()
         self._is_closed = False
 
+    def _open_readers(self) -> None:
+        with ExitStack() as on_failure:
+            on_failure.callback(self._names.close)
+            reader = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
+            self._looking, self._telling = ReadTransaction(reader), Table(self._folder / FILE, is_reader=True)
+            on_failure.pop_all()
+
+    def _close_all(self) -> None:
+        self._names.close()
+        self._looking.table.close()
+        self._telling.close()
+
     async def close(self) -> None:
         """What was begun ends before."""
         async with self._lock:
             self._is_closed = True
-            for thread in (self._writer, self._reader, self._teller):
+            for thread in (self._writer, self._reader, self._teller, self._checker):
                 thread.stop()
                 await asyncio.to_thread(thread.join)
-            self._names.close()
-            self._looking.table.close()
-            self._telling.close()
+            self._close_all()
 
     async def run(self) -> None:
         """Never returns. Changes that come while the disk is busy become durable together."""
@@ -102,9 +121,9 @@ class NamespaceDb:
         """Make a change that removes files, also on a full disk. `work` may run more than once."""
         return await self._ballast.retry_when_full(partial(self.change, work))
 
-    async def merge(self, data: bytes) -> NamesChanged:
-        """What another node has said. Raises PeerError, nothing changed."""
-        merge = partial(self._carry, partial(self._names.merge, data, self._clock().unix_ms))
+    async def merge(self, data: bytes, asked: Mapping[bytes, int] | None = None) -> NamesChanged:
+        """What another node has said; see `Names.merge`. Raises PeerError, nothing changed."""
+        merge = partial(self._carry, partial(self._names.merge, data, self._clock().unix_ms, asked))
         # The news may be a removal that frees this disk. Other news must not use up all of the ballast.
         return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
 
@@ -112,12 +131,64 @@ class NamespaceDb:
         """See `Names.tend`."""
         await self._carry(partial(self._names.tend, until_ms, self._clock().unix_ms))
 
+    async def accept_loss(self) -> None:
+        """See `Names.accept_loss`."""
+        await self._carry(partial(self._names.accept_loss, self._clock().unix_ms))
+
+    async def check(self) -> None:
+        """Read the whole table from the file, beside changes, and set `is_damaged` if it is. Raises LocalError."""
+
+        def work() -> None:
+            with closing(Table(self._folder / FILE, is_reader=True)) as table:
+                table.db.set_progress_handler(lambda: self._is_closed, _INSTRUCTIONS)
+                table.db.execute("BEGIN")
+                check_all(table.db)
+
+        with suppress(DamagedError):
+            await self._reading(self._checker, work)
+
+    async def repair(self, known: Files, say: Callable[[str, str], None]) -> None:
+        """Open the table anew, salvaged if need be, and tell the engine how it differs from `known`. Everybody waits.
+
+        Raises LocalError; the table is closed then.
+        """
+        names, lines = self._names, list[tuple[str, str]]()
+
+        def reopen() -> NamesChanged:
+            self._close_all()
+            writer = names.node + secrets.token_bytes(4)
+            table = open_table(self._folder, writer, names.machine, lambda *line: lines.append(line))
+            names.reopen(self._folder, table, secrets.token_bytes(4))
+            self._open_readers()
+            return names.everything()
+
+        async def run() -> NamesChanged:
+            self._is_readable.clear()
+            try:
+                for thread in (self._reader, self._teller, self._checker):
+                    await self._in(thread, lambda: None)  # what they have begun ends first
+                found = await self._changing(reopen)
+            finally:
+                self._is_readable.set()
+            self.is_damaged.clear()
+            for line in lines or [("warning", "the table of names seemed damaged, but is good when read again")]:
+                say(*line)
+            gone = {source.root for source in known.all()} - {source.root for source in found.sources}
+            entries = {**dict.fromkeys(known.entries), **found.entries}
+            entries = {name: entry for name, entry in entries.items() if entry != known.entries.get(name)}
+            return replace(found, gone=tuple(gone), entries=entries, keys=found.keys or {})
+
+        await self._to_the_end(run)
+
     async def _carry(self, work: Callable[[], NamesChanged]) -> NamesChanged:
-        """To its end, also when nobody waits any more: the engine has to hear of what the disk has."""
+        return await self._to_the_end(partial(self._changing, work))
+
+    async def _to_the_end(self, work: Callable[[], Awaitable[NamesChanged]]) -> NamesChanged:
+        """Go on also when nobody waits any more: the engine has to hear of what the disk has."""
 
         async def run() -> NamesChanged:
             async with self._lock:
-                changed = await self._changing(work)
+                changed = await work()
                 self._tell(changed)
                 return changed
 
@@ -132,18 +203,32 @@ class NamespaceDb:
             task.exception()  # whoever waits has it
 
     async def news_for(self, seen: Mapping[bytes, int]) -> bytes:
-        """What a node lacks that has seen this much. Changes go on meanwhile."""
+        """What a node lacks that has seen this much. Changes go on meanwhile. Raises PeerError during a repair."""
         async with self._lock:
-            await self._changing(partial(self._names.compare, seen))
-        return await self._in(self._teller, partial(self._names.tell, seen, self._telling))
+            if self.is_damaged.is_set():
+                raise PeerError("its list of files is damaged, and is being repaired")
+            if changed := await self._changing(partial(self._names.compare, seen)):
+                self._tell(changed)
+        return await self._reading(self._teller, lambda: self._names.tell(seen, self._telling))
+
+    async def agrees_with(self, data: bytes) -> bool | None:
+        """See `Names.agrees_with`."""
+        async with self._lock:
+            return await self._in(self._writer, partial(self._names.agrees_with, data))
 
     async def seen(self) -> Mapping[bytes, int]:
+        """Return the counters to ask a peer with."""
         async with self._lock:
-            return await self._in(self._writer, self._names.seen)
+            return await self._in(self._writer, self._names.counters_to_ask_with)
 
     async def look(self, question: Callable[[ReadTransaction], T]) -> T:
         """Beside changes that are under way, and with all that were answered."""
-        return await self._in(self._reader, partial(question, self._looking))
+        return await self._reading(self._reader, lambda: question(self._looking))
+
+    async def _reading(self, thread: Workers, work: Callable[[], T]) -> T:
+        while not self._is_readable.is_set():
+            await self._is_readable.wait()
+        return await self._in(thread, work)
 
     async def _changing(self, work: Callable[[], T]) -> T:
         try:
@@ -155,8 +240,12 @@ class NamespaceDb:
         """What has begun runs to its end, also when nobody waits any more."""
         if self._is_closed:
             raise UnavailableError("this node is stopping")
-        with _explained():
-            return await thread.run(work)
+        try:
+            with _explained():
+                return await thread.run(work)
+        except DamagedError:
+            self.is_damaged.set()
+            raise
 
 
 def resolve_all(futures: Sequence[asyncio.Future[T]], results: Sequence[T | Exception]) -> None:
@@ -176,7 +265,7 @@ def _explained() -> Iterator[None]:
     try:
         yield
     except sqlite3.Error as error:
-        raise database_error("the table of names cannot be read", error) from error
+        raise damage_in(error) or database_error("the table of names cannot be read", error) from error
     except UnicodeEncodeError as error:
         raise UsageError(
             f"{error.object[:80]!r} cannot be a name: it is not valid UTF-8. Nothing was changed"

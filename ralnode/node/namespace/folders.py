@@ -26,6 +26,7 @@ from ralnode.dag.build import Built, make_symlink
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.tree import TreeBuilder
 from ralnode.names.adding import NewFile
+from ralnode.names.checksums import INTACT
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import Kind, decode_facts, joined
 from ralnode.names.table import BELOW, EVERYWHERE
@@ -149,9 +150,9 @@ def _then(looking: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[
 def _entries(looking: ReadTransaction, path: str, name: str, condition: str) -> list[_Entry]:
     """Everything in a folder, at any depth; the oldest first."""
     where = f"{condition} AND {BELOW if path else EVERYWHERE} ORDER BY r.born"
-    query = f"SELECT r.parent, {name}, {_COLUMNS} FROM rows r WHERE {where}"  # noqa: S608 - constants and a number
+    query = f"SELECT {INTACT}, r.parent, {name}, {_COLUMNS} FROM rows r WHERE {where}"  # noqa: S608 - constants and a number
     rows = looking.table.db.execute(query, {"path": path})
-    return [_Entry(*row) for row in rows if path or not joined(row[0], row[1]).startswith(HIDDEN)]
+    return [_Entry(*row) for _, *row in rows if path or not joined(row[0], row[1]).startswith(HIDDEN)]
 
 
 def root_of(files: Sequence[NewFile], profile: Profile) -> Root:

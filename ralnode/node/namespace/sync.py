@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import struct
+import time
 from collections.abc import Callable, Mapping, Set
 from typing import Final
 
@@ -26,6 +27,8 @@ PIECE_BYTES: Final = 4 * limits.MIB
 NEWS_BYTES_MAX: Final = 256 * limits.MIB
 """Two million rows."""
 _SPOOLS_MAX: Final = 8
+_WHOLE_SECONDS: Final = 600.0
+"""Between two requests for all rows of a peer whose digest differs: it may be the one that has to give way."""
 _SEEN: Final = struct.Struct(f">{WRITER_BYTES}sQ")
 
 
@@ -66,6 +69,13 @@ class NamespaceSync:
         self._numbers = itertools.count(1)
         self._spools: dict[NodeId, tuple[int, bytes]] = {}
         """What is being sent, in more than one piece."""
+        self._whole_at: dict[NodeId, float] = {}
+        self._pull_count = 0
+
+    @property
+    def is_busy(self) -> bool:
+        """Tell whether names are being pulled."""
+        return self._pull_count > 0
 
     @property
     def _version(self) -> int:
@@ -78,13 +88,36 @@ class NamespaceSync:
         assert peer.id is not None
         reason = ""
         try:
-            await self._keeper.merge(await self._news_of(peer))
+            await self.pull(peer)
         except (RalnodeError, OSError, TimeoutError) as error:
             reason = str(error) or type(error).__name__
         await self._inbox.put(NamesPulled(peer.id, reason))
 
-    async def _news_of(self, peer: Peer) -> bytes:
-        seen, number, data = await self._keeper.seen(), 0, bytearray()
+    async def pull(self, peer: Peer) -> bool:
+        """Merge a peer's news, and all its rows if the digests differ. Raises RalnodeError, OSError and TimeoutError.
+
+        Returns False if the digests could not be compared, since the peer has not seen all that is here.
+        """
+        assert peer.id is not None
+        self._pull_count += 1
+        try:
+            agrees = await self._merge_from(peer, await self._keeper.seen())
+            if agrees is False:
+                if time.monotonic() < self._whole_at.get(peer.id, 0.0):
+                    return False
+                agrees = await self._merge_from(peer, {})
+                self._whole_at[peer.id] = time.monotonic() + _WHOLE_SECONDS
+            return agrees is not None
+        finally:
+            self._pull_count -= 1
+
+    async def _merge_from(self, peer: Peer, seen: Mapping[bytes, int]) -> bool | None:
+        data = await self._news_of(peer, seen)
+        await self._keeper.merge(data, seen)
+        return await self._keeper.agrees_with(data)
+
+    async def _news_of(self, peer: Peer, seen: Mapping[bytes, int]) -> bytes:
+        number, data = 0, bytearray()
         while True:
             async with asyncio.timeout(SYNC_SECONDS_MAX):
                 _, _, body = await self._transport.sync(peer, encode_request(seen, number, len(data), self._version))

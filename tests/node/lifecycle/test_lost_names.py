@@ -51,7 +51,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     return Home(tmp_path / "home")
 
 
-@pytest.mark.parametrize("harm", [remove, empty, tear, scramble, overwrite])
+@pytest.mark.parametrize("harm", [remove, empty, scramble, overwrite])
 async def test_a_lost_table_comes_back_from_the_others_and_no_copy_goes_meanwhile(
     home: Home, tmp_path: Path, harm: Callable[[Path], None]
 ) -> None:
@@ -78,6 +78,15 @@ async def test_a_lost_table_comes_back_from_the_others_and_no_copy_goes_meanwhil
             assert await whole(a, "film") == (tmp_path / "film").read_bytes()
     is_kept = harm not in (remove, empty)
     assert len(list((home.path / "a").glob("names-damaged-*.db"))) == is_kept
+
+
+async def test_a_torn_table_keeps_its_rows(home: Home, tmp_path: Path) -> None:
+    async with home.node("a") as a:
+        await add(a, tmp_path / "film", SIZE_BYTES)
+    tear(home.path / "a")
+    async with home.node("a") as a:
+        assert not a.engine.files.is_lost
+        assert await whole(a, "film") == (tmp_path / "film").read_bytes()
 
 
 async def test_a_table_of_a_newer_version_is_left_alone(home: Home, tmp_path: Path) -> None:

@@ -1,0 +1,98 @@
+"""`NamesGuard`: repairs the table of names when damage shows, compares it with the peers', and reports what is missing."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import Final
+
+from ralnode.api import NodeId, RalnodeError
+from ralnode.api.problems import NAMES_DAMAGED, NAMES_DIFFERED, NAMES_MISSING, Problem
+from ralnode.core.engine import Engine
+from ralnode.node.namespace.db import NamespaceDb
+from ralnode.node.namespace.folders import Folders
+from ralnode.node.namespace.sync import NamespaceSync
+
+_LOOK_SECONDS: Final = 5.0
+"""Between two looks for peers that have started since their names were compared."""
+_RETRY_SECONDS: Final = 60.0
+"""Before a comparison is tried again, or damage that is found again is repaired."""
+
+
+class NamesGuard:
+    """`repair_when_damaged` and `compare_after_starts` are essential services. `say` takes a level and a line."""
+
+    def __init__(
+        self,
+        keeper: NamespaceDb,
+        sync: NamespaceSync,
+        folders: Folders,
+        engine: Engine,
+        say: Callable[[str, str], None],
+    ) -> None:
+        self._keeper = keeper
+        self._sync = sync
+        self._folders = folders
+        self._engine = engine
+        self._say = say
+        self._repairing = asyncio.Lock()
+
+    def problems(self) -> Iterator[Problem]:
+        files = self._engine.files
+        if self._keeper.is_damaged.is_set():
+            yield Problem(NAMES_DAMAGED, is_transient=True)
+        if files.is_lost:
+            yield Problem(NAMES_MISSING, text="names.db was damaged, lost or set back; no block is freed meanwhile")
+        if files.differing_count:
+            yield Problem(NAMES_DIFFERED, files.differing_count)
+
+    async def check(self) -> str:
+        """Read the whole table, repair it, and compare it with each peer that is online. Raises LocalError.
+
+        Returns "good", "repaired", or "incomplete" if names are still missing.
+        """
+        await self._keeper.check()
+        was_damaged, differing_count = self._keeper.is_damaged.is_set(), self._engine.files.differing_count
+        await self._repair()
+        for node in self._engine.live():
+            if node != self._engine.me.id:
+                await self._compare(node)
+        if self._engine.files.is_lost:
+            return "incomplete"
+        return "repaired" if was_damaged or self._engine.files.differing_count > differing_count else "good"
+
+    async def repair_when_damaged(self) -> None:
+        """Never returns. Raises LocalError if the table cannot be repaired: the node cannot go on without it."""
+        while True:
+            await self._keeper.is_damaged.wait()
+            await self._repair()
+            await asyncio.sleep(_RETRY_SECONDS)
+
+    async def _repair(self) -> None:
+        async with self._repairing:
+            if self._keeper.is_damaged.is_set():
+                await self._keeper.repair(self._engine.files, self._say)
+                await self._folders.load()
+
+    async def compare_after_starts(self) -> None:
+        """Never returns. Tables with equal counters exchange nothing, so a difference would otherwise never show."""
+        starts: dict[NodeId, int] = {}
+        retry_at: dict[NodeId, float] = {}
+        while True:
+            await asyncio.sleep(_LOOK_SECONDS)
+            for node in self._engine.live():
+                info = self._engine.node(node)
+                if info is None or node == self._engine.me.id or starts.get(node) == info.started_unix_ms:
+                    continue
+                if not self._sync.is_busy and time.monotonic() >= retry_at.get(node, 0.0):
+                    if await self._compare(node):
+                        starts[node] = info.started_unix_ms
+                    else:
+                        retry_at[node] = time.monotonic() + _RETRY_SECONDS
+
+    async def _compare(self, node: NodeId) -> bool:
+        with suppress(RalnodeError, OSError, TimeoutError):  # the engine's own pulls report a peer that fails
+            return await self._sync.pull(self._engine.peer(node))
+        return False
