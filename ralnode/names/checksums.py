@@ -19,8 +19,9 @@ from ralnode.api.migrations import Migration, Schema, run_script
 class DamagedError(LocalError):
     """The table of names is not as it was written."""
 
-    def __init__(self, finding: str) -> None:
-        super().__init__(f"the table of names is damaged: {finding}")
+    def __init__(self, finding: str, what: str = "the table of names is damaged") -> None:
+        super().__init__(f"{what}: {finding}")
+        self.finding = finding
 
 
 class Part(NamedTuple):

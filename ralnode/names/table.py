@@ -70,7 +70,8 @@ class Table:
             self.db.execute(f"PRAGMA cache_size = -{4096 if is_reader else 16384}")
         except (sqlite3.Error, UnicodeDecodeError) as error:
             self.db.close()
-            raise damage_in(error) or LocalError(f"cannot open the table of names {place}: {error}") from error
+            what, damage = f"cannot open the table of names {place}", damage_in(error)
+            raise DamagedError(damage.finding, what) if damage else LocalError(f"{what}: {error}") from error
         except LocalError:
             self.db.close()
             raise

@@ -163,7 +163,7 @@ def check_with_peers(names: Names, pool: Pool, first: str) -> None:
     """Whoever comes first must lose nothing by what is lacking here, and in the end all is as it was."""
     with closing(peer("b", pool.current)) as current, closing(peer("c", pool.away)) as away, closing(peer("d")) as new:
         for other in dict.fromkeys([{"current": current, "away": away, "new": new}[first], away]):
-            before = set(tree(other).values()) & set(pool.view[0].values())
+            before = {found for _, found in tree(other).items() & pool.view[0].items()}
             pull(other, names), pull(names, other), pull(other, names)
             assert before <= set(tree(other).values()), "the damage has spread"
         meet(names, current)

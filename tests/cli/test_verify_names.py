@@ -1,0 +1,23 @@
+"""`ralnode verify` on a node whose list of files is damaged."""
+
+import sqlite3
+from collections.abc import Callable
+from contextlib import closing
+
+import pytest
+from cli_process import NodeProcess
+
+
+@pytest.mark.slow
+def test_verify_ends_with_1_until_the_loss_of_a_name_is_accepted(new_node: Callable[..., NodeProcess]) -> None:
+    node = new_node("--name", "shed", "--capacity", "200MB")
+    for name in ("kept", "lost"):
+        (node.folder / name).write_text(name)
+    node.cli.ok("add", "kept", "lost")
+    with closing(sqlite3.connect(node.folder / "data" / "names.db")) as db, db:
+        db.execute("UPDATE rows SET size = 5 WHERE name = 'lost'")
+    result = node.cli("verify")
+    assert result.code == 1 and "part of the list of files is missing" in result.out and "all good" not in result.out
+    assert node.cli("verify", "--accept-loss", "--stop").code == 64
+    node.cli.ok("verify", "--accept-loss")
+    assert node.cli.ok("verify", "--json").json["names"] == "good"
