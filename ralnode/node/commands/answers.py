@@ -158,6 +158,8 @@ class VerifyAnswer:
     """When all blocks had been checked last; 0 is never."""
     due_unix_ms: int = 0
     """When the next check begins by itself."""
+    names: str = ""
+    """What the check of the names found: good, repaired or incomplete. Empty until it has ended."""
 
 
 @dataclass(frozen=True, slots=True)

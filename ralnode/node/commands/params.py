@@ -143,13 +143,15 @@ class WhyParams:
 @dataclass(frozen=True, slots=True)
 class VerifyParams:
     action: str = "start"
-    """start, progress, pause, resume or stop."""
+    """start, progress, pause, resume, stop or accept-loss."""
     bytes_per_second: int | None = None
     """A limit on reading; left out: as fast as the disk."""
 
     def __post_init__(self) -> None:
-        if self.action not in ("start", "progress", "pause", "resume", "stop"):
-            raise ValueError(f"action = {self.action!r}: must be start, progress, pause, resume or stop")
+        if self.action not in ("start", "progress", "pause", "resume", "stop", "accept-loss"):
+            raise ValueError(
+                f"action = {self.action!r}: must be start, progress, pause, resume or stop, or accept-loss"
+            )
         if self.bytes_per_second is not None and self.bytes_per_second < 1:
             raise ValueError(f"bytes_per_second = {self.bytes_per_second}: must be at least 1")
 
