@@ -337,8 +337,11 @@ class _Merge:
         revived = self._revival.finish()
         writing.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
         self._table.db.executemany(
-            "UPDATE writers SET seen = max(seen, ?1), gone = max(gone, ?2) WHERE id = ?3 AND (seen < ?1 OR gone < ?2)",
-            [(seen, gone, place) for place, (_, _, seen, gone) in zip(self._places, self._news.writers, strict=True)],
+            "UPDATE writers SET seen = max(seen, ?), gone = max(gone, ?) WHERE id = ? AND (seen < ? OR gone < ?)",
+            [
+                (seen, gone, place, seen, gone)
+                for place, (_, _, seen, gone) in zip(self._places, self._news.writers, strict=True)
+            ],
         )
         writing.rows.expire(writing.rows.expired)
         self._table.set_value("clock", self._latest)

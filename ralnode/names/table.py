@@ -110,7 +110,9 @@ class Table:
         return tuple(self.db.execute(query, keys).fetchone())
 
     def set_value(self, key: str, value: Any) -> None:
-        self.db.execute("INSERT INTO meta VALUES(?1, ?2) ON CONFLICT(key) DO UPDATE SET value = ?2", (key, value))
+        self.db.execute(
+            "INSERT INTO meta VALUES(?, ?) ON CONFLICT(key) DO UPDATE SET value = excluded.value", (key, value)
+        )
 
     # --- writers ----------------------------------------------------------------------------------------------------
 
