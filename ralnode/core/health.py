@@ -7,7 +7,7 @@ from the plan, which says who has what.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -142,6 +142,7 @@ class StatusMaker:
         self._whole_starts: Mapping[NodeId, int] = {}
         """When they had started. One that has restarted since may have come back without its copies."""
         self._away: tuple[object, _Away] = (None, _Away())
+        self._damaged: tuple[Damaged, _Unreadable] | None = None
         self._lacks_room_since: float | None = None
 
     def make(self, facts: Facts) -> ClusterStatus:
@@ -284,7 +285,15 @@ class StatusMaker:
 
     def _unreadable(self, facts: Facts) -> _Unreadable:
         """Until the survey has ended, the few files that reports name count too."""
-        roots = set(facts.damaged) if facts.is_damage_exact else facts.damaged.keys() | facts.copies.nowhere_files
+        if self._damaged is None or self._damaged[0] is not facts.damaged:
+            self._damaged = (facts.damaged, self._count(facts.damaged))
+        known = self._damaged[1]
+        if facts.is_damage_exact:
+            return known
+        more = self._count(root for root in facts.copies.nowhere_files if root not in facts.damaged)
+        return _Unreadable({*known.entries, *more.entries}, known.file_count + more.file_count)
+
+    def _count(self, roots: Iterable[Root]) -> _Unreadable:
         sources = [source for root in roots if (source := self._files.get(root)) is not None and source.entries]
         names = {name for source in sources for name in source.entries}
         return _Unreadable(names, sum(max(1, source.file_count) for source in sources))

@@ -109,11 +109,11 @@ class _Sums:
 
     @property
     def are_whole(self) -> bool:
-        return _xor(self.found.values()) == self.digest
+        return bool(_xor(self.found.values()) == self.digest)
 
     def allows(self, key: tuple[Any, Any], computed: int) -> bool:
         """Tell whether a record matches its checksum, or that checksum may be what is lost."""
-        return self.found.get(key, computed) == computed
+        return bool(self.found.get(key, computed) == computed)
 
 
 def _xor(sums: Iterable[Any]) -> int:
