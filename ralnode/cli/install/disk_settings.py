@@ -66,6 +66,8 @@ def choose_ports(layout: Layout, listen_host: str) -> dict[Key, int]:
 
 def _is_free(host: str, port: int, kind: socket.SocketKind) -> bool:
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, kind) as probe:
+        # As the transport does, so that closing connections do not count. With UDP it would hide a port in use.
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
         try:
             probe.bind((host, port))
         except OSError as error:
