@@ -116,7 +116,9 @@ class Machine:
 
     def said(self) -> str:
         status = self.ask("status") or {}
-        return f"{status.get('sentence')}\n{(self.folder / 'log').read_text()[-2000:]}"
+        keys = ("name", "activity", "copy_bytes", "planned_bytes", "missing_bytes", "cache_bytes", "used_bytes")
+        nodes = [[node[key] for key in keys] for node in status.get("nodes", ())]
+        return f"{status.get('sentence')}\n{keys}\n{nodes}\n{(self.folder / 'log').read_text()[-2000:]}"
 
     def read(self, name: str) -> bytes:
         return b"".join(
