@@ -116,8 +116,8 @@ def _set_back(batch: WriteBatch, writer: Writer, seen: int) -> list[Row]:
     rows.said.update(entry for (entry,) in table.db.execute(f"SELECT id FROM entries {above}", values))
     table.db.execute(f"DELETE FROM changes {above}", values)
     table.db.execute("UPDATE writers SET seen = :seen, gone = min(gone, :seen) WHERE id = :writer", values)
-    writer, number = rows.next_key()
-    table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, writer))  # peers still hear of expiries
+    place, number = rows.next_key()
+    table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, place))  # peers still hear of expiries
     return [row for row in later if row.ended == NEVER]
 
 
