@@ -52,7 +52,7 @@ def test_what_is_left_out_shows_on_every_machine(new_node: Callable[..., NodePro
 
     for pipe in pipes:
         pipe.unlink()
-    assert hear("stored on 2 machines") == "healthy"
+    assert hear("stored twice") == "healthy"
     folder.rename(tmp_path / "unmounted")
     assert hear("1 watched folder is missing") == "at risk"
     laptop.end()
