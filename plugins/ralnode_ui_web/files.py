@@ -139,7 +139,8 @@ class Files:
             pieces = [piece async for piece in opened.read(0, min(opened.size_bytes, TEXT_BYTES_MAX))]
         except UnavailableError:  # the rest of the page is of use without it
             return ""
-        return b"".join(pieces).decode("utf-8", "replace")
+        data = b"".join(pieces)
+        return "" if b"\0" in data else data.decode("utf-8", "replace")  # a browser takes many seconds to lay out noise
 
     async def trash(self, request: Request) -> Response:
         path = request.path_params.get("path", "").strip("/")

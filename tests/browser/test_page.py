@@ -128,7 +128,7 @@ def test_a_dropped_file_with_a_script_for_a_name_is_added_and_comes_back_the_sam
         page.get_by_role("link", name="Download", exact=True).click()
     data = Path(download.value.path()).read_bytes()
     assert hashlib.sha256(data).digest() == hashlib.sha256(evil_bytes()).digest()
-    assert page.locator("img").count() == 0
+    assert page.locator("img").count() == page.locator("pre.preview").count() == 0
 
 
 def test_the_page_of_a_file_shows_which_machines_have_it(page: Any, cluster: Any) -> None:
