@@ -1,4 +1,4 @@
-"""The command line as users have it: a process, from source and, when RALNODE_FROZEN names one, as the frozen executable."""
+"""The command line as users have it: a process of the executable that RALNODE_FROZEN names, else of this checkout."""
 
 from __future__ import annotations
 
@@ -74,12 +74,10 @@ class Cli:
 
 SOURCE = [sys.executable, "-m", "ralnode"]
 FROZEN = [str(Path(os.environ["RALNODE_FROZEN"]).absolute())] if os.environ.get("RALNODE_FROZEN") else None
-PROGRAMS = {"source": SOURCE, **({"frozen": FROZEN} if FROZEN else {})}
+PROGRAMS = {"frozen": FROZEN} if FROZEN else {"source": SOURCE}
 
 
-@pytest.fixture(
-    scope="session", params=["source", *([pytest.param("frozen", marks=pytest.mark.slow)] if FROZEN else [])]
-)
+@pytest.fixture(scope="session", params=list(PROGRAMS))
 def program(request: pytest.FixtureRequest) -> list[str]:
     return PROGRAMS[request.param]
 
