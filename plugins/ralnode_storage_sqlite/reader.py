@@ -12,13 +12,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeAlias
 
-from ralnode.api import BlockKey
+from ralnode.api import BlockKey, StorageError
 from ralnode.api.limits import KIB, MIB
 from ralnode.dag import cid
 from ralnode_storage_sqlite.changes import Found
 from ralnode_storage_sqlite.index import LinkedFile, Place
 from ralnode_storage_sqlite.losses import Losses
 from ralnode_storage_sqlite.parts import Parts
+from ralnode_storage_sqlite.probe import probe_reads
 from ralnode_storage_sqlite.segments import segment_path
 
 _JOB_BYTES: Final = 4 * MIB
@@ -31,6 +32,10 @@ _ATTEMPTS: Final = 4
 
 Piece: TypeAlias = tuple[BlockKey, Place]
 Judge: TypeAlias = "Callable[[Piece, bytes], Outcome]"
+
+
+class DiskAwayError(StorageError):
+    """No segment can be read. That says nothing about the blocks: they may be back with the disk."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,9 +74,12 @@ class Reader:
         self._outside = parts.segments.outside
 
     async def read(self, keys: Iterable[BlockKey]) -> dict[BlockKey, bytes]:
-        """The verified bytes of those that are held."""
+        """The verified bytes of those that are held; none while the disk is away."""
         entries = await self._index.entries(self._losses.without_banned(keys))
-        good, _ = await self.read_at({key: entry.place for key, entry in entries.items()})
+        try:
+            good, _ = await self.read_at({key: entry.place for key, entry in entries.items()})
+        except DiskAwayError:
+            return {}
         self._cache.note_read(key for key, entry in entries.items() if entry.until > 0)
         return good
 
@@ -79,7 +87,7 @@ class Reader:
         self, places: Mapping[BlockKey, Place], *, from_platter: bool = False, gives_way: bool = False
     ) -> tuple[dict[BlockKey, bytes], list[BlockKey]]:
         """The verified bytes of blocks at known places, and the keys that turned out to be lost. With `gives_way` the disk
-        serves other readers first."""
+        serves other readers first. Raises DiskAwayError."""
         good: dict[BlockKey, bytes] = {}
         lost: list[BlockKey] = []
         for _ in range(_ATTEMPTS):
@@ -89,6 +97,8 @@ class Reader:
                 lost += await self._losses.drop_file(file)
             if not outcome.bad:
                 break
+            if reason := await self._threads.read(probe_reads, self._disk, self._folder):
+                raise DiskAwayError(f"the disk cannot be read ({reason}). Check that it is mounted, and its cables.")
             now = await self._index.places([bad.key for bad in outcome.bad])
             lost += await self._losses.quarantine([bad for bad in outcome.bad if now.get(bad.key) == bad.place])
             old = {bad.key: bad.place for bad in outcome.bad}

@@ -593,3 +593,25 @@ async def test_a_disk_that_refuses_reads_is_noticed_without_a_reader(open_store:
         assert "Input/output error" in (await store.measure()).unreadable_reason
     assert (await store.measure()).unreadable_reason == ""
     assert await store.get_many(keys_of(blocks)) == [block.data for block in blocks]
+
+
+@pytest.mark.parametrize("fault", ["unmounted", "EIO"])
+async def test_blocks_that_are_read_while_the_disk_is_away_come_back_with_it(
+    open_store: Open, tmp_path: Path, monkeypatch: Any, fault: str
+) -> None:
+    def refuse(*_: object) -> bytes:
+        raise OSError(errno.EIO, "Input/output error")
+
+    store, blocks = await open_store(data_dir=tmp_path / "store"), make_blocks(3, 20_000)
+    await store.put(blocks)
+    with monkeypatch.context() as broken:
+        if fault == "EIO":
+            broken.setattr(Disk, "read", refuse)
+        else:
+            (tmp_path / "store/segments").rename(tmp_path / "away")
+        assert await store.get(blocks[0].key) is None
+        with pytest.raises(StorageError, match="the disk cannot be read"):
+            [each async for each in store.verify()]
+    if fault == "unmounted":
+        (tmp_path / "away").rename(tmp_path / "store/segments")
+    assert await store.get_many(keys_of(blocks)) == [block.data for block in blocks]
