@@ -12,7 +12,7 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.problems import SCANNING
+from ralnode.api.problems import DISK_KINDS, NAMES_STUCK, SCANNING
 from ralnode.api.safety import is_safe
 from ralnode_service_notify.model import Message, NotifyOptions
 
@@ -136,7 +136,9 @@ def _causes(status: ClusterStatus, *, has_progress: bool) -> Iterator[tuple[str,
         yield _UNREADABLE, Cause("some files cannot be opened", bool(announced) and announced == offline)
     if not is_safe(health):
         is_under_way = health in _UNDER_WAY
-        is_expected = (bool(announced) and health is not Health.AT_RISK) or (is_under_way and has_progress)
+        is_expected = (bool(announced) and health is not Health.AT_RISK) or (
+            is_under_way and (has_progress or _is_behind(status))
+        )
         yield _COPIES, Cause("some files are not safe", is_expected, _STALL_FACTOR if is_under_way else 1)
 
 
@@ -144,6 +146,12 @@ def _has_progress(before: ClusterStatus, status: ClusterStatus) -> bool:
     """Tell whether copying or checking got on. A deficit of 0 between new files is a pool that keeps up."""
     keeps_up = not status.deficit_bytes and status.entries != before.entries
     return status.deficit_bytes < before.deficit_bytes or status.activities != before.activities or keeps_up
+
+
+def _is_behind(status: ClusterStatus) -> bool:
+    """Tell whether this machine cannot take in new files. It then sees them as uncopied for good, and the others know better."""
+    own = (problem.kind for node in status.nodes if node.is_me for problem in node.problems)
+    return any(kind in (*DISK_KINDS, NAMES_STUCK) for kind in own)
 
 
 def _is_offline(node: NodeStatus) -> bool:

@@ -6,7 +6,7 @@ import pytest
 from page_status import NOW_MS, node, status
 
 from ralnode.api import Health, Liveness
-from ralnode.api.problems import READ_ONLY, SCANNING, WATCH_MISSING, Problem
+from ralnode.api.problems import DISK_FILLED, NAMES_STUCK, READ_ONLY, SCANNING, WATCH_MISSING, Problem
 from ralnode_service_notify.incidents import Incidents
 from ralnode_service_notify.model import NotifyOptions
 
@@ -127,3 +127,12 @@ def test_switching_a_machine_off_does_not_resolve_its_problem(story):
 def test_text_from_a_peer_stays_on_one_line(story):
     (title,) = story.goes(11, cellar={"problems": (Problem("a\r\nBcc: b\x1b"),)})
     assert title == "ralnode: on cellar, 1 problem (a??Bcc: b?)"
+
+
+@pytest.mark.parametrize("kind", [READ_ONLY, DISK_FILLED, NAMES_STUCK])
+def test_a_machine_that_cannot_follow_the_pool_does_not_call_its_copying_stalled(story, kind):
+    """The others see every copy, and would end that problem each time this machine tells it."""
+    behind = {"problems": (Problem(kind),)}
+    told = [f"ralnode: on attic, {Problem(kind).summary}"]
+    assert story.goes(600, Health.AT_RISK, stored=Health.UNCOPIED, attic=behind) == told
+    assert story.goes(11, Health.AT_RISK, stored=Health.NO_ROOM, attic=behind) == ["ralnode: some files are not safe"]
