@@ -54,6 +54,7 @@ from ralnode.core.catalogue import TOO_FAR_AHEAD, Catalogue, Merged
 from ralnode.core.damage import Damaged
 from ralnode.core.engine_options import EngineOptions
 from ralnode.core.events import Effect, Event
+from ralnode.core.evictions import Evictions
 from ralnode.core.exchange import Exchange, News
 from ralnode.core.failures import RETRY_SECONDS, Failures
 from ralnode.core.features import TURNED_AWAY
@@ -152,6 +153,7 @@ class Engine:
         self._letting_go = LettingGo(me.id, self._table, rng)
         self._reports = Reports(self._table, self._files.is_trash)
         self._room = Room()
+        self._evictions = Evictions(self._table)
         self._interiors = Interiors(rng)
         self._losses = Losses(
             self._table, self._files, self._planning, self._membership, self._catalogue, self._interiors
@@ -1062,6 +1064,13 @@ class Engine:
         self._fetch_again = True
         return [] if are_leaves.all() else self._list(s for s in self._files.all() if s.interior_count)
 
+    def _evicted_found(self, event: ev.EvictedFound, now: Instant) -> list[Effect]:
+        self._evictions.found(event.keys, now.seconds)
+        if len(event.keys):
+            self._fetcher.look_again(for_nowhere=False)
+            self._fetch_again = True
+        return []
+
     def _blocks_deleted(self, event: ev.BlocksDeleted, now: Instant) -> list[Effect]:
         self._table.set_held(event.keys, ABSENT)
         self._letting_go.erased(event.number)
@@ -1104,7 +1113,7 @@ class Engine:
         if self._announcing.is_worth_telling(self.me, event.usage):
             self._announcing.record_soon(now, self._record_delay_seconds)
         self._fetch_again = True
-        return []
+        return [*self._evictions.measured(event.usage, now.seconds)]
 
     def _can_be_spared(self) -> bool:
         """Tell whether the other nodes that are online have room for as many copies as the plan has."""
@@ -1295,6 +1304,7 @@ _HANDLERS: Final[dict[type, Callable[[Engine, Any, Instant], list[Effect]]]] = {
     ev.BlocksStored: Engine._blocks_stored,
     ev.BlocksKept: Engine._blocks_kept,
     ev.BlocksGone: Engine._blocks_gone,
+    ev.EvictedFound: Engine._evicted_found,
     ev.BlocksDeleted: Engine._blocks_deleted,
     ev.LetGoEnded: Engine._let_go_ended,
     ev.FetchEnded: Engine._fetch_ended,

@@ -185,6 +185,13 @@ class BlocksGone:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
+class EvictedFound:
+    """Outcome of `FindEvicted`: the store does not have these any more."""
+
+    keys: Keys
+
+
+@dataclass(frozen=True, slots=True, eq=False)
 class BlocksDeleted:
     """Outcome of `DeleteBlocks`. A file that has come since may have them too."""
 
@@ -294,6 +301,7 @@ Event: TypeAlias = (
     | BlocksStored
     | BlocksKept
     | BlocksGone
+    | EvictedFound
     | BlocksDeleted
     | LetGoEnded
     | FetchEnded
@@ -394,6 +402,13 @@ class KeepBlocks:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
+class FindEvicted:
+    """Look up which of these cached blocks the store has evicted; `EvictedFound` follows."""
+
+    keys: Keys
+
+
+@dataclass(frozen=True, slots=True, eq=False)
 class LetGo:
     """Make cache of copies that others have vouched for; `LetGoEnded` follows. What an add has begun to rely on since this was asked
     for is left out, also when that add has ended: those who vouched do not know its file."""
@@ -454,6 +469,7 @@ Effect: TypeAlias = (
     | FetchBlocks
     | CopyLinked
     | KeepBlocks
+    | FindEvicted
     | LetGo
     | CancelFetch
     | CancelInterior

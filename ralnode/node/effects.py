@@ -45,6 +45,7 @@ class Dispatcher:
             ev.FetchInterior: inventory.begin_interior,
             ev.ListBlocks: inventory.begin_list,
             ev.KeepBlocks: inventory.begin_keep,
+            ev.FindEvicted: inventory.begin_evicted,
             ev.LetGo: inventory.begin_let_go,
             ev.FetchBlocks: fetches.begin_fetch,
             ev.CopyLinked: fetches.begin_copy,

@@ -52,6 +52,8 @@ class SimulatedFetches:
                 self._node.later(self._node.world.timings.list_seconds, self._node.list_blocks, effect.sources)
             case ev.KeepBlocks():
                 self._node.later(self._node.world.timings.save_seconds, self._keep, effect)
+            case ev.FindEvicted():
+                self._node.later(self._node.world.timings.list_seconds, self._find_evicted, effect)
             case ev.LetGo():
                 self._leaving[effect.number] = self._node.world.contents.keys_of(effect.keys)
                 self._node.later(self._node.world.timings.save_seconds, self._let_go, effect)
@@ -192,6 +194,11 @@ class SimulatedFetches:
         lost = np.unique(cid.short_keys(gone))
         self._node.usage_changed()
         self._node.tell(ev.BlocksKept(np.setdiff1d(effect.keys, lost), lost))
+
+    def _find_evicted(self, effect: ev.FindEvicted) -> None:
+        node = self._node
+        gone = [key for key in node.world.contents.keys_of(effect.keys) if node.disk.held(key) is Held.NO]
+        node.tell(ev.EvictedFound(np.unique(cid.short_keys(gone))))
 
     def _let_go(self, effect: ev.LetGo) -> None:
         node = self._node

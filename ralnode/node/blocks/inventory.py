@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 
 import numpy as np
 
@@ -29,7 +29,9 @@ from ralnode.core.events import (
     BlocksListed,
     CopiesListed,
     DeleteBlocks,
+    EvictedFound,
     FetchInterior,
+    FindEvicted,
     InteriorFailed,
     InteriorStored,
     KeepBlocks,
@@ -57,6 +59,8 @@ from ralnode.node.loop.tasks import Tasks
 _NONE = np.empty(0, np.uint64)
 _LISTED_AT_ONCE = 64
 """Files with interior nodes in one event: looking after each of 10,000 would take minutes."""
+_FOUND_AT_ONCE = 4096
+"""Keys in one question to the store, so that others come in between."""
 
 
 class LostBlocks:
@@ -204,6 +208,17 @@ class Inventory:
             self._say("warning", f"cached blocks could not be kept: {error}")
         self._stored()
         await self._inbox.put(BlocksKept(kept, np.setdiff1d(effect.keys, kept, assume_unique=True)))
+
+    def begin_evicted(self, effect: FindEvicted) -> None:
+        self._tasks.spawn("find evicted blocks", self._evicted(effect))
+
+    async def _evicted(self, effect: FindEvicted) -> None:
+        gone = [_NONE]
+        with suppress(LocalError, OSError):  # the store reports a failing disk itself
+            for start in range(0, len(effect.keys), _FOUND_AT_ONCE):
+                part = effect.keys[start : start + _FOUND_AT_ONCE]
+                gone.append(np.setdiff1d(part, cid.short_keys(await self._storage.find(part))))
+        await self._inbox.put(EvictedFound(np.concatenate(gone)))
 
     def begin_let_go(self, effect: LetGo) -> None:
         self._tasks.spawn("let go of blocks", self._let_go(effect, self._guard.watch()))

@@ -15,9 +15,11 @@ from ralnode.core.events import (
     BlocksListed,
     CopiesListed,
     DeleteBlocks,
+    EvictedFound,
     FetchBlocks,
     FetchEnded,
     FetchInterior,
+    FindEvicted,
     InteriorFailed,
     InteriorStored,
     KeepBlocks,
@@ -256,3 +258,13 @@ async def test_copies_are_listed_and_cache_is_not(bench: Any) -> None:
     keeping.begin_copies(ListCopies())
     (listed,) = await bench.until(CopiesListed)
     assert np.isin(keys, listed.keys).tolist() == [False] * 10 + [True] * 30
+
+
+async def test_evicted_cache_is_found(bench: Any, monkeypatch: Any) -> None:
+    monkeypatch.setattr(module, "_FOUND_AT_ONCE", 7)
+    keys = np.sort(await bench.keys(await stored(bench, content("a", SIZE_BYTES))))
+    await bench.storage.release(await bench.storage.find(keys[5:25]))
+    await bench.storage.set_capacity(1)
+    bench.inventory().begin_evicted(FindEvicted(keys))
+    (found,) = await bench.until(EvictedFound)
+    assert found.keys.tolist() == keys[5:25].tolist()

@@ -1,0 +1,43 @@
+"""When to ask the store which cached blocks it has evicted, which it does without telling. Pure.
+
+Until then peers hear that this node can send them: they ask for them in vain, and take a lost file for readable.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ralnode.api import Keys, Usage
+from ralnode.core.blocktable import ABSENT, CACHED, BlockTable
+from ralnode.core.events import FindEvicted
+
+_REST_FACTOR: Final = 20
+"""With a large cache the next look waits so many times as long as the last one took."""
+
+
+class Evictions:
+    """One look at a time, and none while the store is at rest, so that its disk can sleep."""
+
+    def __init__(self, table: BlockTable) -> None:
+        self._table = table
+        self._figures = (0, 0, 0)
+        """At the last look: the bytes used, those of cache, and the cached blocks in the table."""
+        self._began: float | None = None
+        self._rested_at = 0.0
+
+    def measured(self, usage: Usage, now_seconds: float) -> list[FindEvicted]:
+        if self._began is not None or now_seconds < self._rested_at:
+            return []
+        cached = self._table.blocks.keys[self._table.held == CACHED]
+        before, self._figures = self._figures, (usage.used_bytes, usage.cache_bytes, len(cached))
+        if self._figures == before or not len(cached):
+            return []
+        self._began = now_seconds
+        return [FindEvicted(cached)]
+
+    def found(self, keys: Keys, now_seconds: float) -> None:
+        """Take the store's answer. Blocks that have become copies since the question stay copies."""
+        if self._began is not None:
+            self._began, self._rested_at = None, now_seconds + _REST_FACTOR * (now_seconds - self._began)
+        if len(keys):
+            self._table.set_held(keys[self._table.held_of(keys) == CACHED], ABSENT)
