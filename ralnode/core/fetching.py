@@ -147,6 +147,8 @@ class Fetcher:
 
     def blocks_stored(self, task: int, keys: Keys, size_bytes: int) -> None:
         self._stored_since_usage_bytes += size_bytes
+        if len(keys) and not len(self.nowhere):  # copying goes on: single misses must not add up to long waits
+            self._nowhere_looks = 0
         if task in self._tasks:
             found = self._tasks[task]
             found.keys = found.keys[~within(found.keys, np.sort(keys))]

@@ -275,3 +275,12 @@ def test_a_holder_that_is_nearly_done_gets_its_next_task() -> None:
     setting.fetcher.blocks_stored(first.task, _keys(most), len(most) * limits.MIB)
     second = only(setting.schedule())
     assert not set(second.keys.tolist()) & set(first.keys.tolist())
+
+
+def test_a_block_that_was_not_sent_does_not_wait_long_while_others_arrive() -> None:
+    setting, now = Setting({ANN: ALL}, range(6)), 0.0
+    for key in range(5):
+        setting.end(only(setting.schedule(now)).task, [key], now=now)
+        assert not setting.schedule(now)
+        assert setting.fetcher.wake_at(now) <= now + 6
+        now = setting.fetcher.wake_at(now)
