@@ -637,6 +637,7 @@ class Engine:
             if before is not Liveness.SUSPECT:
                 self._fetcher.look_again()
                 self._interiors.look_again()
+                self._letting_go.soon(now.seconds)
                 self._say(now, "info", f"{member.name} is online")
         elif member.liveness is not Liveness.SUSPECT:
             word = "left the cluster" if member.liveness is Liveness.LEFT else "is offline"

@@ -73,7 +73,7 @@ class LettingGo:
     # --- what has happened ------------------------------------------------------------------------------------------
 
     def soon(self, now_seconds: float) -> None:
-        """The plan has changed, or others have got copies."""
+        """The plan has changed, a peer has come, or others have got copies."""
         self._failures, self._at = 0, min(self._at, now_seconds + self._rng.random())
 
     def stored(self, now_seconds: float) -> None:
