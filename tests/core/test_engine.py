@@ -526,9 +526,9 @@ def test_a_live_peer_that_cannot_be_reached_for_long_is_a_problem_until_it_answe
     ann = driven.engine.peer(ANN.id)
     for _ in range(5):
         assert not list(driven.engine.problems())
-        driven.tell(ev.SyncFailed(ann, "timed out"))
-        driven.tell(ev.NamesPulled(ANN.id, "timed out"))
-        assert any(each.peer.id == ANN.id for each in driven.of(ev.SyncWith, driven.wait(4.5))), "it is tried again"
+        effects = driven.tell(ev.SyncFailed(ann, "timed out"))
+        effects += driven.tell(ev.NamesPulled(ANN.id, "timed out")) + driven.wait(4.5)
+        assert any(each.peer.id == ANN.id for each in driven.of(ev.SyncWith, effects)), "it is tried again"
     assert [(each.kind, each.text) for each in driven.engine.problems()] == [("peer unreachable", "ann")]
     driven.tell(ev.SyncAnswered(ann, ANN.id, address, encode_sync(SyncBody(names=b"other"))))
     assert [(each.kind, each.text) for each in driven.engine.problems()] == [("names not merging", "ann: timed out")]
