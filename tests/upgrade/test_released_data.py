@@ -38,6 +38,12 @@ async def check_all_but_blocks(node, commit, secrets):
     assert accounts.token(secrets["token"]).scopes == ("view",)
     if commit != FORMAT_1:
         assert node.program_keys.all()["restic"].secret == secrets["key"]
+        assert [each.size_bytes for each in await node.api.tree.versions("notes.txt")] == [
+            len(b"second"),
+            len(b"first"),
+        ]
+        deleted = await node.api.command("log", {"path": "gone.txt"})
+        assert 400_000 in [each["size_bytes"] for each in deleted["versions"]]
 
 
 async def check_folder(machine, commit, secrets):
@@ -52,8 +58,6 @@ async def check_folder(machine, commit, secrets):
         else:
             await node.api.command("undelete", {"path": "gone.txt"})
             files["gone.txt"] = b"gone" * 100_000
-            _, first = await node.api.tree.versions("notes.txt")
-            assert first.size_bytes == len(b"first")
         assert {name: await whole(node, name) for name in files} == files
         assert not await node.storage.load_state(b"catalogue/record/")
     with closing(sqlite3.connect(machine.data / "pins.sqlite")) as pins:

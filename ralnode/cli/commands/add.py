@@ -12,7 +12,16 @@ from typing import Annotated, Any, Final
 import typer
 from rich.text import Text
 
-from ralnode.api import ClusterStatus, Health, LocalError, NotFoundError, RalnodeError, UnavailableError, UsageError
+from ralnode.api import (
+    ClusterStatus,
+    Health,
+    Liveness,
+    LocalError,
+    NotFoundError,
+    RalnodeError,
+    UnavailableError,
+    UsageError,
+)
 from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
@@ -252,9 +261,11 @@ def await_copies(ctx: typer.Context, client: NodeClient, added: AddedAnswer, ask
             status, top = client.ask(ClusterStatus, "status"), added.path.partition("/")[0]
             health = next((entry.health for entry in status.entries if entry.name == top), None)
             wanted = max(least, found.wanted_copies)
-            has_no_place = (
-                health in (Health.TOO_FEW_MACHINES, Health.NO_ROOM) and not 0 < status.deficit_bytes < left_bytes
+            is_lost = health is Health.UNAVAILABLE and not found.copies
+            is_short = (
+                is_lost or health in (Health.TOO_FEW_MACHINES, Health.NO_ROOM) or _count_expected(status) < wanted
             )
+            has_no_place = is_short and not 0 < status.deficit_bytes < left_bytes
             is_unplanned = found.is_complete or (found.is_complete is None and health is Health.HEALTHY)
             stuck, left_bytes = stuck + 1 if has_no_place or is_unplanned else 0, status.deficit_bytes
             if stuck > _STUCK_MAX:
@@ -265,6 +276,13 @@ def await_copies(ctx: typer.Context, client: NodeClient, added: AddedAnswer, ask
             what = f"copying {added.path}" if status.deficit_bytes else status.sentence
             meter.at(total_bytes - status.deficit_bytes, total_bytes, what)
             time.sleep(_LOOK_SECONDS)
+
+
+def _count_expected(status: ClusterStatus) -> int:
+    """Count the nodes that are online, or whose return the pool still waits for."""
+    return sum(
+        node.liveness in (Liveness.ALIVE, Liveness.SUSPECT) or bool(node.repair_in_seconds) for node in status.nodes
+    )
 
 
 def format_added(answer: AddedAnswer) -> Text:

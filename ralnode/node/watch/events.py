@@ -45,7 +45,7 @@ class ChangeFeed:
         """Names that were seen to get a new file, and when."""
         self._gone: set[bytes] = set()
         self._deleted: dict[tuple[bytes, bytes], bytes] = {}
-        """The settled file that was deleted last, by directory and extension."""
+        """The settled file that was deleted or moved out last, by directory and extension."""
         self._now = now
         self._wake = wake
         self._lock = Lock()
@@ -106,11 +106,13 @@ class ChangeFeed:
         events = self._inotify.read(timeout=0) if self._inotify is not None else ()
         before, self._drained_at = self._drained_at, self._now()
         earliest = before if self._drained_at - before > _FROZEN_SECONDS else self._drained_at
-        for handle, mask, _, name in events:
+        moved_within = {event.cookie for event in events if event.mask & flags.MOVED_TO}
+        for handle, mask, cookie, name in events:
+            is_removal = bool(mask & _LEFT) and cookie not in moved_within
             self.has_gap |= bool(mask & (flags.Q_OVERFLOW | flags.UNMOUNT))
             for directory in self._directories.get(handle, ()):
                 if name:
-                    self._note(join_local(directory, os.fsencode(name)), mask, earliest)
+                    self._note(join_local(directory, os.fsencode(name)), mask, earliest, is_removal=is_removal)
                 elif mask & flags.DELETE_SELF and not directory:
                     self._gone.add(b"")
                     self.has_gap = True
@@ -120,7 +122,7 @@ class ChangeFeed:
         if events:
             self._wake()
 
-    def _note(self, path: bytes, mask: int, earliest: float) -> None:
+    def _note(self, path: bytes, mask: int, earliest: float, *, is_removal: bool) -> None:
         self.dirty.add(path)
         if mask & _LEFT and mask & flags.ISDIR:
             self._gone.add(path)
@@ -128,7 +130,7 @@ class ChangeFeed:
                 self.unwatch(path)
         elif mask & _LEFT:
             self.vanished.setdefault(path, earliest)
-            if mask & flags.DELETE and path not in self.arrived:
+            if is_removal and path not in self.arrived:
                 self._note_deleted(path)
         elif mask & _ARRIVED:
             now = self.arrived[path] = self._now()
@@ -136,7 +138,7 @@ class ChangeFeed:
                 self._gone.add(path)
 
     def _note_deleted(self, path: bytes) -> None:
-        """Count files as gone at once when two of a kind are deleted together: that is `rm *`, not an editor's save."""
+        """Count files as gone at once when two of a kind leave together: that is `rm *`, not an editor's save."""
         kind = split_local(path)[0], os.path.splitext(path)[1]
         other, self._deleted[kind] = self._deleted.get(kind, path), path
         if other != path and other not in self.arrived:

@@ -180,3 +180,20 @@ async def test_photos_that_a_script_deletes_and_refills_at_once_are_all_kept(lab
         file.unlink()
     await lab.store({"card/1.jpg": b"c", "card/2.jpg": b"d", "card/notes.txt": b"new"})
     assert sorted((await lab.pool()).values()) == [b"a", b"b", b"c", b"d", b"new"]
+
+
+async def test_photos_that_a_script_moves_away_and_refills_at_once_are_all_kept(lab, tmp_path):
+    await lab.store({"1.jpg": b"a", "2.jpg": b"b"})
+    for file in list(lab.path.iterdir()):
+        file.rename(tmp_path / file.name)
+    await lab.store({"1.jpg": b"c", "2.jpg": b"d"})
+    assert sorted((await lab.pool()).values()) == [b"a", b"b", b"c", b"d"]
+
+
+async def test_an_editor_that_moves_its_backups_elsewhere_makes_versions(lab, tmp_path):
+    await lab.store({"1.txt": b"a", "2.txt": b"b"})
+    for name, data in (("1.txt", b"c"), ("2.txt", b"d")):
+        (lab.path / name).rename(tmp_path / name)
+        lab.write(name, data)
+    await lab.settle()
+    assert await lab.pool() == {"1.txt": b"c", "2.txt": b"d"}

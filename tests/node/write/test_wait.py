@@ -19,3 +19,29 @@ def test_wait_counts_the_copies_of_each_file_and_not_those_of_the_top_folder():
         ann.add("wedding", wedding, "--to", "videos/family", "--copies", "2", "--wait")
         ann.kill()
         assert bob.read("videos/family/wedding") == wedding
+
+
+@pytest.mark.slow
+def test_wait_gives_up_with_too_few_machines_although_another_file_is_lost():
+    with Pool() as pool:
+        ann, bob = pool.machine("ann").start(), pool.machine("bob").start()
+        bob.add("film", os.urandom(20_000_000), "--copies", "1")
+        pool.settle(1)
+        bob.kill()
+        original = write_tree(ann.folder / "in", {"photo": b"photo"}) / "photo"
+        failed = ann.attempt("add", original, "--move")
+        assert (failed.returncode, b"not all of its 2 copies" in failed.stderr) == (69, True)
+        assert original.exists()
+
+
+@pytest.mark.slow
+def test_wait_gives_up_on_a_folder_that_holds_a_lost_file():
+    with Pool() as pool:
+        ann, bob = pool.machine("ann").start(), pool.machine("bob").start()
+        ann.add("videos", {"clip": b"clip"}, "--copies", "1")
+        pool.settle(1)
+        bob.add("film", os.urandom(20_000_000), "--to", "videos", "--wait")
+        pool.settle(1)
+        bob.kill()
+        failed = ann.attempt("add", ann.folder / "in/videos", "--wait")
+        assert (failed.returncode, b"1 file cannot be opened" in failed.stderr) == (69, True), failed
