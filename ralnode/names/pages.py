@@ -12,7 +12,6 @@ from collections.abc import Iterator, Set
 from contextlib import suppress
 from typing import Any, BinaryIO, Final
 
-_HEADER_BYTES: Final = 100
 _DEFAULT_PAGE_BYTES: Final = 4096
 _INDEX_INTERIOR, _TABLE_INTERIOR, _INDEX_LEAF, _TABLE_LEAF = 2, 5, 10, 13
 _INTEGER_BYTES: Final = (0, 1, 2, 3, 4, 6, 8)

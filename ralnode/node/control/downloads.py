@@ -11,6 +11,7 @@ from ralnode.api import UnavailableError, UsageError
 from ralnode.api.tree_answers import ListingLine
 from ralnode.core.catalogue import PREFIX
 from ralnode.dag import cid
+from ralnode.names.lacking import has_holes
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import joined
 from ralnode.node.add.car_out import car_of
@@ -21,7 +22,7 @@ from ralnode.node.control.frames import MEDIA_TYPE, Entry, Frame, Tag
 from ralnode.node.control.streams import NDJSON, Answer
 from ralnode.node.control.treewriter import TreeWriter, entry_of
 from ralnode.node.identity.backup.archive import pack
-from ralnode.node.identity.backup.collecting import Origin, collect
+from ralnode.node.identity.backup.collecting import Origin, collect, incomplete_names
 from ralnode.node.node import Node
 from ralnode.node.settings.options import parse_query
 from ralnode.node.tree.browser import line_of
@@ -150,6 +151,8 @@ class Downloads:
         join code it is for those who own the machine, and only on the socket."""
         parse_query(Nothing, query, "backup")
         node = self._node
+        if await node.keeper.look(lambda looking: has_holes(looking.table)):
+            raise incomplete_names()
         state = await node.storage.load_state(PREFIX)
         names = await node.keeper.news_for({})
         contents = await asyncio.to_thread(collect, Origin(node.identity, node.data.path, node.config), state, names)

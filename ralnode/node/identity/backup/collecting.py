@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ralnode import __version__
-from ralnode.api import LocalError, NotFoundError
+from ralnode.api import LocalError, NotFoundError, RefusedError
 from ralnode.core.catalogue import PREFIX, Catalogue
 from ralnode.dag import cid
+from ralnode.names.lacking import has_holes
 from ralnode.names.merging import file_count
 from ralnode.names.store import Names
 from ralnode.names.table import FILE, MEMORY
@@ -52,9 +53,19 @@ async def collect_offline(config: Config, plugins: PluginSet, environ: Mapping[s
         place = folder / FILE
         names = Names(place if place.exists() else MEMORY, identity.id, config.node.name, bytes(4))  # none is made here
         try:
+            if has_holes(names.table):
+                raise incomplete_names()
             return collect(Origin(identity, folder, config), state, names.news_for({}))
         finally:
             names.close()
+
+
+def incomplete_names() -> RefusedError:
+    """Return the refusal to back up a table that lacks rows: it could replace a good backup, which is one of the cures."""
+    return RefusedError(
+        "this machine's list of files is incomplete, and so would a backup be. Let it meet another machine, or give up "
+        "the missing names with `ralnode verify --accept-loss`. Nothing was written"
+    )
 
 
 def _about(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> About:
