@@ -469,7 +469,7 @@ def test_a_node_that_stands_alone_leaves_its_empty_cluster_to_join_another(
     two.cli.ok("add", "f")
     three = new_node("--name", "third", "--capacity", "100MB")
     refused = two.cli("join", three.cli.ok("invite").out.strip())
-    assert refused.code == 77 and "2 machines and 1 file or folder" in refused.err
+    assert refused.code == 77 and "2 nodes and 1 file or folder" in refused.err
     assert len(two.ask("nodes")["nodes"]) == 2
 
 

@@ -13,6 +13,7 @@ import typer
 from rich.text import Text
 
 from ralnode.api import RefusedError, UnavailableError
+from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.capacity import parsed
 from ralnode.cli.commands.stop import wait_until_gone
@@ -21,6 +22,7 @@ from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.secretargument import taken
 from ralnode.cli.text import clean, count, files
+from ralnode.node.commands.answers import NodesAnswer
 
 if TYPE_CHECKING:
     from ralnode.node.identity.join_code import JoinCode
@@ -133,10 +135,12 @@ def _check_outlives_the_node(folder: Path, *, again: bool) -> None:
 
 def _leave_empty_cluster(client: NodeClient, folder: Path) -> None:
     """Only a cluster of one node without files is left just so. Raises RefusedError."""
-    nodes, sources = client.command("nodes")["nodes"], client.command("entries")["entries"]
+    nodes, sources = client.ask(NodesAnswer, "nodes").nodes, client.command("entries")["entries"]
     if len(nodes) > 1 or sources:
+        unit = unit_of_copies(nodes)
+        members = count(len(by_host(nodes) if unit == "machine" else nodes), unit)
         raise RefusedError(
-            f"the node running here belongs to another cluster, with {count(len(nodes), 'machine')} and {files(len(sources))}. "
+            f"the node running here belongs to another cluster, with {members} and {files(len(sources))}. "
             "Nothing was changed. If it is the same cluster after `ralnode rotate`, add --again. Otherwise stop this node, and "
             "use another data folder for the new cluster ([node] data_dir)"
         )

@@ -48,18 +48,18 @@ def instance_of(identity: NodeIdentity) -> str:
 def judged(
     heard: Mapping[str, tuple[bytes, str]], identity: NodeIdentity | None, *, is_running: bool
 ) -> Iterator[Finding]:
-    """`heard`: (tag, where) of each instance."""
+    """`heard`: (tag, where) of each instance. An announcement does not name its host, so this counts nodes."""
     mine, tag = (instance_of(identity), tag_of(identity)) if identity else ("", b"")
     others = [each for instance, each in heard.items() if instance != mine]
     strangers = [clean(where) for theirs, where in others if theirs != tag]
     if strangers:
         remedy = "to join them: ralnode invite there, then ralnode join CODE here (with a new data folder)"
         yield warning(
-            "mDNS", f"{count(len(strangers), 'machine')} of another cluster: {', '.join(strangers[:8])}", remedy
+            "mDNS", f"{count(len(strangers), 'node')} of another cluster: {', '.join(strangers[:8])}", remedy
         )
     if is_running and mine not in heard:
         yield warning("mDNS", "this machine does not receive its own announcements", _REMEDY)
-    yield ok("mDNS", f"{count(len(others) - len(strangers), 'other machine')} of this cluster on this network")
+    yield ok("mDNS", f"{count(len(others) - len(strangers), 'other node')} of this cluster on this network")
 
 
 def listen(seconds: float = SECONDS) -> dict[str, tuple[bytes, str]]:

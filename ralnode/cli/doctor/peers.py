@@ -15,6 +15,7 @@ from typing import Final
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ralnode.api import Address, ClusterStatus, Liveness, RalnodeError
+from ralnode.api.machines import listed, unit_of_copies
 from ralnode.cli.doctor.finding import Finding, Target, bad, ok, warning
 from ralnode.cli.text import clean, count
 from ralnode.dag import cid
@@ -33,7 +34,7 @@ def look(target: Target) -> Iterator[Finding]:
     if target.status is not None:
         live = (Liveness.ALIVE, Liveness.SUSPECT)
         heard = {node.id for node in target.status.nodes if node.is_me or node.liveness in live}
-        yield _heard(target.status, len(heard) - 1)
+        yield _heard(target.status, heard)
     identity = identity_of(target)
     addresses = list(dict.fromkeys(_addresses(target)))[:DIALLED_MAX]
     if identity is not None and addresses:
@@ -41,14 +42,18 @@ def look(target: Target) -> Iterator[Finding]:
             yield from pool.map(lambda address: dial(address, identity, heard), addresses)
 
 
-def _heard(status: ClusterStatus, heard_count: int) -> Finding:
-    if heard_count:
-        return ok("peers", f"{count(heard_count, 'other machine')} online")
-    if len(status.nodes) > 1:
+def _heard(status: ClusterStatus, heard: Set[str]) -> Finding:
+    unit = "node" if unit_of_copies(status.nodes) == "node" else "machine"
+    others = [machine for machine in listed(status.nodes) if not machine.is_me]
+    if heard_count := sum(any(node.id in heard for node in machine.nodes) for machine in others):
+        return ok("peers", f"{count(heard_count, f'other {unit}')} online")
+    if others:
         remedy = (
             "are they running? does a firewall drop UDP (gossip_port) or TCP (transport_port) between the machines?"
         )
-        return warning("peers", f"none of the {len(status.nodes) - 1} other machines answers", remedy)
+        if len(others) == 1:
+            return warning("peers", f"the other {unit} does not answer", remedy)
+        return warning("peers", f"none of the {len(others)} other {unit}s answers", remedy)
     remedy = "to add a machine: `ralnode invite` here, `ralnode join CODE` there"
     return warning("peers", "this is the only machine in the cluster", remedy)
 

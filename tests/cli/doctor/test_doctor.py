@@ -230,6 +230,24 @@ def test_who_is_heard_is_told(tmp_path: Path, others: list[Liveness], level: Lev
     assert found.level is level and words in found.remedy
 
 
+@pytest.mark.parametrize(
+    ("online", "offline", "words"),
+    [
+        (["me-disk2"], [], "this is the only machine in the cluster"),
+        (["me-disk2", "nas", "nas-disk2"], [], "1 other machine online"),
+        (["me-disk2"], ["nas", "nas-disk2"], "the other machine does not answer"),
+        ([], ["nas", "nas-disk2", "attic"], "none of the 2 other machines answers"),
+    ],
+)
+def test_the_disks_of_a_machine_count_once(tmp_path: Path, online: list[str], offline: list[str], words: str) -> None:
+    nodes = [
+        replace(ME, id=name, name=name, host=name.partition("-")[0], is_me=name == "me", liveness=liveness)
+        for names, liveness in ((["me", *online], Liveness.ALIVE), (offline, Liveness.DEAD))
+        for name in names
+    ]
+    assert worst(peers, "peers", target(tmp_path, replace(STATUS, nodes=tuple(nodes)))).found == words
+
+
 def test_who_announces_with_another_secret_is_told(tmp_path: Path) -> None:
     mine = open_identity(tmp_path, bytes(32))
     tag = announcements.tag_of(mine)
@@ -239,7 +257,7 @@ def test_who_announces_with_another_secret_is_told(tmp_path: Path) -> None:
     def judged(heard: dict[str, tuple[bytes, str]]) -> list[Finding]:
         return list(announcements.judged(heard, mine, is_running=True))
 
-    assert [(each.level, each.found[:15]) for each in judged(me | other)] == [(OK, "1 other machine")]
+    assert [(each.level, each.found[:12]) for each in judged(me | other)] == [(OK, "1 other node")]
     told, _rest = judged(me | stranger)
     assert told.level is WARNING and "10.0.0.3:10090" in told.found and "ralnode join" in told.remedy
     assert "does not receive its own announcements" in judged(other)[0].found
