@@ -129,7 +129,7 @@ def _summary(diagnosis: Diagnosis) -> Text:
     counts = {level: sum(each.level is level for each in diagnosis.findings) for level in Level}
     if counts[Level.BAD]:
         return Text(f"{count(counts[Level.BAD], 'error')}, {count(counts[Level.WARNING], 'warning')}", style="bold red")
-    state = "it works" if diagnosis.is_running else "no node is running here, but it could start"
+    state = "this node works" if diagnosis.is_running else "no node is running here, but it could start"
     if counts[Level.WARNING]:
         return Text(f"{state}, with {count(counts[Level.WARNING], 'warning')}", style="yellow")
     return Text(state, style="green")

@@ -1,11 +1,19 @@
-"""The problems that the machines of the pool report of themselves."""
+"""The problems that the machines of the pool report of themselves, and files that lack copies."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
-from ralnode.api import Liveness
+from ralnode.api import Health, Liveness
 from ralnode.cli.doctor.finding import Finding, Target, ok, warning
+
+_REMEDIES: Final = {
+    Health.TOO_FEW_MACHINES: "switch on or add a machine, or ask for fewer copies: ralnode set PATH --copies N",
+    Health.NO_ROOM: "add a machine or a disk, raise `ralnode capacity`, or remove files",
+    Health.REPAIRING: "wait, or switch on the machines that are offline",
+    Health.UNAVAILABLE: "switch on the machines that are offline; `ralnode get FOLDER` saves what can be read",
+}
 
 
 def look(target: Target) -> Iterator[Finding]:
@@ -20,3 +28,5 @@ def look(target: Target) -> Iterator[Finding]:
                 yield ok(problem.kind, found)
             else:
                 yield warning(problem.kind, found, problem.advice)
+    if target.status and target.status.health in _REMEDIES:
+        yield warning("files", target.status.sentence, _REMEDIES[target.status.health])

@@ -14,7 +14,7 @@ import pytest
 
 from ralnode.api import Address, ClusterStatus, Health, Liveness, NodeStatus
 from ralnode.cli.client import NodeClient
-from ralnode.cli.doctor import announcements, clock, disk, peers, ports, software
+from ralnode.cli.doctor import announcements, clock, disk, peers, ports, problems, software
 from ralnode.cli.doctor.finding import Diagnosis, Finding, Level, Target, bad, ok, warning
 from ralnode.dag import cid
 from ralnode.node.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity, open_identity
@@ -246,6 +246,13 @@ def test_the_disks_of_a_machine_count_once(tmp_path: Path, online: list[str], of
         for name in names
     ]
     assert worst(peers, "peers", target(tmp_path, replace(STATUS, nodes=tuple(nodes)))).found == words
+
+
+@pytest.mark.parametrize("health", [Health.UNAVAILABLE, Health.REPAIRING, Health.NO_ROOM, Health.TOO_FEW_MACHINES])
+def test_files_that_lack_copies_are_told(tmp_path: Path, health: Health) -> None:
+    found = worst(problems, "files", target(tmp_path, replace(STATUS, health=health, sentence="3 files are at stake.")))
+    assert (found.level, found.found) == (WARNING, "3 files are at stake.")
+    assert not list(problems.look(target(tmp_path, STATUS)))
 
 
 def test_who_announces_with_another_secret_is_told(tmp_path: Path) -> None:
