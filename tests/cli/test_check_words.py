@@ -71,6 +71,15 @@ def test_the_log_shows_how_to_bring_back_the_version_before() -> None:
     assert f"undelete a@{files.when(HOUR_MS).replace(' ', 'T')}" in console.export_text()
 
 
+def test_the_log_of_a_folder_leads_to_the_moment_before_its_latest_loss() -> None:
+    console = Console(width=300, file=io.StringIO(), record=True)
+    deleted = VersionLine("docs/old", HOUR_MS, 5 * HOUR_MS, 9 * HOUR_MS, "deleted", 1, "", "")
+    later = VersionLine("docs/new", 3 * HOUR_MS, 0, 0, "added", 1, "attic", "")
+    console.print(files.log(LogAnswer("docs", (deleted, later))))
+    suggested_ms = parse_time(console.export_text().split("undelete docs@")[1].split()[0], 0)
+    assert later.born_unix_ms <= suggested_ms < deleted.ended_unix_ms
+
+
 def test_the_log_leads_to_a_version_that_lasted_a_moment_and_to_the_former_name() -> None:
     console = Console(width=300, file=io.StringIO(), record=True)
     brief = VersionLine("b", HOUR_MS + 100, HOUR_MS + 700, 9 * HOUR_MS, "renamed", 1, "attic", "", "a")

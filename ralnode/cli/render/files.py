@@ -122,16 +122,23 @@ def log(answer: LogAnswer) -> RenderableType:
     left = len(answer.versions) - _CHANGES_SHOWN
     if left > 0:
         made.add_row(f"and {left:,} earlier")
-    name = argument(answer.path)
-    older = next((line for line in answer.versions if line.ended_unix_ms), answer.versions[0])
-    is_brief = older.born_unix_ms // 1000 == older.ended_unix_ms // 1000  # NAME@SECOND means the end of that second
-    then = when(older.born_unix_ms, "milliseconds" if is_brief else "seconds").replace(" ", "T")
+    name, then = argument(answer.path), _time_to_restore(answer).replace(" ", "T")
     hint = f"To save what was there at a time: ralnode get -o old {name}@{then}\nTo bring it back: ralnode undelete {name}@{then}"
     if any(line.is_held for line in answer.versions[:_CHANGES_SHOWN]):
         hint += "\nA held version stays, however old, until a later one has its copies."
     if former := next((line.other for line in answer.versions if line.other and line.machine), ""):
         hint += f"\nVersions from before a renaming are under the old name: ralnode log {argument(former)}"
     return Group(made, Text(), Text(hint, style="dim"))
+
+
+def _time_to_restore(answer: LogAnswer) -> str:
+    """Return the time of a file's previous version, or the moment before a folder last lost a version."""
+    ended_ms = max(line.ended_unix_ms for line in answer.versions)
+    if ended_ms and any(line.path != answer.path for line in answer.versions):
+        return when(ended_ms - 1, "milliseconds")  # any earlier time would undo changes to its other files too
+    older = next((line for line in answer.versions if line.ended_unix_ms), answer.versions[0])
+    is_brief = older.born_unix_ms // 1000 == older.ended_unix_ms // 1000  # NAME@SECOND means the end of that second
+    return when(older.born_unix_ms, "milliseconds" if is_brief else "seconds")
 
 
 def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
