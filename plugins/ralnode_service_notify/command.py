@@ -157,11 +157,11 @@ def _try(client: NodeClient, node: NodeStatus, target: TargetStatus) -> Trial:
 
 
 def _outcomes(trials: list[Trial]) -> RenderableType:
-    table = grid("TARGET", "FROM", "RESULT")
+    table = grid("ID", "TARGET", "FROM", "RESULT")
     for each in trials:
         result = f"{each.outcome}: {each.reason}" if each.reason else each.outcome
         colour = {"sent": "green", "failed": "red"}.get(each.outcome, "yellow")
-        table.add_row(plain(each.address), plain(each.machine), plain(result, colour))
+        table.add_row(*map(plain, (each.id, each.address, each.machine)), plain(result, colour))
     return table
 
 

@@ -91,7 +91,7 @@ def _mailboxes(parts: SplitResult, user: str, password: str) -> tuple[str, tuple
     recipients = tuple(each for name, value in pairs if name == "to" for each in value.split(","))
     senders = [value for name, value in pairs if name == "from"]
     if parts.path.strip("/") or not recipients or len(senders) > 1 or {name for name, _ in pairs} - {"to", "from"}:
-        raise _refusal("mail takes only `to` and `from`, as in smtp://USER:PASSWORD@HOST?to=me@example.org")
+        raise _refusal("mail needs `to` and may have `from`, as in smtp://USER:PASSWORD@HOST?to=me@example.org")
     if not all(map(_MAILBOX.fullmatch, (*recipients, *senders))):
         raise _refusal("`to` and `from` must be addresses such as me@example.org")
     if bool(user) != bool(password):

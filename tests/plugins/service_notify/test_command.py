@@ -23,6 +23,7 @@ def test_a_target_is_added_tested_listed_and_removed(node, inbox):
     assert inbox.titles() == ["ralnode: test from attic"]
     inbox.status = 403
     failed, listed = cli("notify", "test"), cli.ok("notify")
+    assert added["id"] in failed.out
     assert failed.code == 1 and "status 403" in failed.out and added["id"] in listed.out
     unknown = cli("notify", "remove", url)
     assert unknown.code == 66
