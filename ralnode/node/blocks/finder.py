@@ -270,9 +270,7 @@ class BlockFinder:
             return f"{what}: part of it may be on a machine that does not answer: {listed(names, 'or')}"
         nobody = f"no machine that is online has {block}"
         if source is None:
-            return (
-                f"{nobody}. Look for a typing mistake in the CID. `ralnode status` names the machines that are offline"
-            )
+            return f"{nobody}. If you gave a CID, look for a typing mistake. `ralnode status` names the machines that are offline"
         return f"{what}: {nobody}. `ralnode status` names those that are offline"
 
     def _everybody(self) -> Sequence[Peer]:
