@@ -151,7 +151,7 @@ class Downloads:
         join code it is for those who own the machine, and only on the socket."""
         parse_query(Nothing, query, "backup")
         node = self._node
-        if await node.keeper.look(lambda looking: has_holes(looking.table)):
+        if node.engine.files.is_lost and await node.keeper.look(lambda looking: has_holes(looking.table)):
             raise incomplete_names()
         state = await node.storage.load_state(PREFIX)
         names = await node.keeper.news_for({})

@@ -53,7 +53,7 @@ async def collect_offline(config: Config, plugins: PluginSet, environ: Mapping[s
         place = folder / FILE
         names = Names(place if place.exists() else MEMORY, identity.id, config.node.name, bytes(4))  # none is made here
         try:
-            if has_holes(names.table):
+            if has_holes(names.table) and names.everything().is_lost:
                 raise incomplete_names()
             return collect(Origin(identity, folder, config), state, names.news_for({}))
         finally:
