@@ -38,6 +38,7 @@ class Evictions:
     def found(self, keys: Keys, now_seconds: float) -> None:
         """Take the store's answer. Blocks that have become copies since the question stay copies."""
         if self._began is not None:
-            self._began, self._rested_at = None, now_seconds + _REST_FACTOR * (now_seconds - self._began)
+            self._rested_at = now_seconds + _REST_FACTOR * (now_seconds - self._began)
+            self._began = None
         if len(keys):
             self._table.set_held(keys[self._table.held_of(keys) == CACHED], ABSENT)
