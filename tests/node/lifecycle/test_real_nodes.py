@@ -112,7 +112,7 @@ async def test_a_drained_machine_ends_empty_and_leaves_the_cluster_when_it_stops
             assert states(a, film) <= {CACHED, ABSENT}
             assert states(b, film) == states(c, film) == {COPY}
         await until(lambda: me not in [each.id for each in b.status().nodes if each.liveness is not Liveness.LEFT])
-        assert b.status().health is Health.HEALTHY
+        await until(lambda: b.status().health is Health.HEALTHY)  # c's record follows its copies by a second
         assert await whole(b, "film") == (tmp_path / "film").read_bytes()
 
 
