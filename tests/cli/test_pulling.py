@@ -70,7 +70,7 @@ def test_what_cannot_be_is_told_in_a_line(node: Any, arguments: list[str], code:
 def test_a_cid_that_nobody_has_is_shown_as_it_was_typed(node: Any) -> None:
     typed = cid.to_text(cid.make_v0(b"never heard of"))
     for reference in (typed, f"/ipfs/{typed}", f"ipfs://{typed}/x"):
-        assert f"has block {typed}. Look" in " ".join(node.cli("cat", reference).err.split())
+        assert f"has block {typed}. If you gave a CID" in " ".join(node.cli("cat", reference).err.split())
 
 
 def test_what_the_gateway_lacks_is_told_and_the_others_come_all_the_same(node: Any, origin: tuple[Any, str]) -> None:
