@@ -19,6 +19,7 @@ from ralnode.node.limits import GROUP_BYTES, GROUP_SECONDS_MAX, GROUPS_BYTES_MAX
 
 Stored: TypeAlias = Callable[[Sequence[BlockKey], int], Awaitable[None]]
 Notes: TypeAlias = Callable[[], Awaitable[Mapping[bytes, bytes | None]]]
+Put: TypeAlias = Callable[[Reservation], Awaitable[None]]
 
 
 class Budget:
@@ -45,7 +46,7 @@ class GroupWriter:
     """`stored` is awaited with the keys of each group, and the bytes of its content, once it is durable. `notes` gives
     documents about what is durable already: they are saved together with the group that follows, so that they cost no
     fsync of their own, and for the last time at the end. `beside` is other work that each group waits for. `staged`: for an add, see
-    `Storage.put`. `reserve` is asked for the room of each group, where there is not enough for all in the beginning.
+    `Storage.put`. `with_room` finds the room for each group and puts it, where there is not enough for all in the beginning.
     `under_way_max`: groups that are not durable yet; others wait for the disk behind them.
 
     Use as an async context manager: leaving it waits for the writes under way, also when cancelled, so that no block is
@@ -62,11 +63,11 @@ class GroupWriter:
         group_bytes: int = GROUP_BYTES,
         budget: Budget | None = None,
         staged: bool = False,
-        reserve: Callable[[Sequence[Block]], Awaitable[Reservation]] | None = None,
+        with_room: Callable[[Sequence[Block], Put], Awaitable[None]] | None = None,
         under_way_max: int = GROUPS_UNDER_WAY_MAX,
     ) -> None:
         self._storage = storage
-        self._reserve = reserve
+        self._with_room = with_room
         self._under_way_max = under_way_max
         self._staged = staged
         self._reservation = reservation
@@ -153,14 +154,10 @@ class GroupWriter:
             then()
 
     async def _put(self, blocks: Sequence[Block], written: Callable[[], None]) -> None:
-        if self._reserve is None:
-            await self._storage.put(blocks, self._reservation, written, staged=self._staged)
-            return
-        reservation = await self._reserve(blocks)
-        try:
-            await self._storage.put(blocks, reservation, written, staged=self._staged)
-        finally:
-            await asyncio.shield(reservation.release())
+        def put(reservation: Reservation | None) -> Awaitable[None]:
+            return self._storage.put(blocks, reservation, written, staged=self._staged)
+
+        await (put(self._reservation) if self._with_room is None else self._with_room(blocks, put))
 
     def _drop_content(self, group: _Group) -> None:
         """Frees the memory of content that the store no longer needs. Again is harmless."""

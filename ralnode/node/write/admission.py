@@ -20,6 +20,7 @@ from ralnode.api.measures import host_rooms, wanted_bytes
 from ralnode.api.quantities import format_size
 from ralnode.core.engine import Engine
 from ralnode.core.room import lacking_bytes, storable_bytes
+from ralnode.node.blocks.writer import Put
 from ralnode.node.clock import clock
 from ralnode.node.limits import ROOM_SECONDS
 from ralnode.node.write.destination import Destination
@@ -29,6 +30,8 @@ _INDEX_BYTES: Final = 256
 """Reserved for each block beside its content."""
 _HEADROOM_BYTES: Final = 6 * MIB
 """Left when spilling begins: a full machine could not even tell its peers what to take."""
+_MARGINS_BYTES: Final = (0, MIB // 4, MIB, 4 * MIB)
+"""Reserved beside a group, in one attempt after the other."""
 _PATIENCE_SECONDS: Final = 600.0
 """Without room for so long a write fails: nobody takes what is here."""
 _SETTLED_SECONDS: Final = 60.0
@@ -207,11 +210,18 @@ class Admission:
 
     def refusal(self, destination: Destination, missing_bytes: int, *, can_link: bool = False) -> StorageFullError:
         """Return the error with which every entrance refuses a write for lack of room."""
-        copies = destination.policy.copies
+        copies, what = destination.policy.copies, destination.path or "this upload"
+        if self._is_disk_full():
+            elsewhere = "write through another machine, " if self._has_peers() else ""
+            return StorageFullError(
+                f"there is no room for {what}: the disk of {self._engine.me.name} is full, apart from what `[node] "
+                f"disk_floor` keeps free. Nothing was stored. {self._trash.advice()}You can make room on that disk, "
+                f"{elsewhere}or delete other files for good (ralnode rm --now)"
+            )
         purpose = f" for {copies} copies of it" if self._has_peers() and copies > 1 else ""
         link = "share it from where it is (ralnode add --link), " if can_link and not self._has_peers() else ""
         return StorageFullError(
-            f"there is no room for {destination.path or 'this upload'}: {format_size(missing_bytes)} are missing{purpose}. "
+            f"there is no room for {what}: {format_size(missing_bytes)} are missing{purpose}. "
             f"Nothing was stored. {self._trash.advice()}You can add a machine or a disk, raise a capacity (ralnode "
             f"capacity), {link}or delete other files for good (ralnode rm --now)"
         )
@@ -223,16 +233,33 @@ class Admission:
 
     # --- while blocks come ------------------------------------------------------------------------------------------
 
-    async def reserve(self, claim: Claim, blocks: Sequence[Block]) -> Reservation:
-        """Reserve room for a group of blocks, waiting while it is being made. Raises StorageFullError."""
+    async def with_room(self, claim: Claim, blocks: Sequence[Block], put: Put) -> None:
+        """Call `put` with room for a group of blocks, waiting while it is being made. Raises StorageFullError.
+
+        A full store may refuse in spite of a reservation, since the names and the index grow without one.
+        """
         spill, size_bytes = claim.spill, _stored_bytes(blocks)
-        is_roomy = not spill.is_active and (not self._has_peers() or await self.fits_here(size_bytes + _HEADROOM_BYTES))
-        reservation = await self.try_reserve(size_bytes) if is_roomy else None
-        if reservation is None:
-            async with self._turn(claim):
-                reservation = await self._wait_for_room(claim, blocks)
-        spill.left_bytes = max(0, spill.left_bytes - size_bytes)
-        return reservation
+        for margin_bytes in _MARGINS_BYTES:
+            reservation = await self._reserve(claim, blocks, margin_bytes)
+            if not margin_bytes:
+                spill.left_bytes = max(0, spill.left_bytes - size_bytes)
+            try:
+                await put(reservation)
+                break
+            except StorageFullError:
+                if not blocks or margin_bytes == _MARGINS_BYTES[-1]:  # the writer empties them once they are written
+                    raise
+            finally:
+                await asyncio.shield(reservation.release())
+
+    async def _reserve(self, claim: Claim, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
+        size_bytes = _stored_bytes(blocks) + margin_bytes
+        is_roomy = not claim.spill.is_active
+        is_roomy = is_roomy and (not self._has_peers() or await self.fits_here(size_bytes + _HEADROOM_BYTES))
+        if is_roomy and (reservation := await self.try_reserve(size_bytes)) is not None:
+            return reservation
+        async with self._turn(claim):
+            return await self._wait_for_room(claim, blocks, margin_bytes)
 
     def withdraw(self, claim: Claim) -> None:
         """Stop looking for room for a write that has failed."""
@@ -256,10 +283,11 @@ class Admission:
             self._queue.remove(ticket)
             self._queue_moved.set()
 
-    async def _wait_for_room(self, claim: Claim, blocks: Sequence[Block]) -> Reservation:
+    async def _wait_for_room(self, claim: Claim, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
         spill, began = claim.spill, time.monotonic()
         held = await self._storage.held([block.key for block in blocks])
         size_bytes = _stored_bytes([block for block, how in zip(blocks, held, strict=True) if how is not Held.COPY])
+        size_bytes += margin_bytes
         while True:
             if self._has_peers():
                 await self._spiller.activate(spill)
@@ -271,7 +299,7 @@ class Admission:
                 continue
             waited, rest_bytes = time.monotonic() - began, max(size_bytes, spill.left_bytes)
             lacking = self.lacking_bytes(rest_bytes - spill.left_bytes, spill.copies)
-            has_hope = not claim.is_withdrawn and waited < _PATIENCE_SECONDS
+            has_hope = not claim.is_withdrawn and waited < self._patience_seconds()
             if has_hope and lacking == 0:
                 await self._spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
             elif not (has_hope and (self._may_grow() or await self._evict_for(claim, lacking, rest_bytes))):
@@ -282,6 +310,20 @@ class Admission:
                     self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
                 raise self.refusal(claim.destination, lacking or self._lacking_here(rest_bytes))
             await asyncio.sleep(ROOM_SECONDS)
+
+    def _patience_seconds(self) -> float:
+        """Return how long a group may wait for room. A disk that is full of other data gets it only if copies leave."""
+        figures = self._engine.table.figures()
+        if not self._is_disk_full() or figures.copy_bytes > figures.planned_bytes - figures.missing_bytes:
+            return _PATIENCE_SECONDS
+        has_parts = any(each.leaves or each.part_count for each in self._spiller.spills.values())
+        return _SETTLED_SECONDS if has_parts or self._engine.files.trash_bytes or self._may_grow() else 2 * ROOM_SECONDS
+
+    def _is_disk_full(self) -> bool:
+        """Tell whether the disk has run out while the capacity has not."""
+        usage = self._storage.usage()
+        has_capacity = usage.capacity_bytes - usage.used_bytes > usage.disk_free_bytes + 2 * _HEADROOM_BYTES
+        return bool(usage.disk_total_bytes) and usage.disk_free_bytes < _HEADROOM_BYTES and has_capacity
 
     async def drop_interrupted(self, older_than_seconds: float = 0) -> bool:
         """Turn the blocks of interrupted writes into cache. Return whether there were any."""

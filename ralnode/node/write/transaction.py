@@ -221,7 +221,7 @@ class WriteTransaction:
             group_bytes=_RESERVED_GROUP_BYTES if is_reserved else _GROUP_BYTES,
             budget=options.budget or Budget(_BUFFER_BYTES),
             staged=True,
-            reserve=None if is_reserved else partial(self._writes.admission.reserve, self._claim),
+            with_room=None if is_reserved else partial(self._writes.admission.with_room, self._claim),
             under_way_max=options.under_way_max,
         )
 

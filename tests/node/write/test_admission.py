@@ -96,6 +96,48 @@ async def test_of_uploads_that_fill_a_node_together_only_as_many_are_refused_as_
         assert sum(isinstance(outcome, StorageFullError) for outcome in outcomes) == 2
 
 
+async def test_a_write_goes_on_when_the_names_have_taken_the_room_that_was_reserved(tmp_path, monkeypatch):
+    async with Home(tmp_path).node("solo", "50 MB") as node:
+        store_put, refused = node.store.put, []
+
+        async def refuse_once(blocks, *arguments, **options):
+            if blocks[0].key not in refused:
+                refused.append(blocks[0].key)
+                raise StorageFullError("no room for 65587 B")
+            await store_put(blocks, *arguments, **options)
+
+        monkeypatch.setattr(node.store, "put", refuse_once)
+        await put(node, "film", 5)
+        assert refused and len(await whole(node, "film")) == 5 * MB
+
+
+async def test_a_disk_that_fills_between_writing_and_committing_blocks_refuses_them(tmp_path, monkeypatch):
+    async with Home(tmp_path).node("solo", "50 MB") as node:
+
+        async def write_and_refuse(blocks, _reservation, written, **_options):
+            if blocks:
+                written()
+                raise StorageFullError("the disk is full (index.db)")
+
+        monkeypatch.setattr(node.store, "put", write_and_refuse)
+        with pytest.raises(StorageFullError, match="the disk is full"):
+            await node.tree.stage(noise(5))
+
+
+@pytest.mark.parametrize("options", [{}, {"path": "film", "size_bytes": 5 * MB}], ids=["unsized", "sized"])
+async def test_a_disk_that_another_program_has_filled_refuses_at_once_and_is_named(tmp_path, monkeypatch, options):
+    home = Home(tmp_path)
+    async with home.node("ann") as ann, home.node("bob") as bob:
+        await until(lambda: know_each_other(ann, bob) and len(ann.engine.made.holders) == 2)
+        with monkeypatch.context() as patch:
+            patch.setattr(ann.store._home, "free_bytes", lambda: (0, 10**12))
+            await ann.store.measure()
+            with pytest.raises(StorageFullError, match=r"the disk of ann is full.*write through another machine"):
+                await asyncio.wait_for(put(ann, "film", 5, **options), 40)
+        await ann.store.measure()
+        await put(ann, "film", 5, **options)
+
+
 async def test_a_rewrite_at_a_quota_waits_for_the_copies_that_end_a_hold(tmp_path):
     home = Home(tmp_path)
     async with home.node("ann") as ann, home.node("bob") as bob:
