@@ -28,6 +28,19 @@ KEYS_PER_QUERY: Final = 1000
 
 
 RANGES_PER_QUERY: Final = 400
+REBUILD: Final = "Stop the node and run `ralnode rebuild-index`"
+DAMAGED: Final = "index.db is damaged; run `ralnode rebuild-index`"
+"""Why the store is read-only. The status shows it, and a restart alone would not help."""
+_AFTER: Final = (
+    "SELECT p.key, p.file, p.offset, k.length, k.file = p.file AND k.offset = p.offset "
+    "FROM blocks p INDEXED BY blocks_by_place LEFT JOIN blocks k ON k.key = +p.key "
+    "WHERE (p.file, p.offset) > (?, ?) ORDER BY p.file, p.offset LIMIT ?"
+)
+"""SQLite's own join passes over an entry whose row it cannot find."""
+
+
+class InconsistentError(StorageError):
+    """The blocks by key and the blocks by place differ."""
 
 
 class Place(NamedTuple):
@@ -108,7 +121,7 @@ class Index:
     def failure(self, action: str, error: sqlite3.Error) -> StorageError:
         """What to tell the user about SQLite's complaint."""
         is_damage = schema.is_damage(error)
-        remedy = "Stop the node and run `ralnode rebuild-index`" if is_damage else remedy_for(error)
+        remedy = REBUILD if is_damage else remedy_for(error)
         return StorageError(f"cannot {action} storage {self.path}: {error}. No block was deleted. {remedy}.")
 
     async def _rows(self, connection: aiosqlite.Connection | None, sql: str, parameters: Sequence[Any] = ()) -> Any:
@@ -162,10 +175,11 @@ class Index:
         return [row[0] for row in rows]
 
     async def after(self, place: Place, limit: int) -> list[tuple[BlockKey, Place]]:
-        """The next blocks in the order of (file, offset)."""
-        sql = "SELECT key, file, offset, length FROM blocks WHERE (file, offset) > (?, ?) ORDER BY file, offset LIMIT ?"
-        rows = await self._rows(self._scans, sql, (place.file, place.offset, limit))
-        return [(row[0], Place(*row[1:])) for row in rows]
+        """Return the next blocks in the order of (file, offset). Raises InconsistentError if one is elsewhere by its key."""
+        rows = await self._rows(self._scans, _AFTER, (place.file, place.offset, limit))
+        if not all(row[4] for row in rows):
+            raise InconsistentError(f"{self.path} contradicts itself. No block was deleted. {REBUILD}.")
+        return [(row[0], Place(*row[1:4])) for row in rows]
 
     async def in_file(self, file: int, limit: int, from_end: int = 0) -> list[tuple[BlockKey, Place]]:
         """Blocks of one file, in order; with `from_end` only those that reach beyond that offset."""

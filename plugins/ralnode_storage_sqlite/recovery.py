@@ -128,11 +128,14 @@ def _live_ends(index: sqlite3.Connection) -> list[tuple[int, int]]:
 
 def _adds_up(index: sqlite3.Connection) -> bool:
     """Whether all three tables know of the same blocks. They do not when the file and its WAL are of different times, or when
-    it was copied while it was written. Takes half a second for a million blocks."""
-    by_place = dict(index.execute("SELECT file, count(*) FROM blocks GROUP BY file").fetchall())
+    it was copied while it was written, or after a flipped bit in a place. Takes under a second for a million blocks."""
+    sums = "count(*), total(file), total(offset % 1000003)"  # small enough to be exact in any order
+    by_place = index.execute(f"SELECT file, {sums} FROM blocks INDEXED BY blocks_by_place GROUP BY file").fetchall()  # noqa: S608
+    # Without a column that only the table has, SQLite reads the index again, even if told NOT INDEXED.
+    by_key = index.execute(f"SELECT {sums}, total(length) FROM blocks").fetchone()[:3]  # noqa: S608
     counted = dict(index.execute("SELECT id, live_count FROM segments WHERE live_count != 0").fetchall())
-    by_key = index.execute("SELECT count(*) FROM blocks NOT INDEXED").fetchone()[0]
-    return by_key == sum(by_place.values()) and counted == {file: count for file, count in by_place.items() if file > 0}
+    are_equal = by_key == tuple(sum(row[column] for row in by_place) for column in (1, 2, 3))
+    return are_equal and counted == {file: count for file, count, *_ in by_place if type(file) is not int or file > 0}
 
 
 # --- where they differ

@@ -40,7 +40,7 @@ from ralnode_storage_sqlite.changes import (
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.finding import find
 from ralnode_storage_sqlite.home import Home
-from ralnode_storage_sqlite.index import pieces
+from ralnode_storage_sqlite.index import DAMAGED, REBUILD, InconsistentError, pieces
 from ralnode_storage_sqlite.opening import Opened, open_store, start_store
 from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.probe import probe_reads
@@ -239,8 +239,12 @@ class SqliteStorage:
 
     async def verify(self, *, bytes_per_second: int | None = None, after: bytes = b"") -> AsyncIterator[VerifyProgress]:
         opened = self._open
-        async for report in scrub(opened.parts, opened.reader, bytes_per_second, after):
-            yield report
+        try:
+            async for report in scrub(opened.parts, opened.reader, bytes_per_second, after):
+                yield report
+        except InconsistentError:
+            opened.writer.fail(DAMAGED, REBUILD)
+            raise
 
     async def rebuild_index(self, progress: Callable[[int, int], None]) -> int:
         """Opened or not. An open store answers nothing meanwhile, and is open again afterwards."""

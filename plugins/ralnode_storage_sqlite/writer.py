@@ -22,7 +22,9 @@ from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.admission import Admission, Entry
 from ralnode_storage_sqlite.changes import ANY_RANK, Change, MoveBlocks, PutBlocks
 from ralnode_storage_sqlite.committing import Committer, Group
+from ralnode_storage_sqlite.index import DAMAGED, REBUILD
 from ralnode_storage_sqlite.parts import Parts
+from ralnode_storage_sqlite.schema import is_damage
 from ralnode_storage_sqlite.segments import UNACKNOWLEDGED_BYTES_MAX, Layout, NoRoomError
 
 _WAITING_MAX: Final = 1024
@@ -265,7 +267,7 @@ class Writer:
 
     def _reason(self, error: Exception) -> str:
         if isinstance(error, sqlite3.Error):
-            return f"index.db: {error}"
+            return DAMAGED if is_damage(error) else f"index.db: {error}"
         if isinstance(error, OSError):
             return f"{error.strerror or error} ({errno.errorcode.get(error.errno or 0, '?')})"
         if isinstance(error, StorageError):
@@ -276,5 +278,5 @@ class Writer:
 
 def _remedy(error: Exception) -> str:
     if isinstance(error, sqlite3.Error):
-        return remedy_for(error)
+        return REBUILD if is_damage(error) else remedy_for(error)
     return _CHECK_DISK if isinstance(error, OSError | StorageError) else "Please report this as a bug in ralnode"

@@ -19,7 +19,7 @@ import sqlite3
 import tempfile
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -580,6 +580,45 @@ async def test_any_zeroed_page_of_the_index_is_mended_at_the_start(open_store: O
         assert await store.held(keys_of(blocks)) == [Held.COPY] * 3
         assert (await store.load_state(b"catalogue/"))[b"catalogue/y"] == b"y"
         await store.close()
+
+
+async def with_a_flipped_bit(open_store: Open, tmp_path: Path, tree: str, part: str) -> tuple[Any, list[Block]]:
+    """Return a store of three blocks, opened after a bit of the second one's entry has flipped."""
+    store, blocks, file = await open_store(), make_blocks(3, 20_000), tmp_path / "store/index.db"
+    await store.put(blocks)
+    await store.close()
+    with closing(sqlite3.connect(file)) as index:
+        (page,) = index.execute("SELECT rootpage FROM sqlite_schema WHERE name = ?", (tree,)).fetchone()
+        (offset,) = index.execute("SELECT offset FROM blocks WHERE key = ?", (blocks[1].key,)).fetchone()
+    data, wanted = bytearray(file.read_bytes()), blocks[1].key if part == "key" else offset.to_bytes(2)
+    key_at = data.index(blocks[1].key, (page - 1) * int.from_bytes(data[16:18]))
+    data[
+        data.index(wanted, key_at + len(blocks[1].key) * (tree == "blocks" and part != "key") - 2) + len(wanted) - 1
+    ] ^= 1
+    file.write_bytes(data)
+    return await open_store(), blocks
+
+
+async def test_a_change_that_meets_a_damaged_index_names_the_remedy(open_store: Open, tmp_path: Path) -> None:
+    store, blocks = await with_a_flipped_bit(open_store, tmp_path, "blocks_by_place", "key")
+    with pytest.raises(StorageError, match="rebuild-index"):
+        await store.delete(keys_of(blocks))
+    assert "rebuild-index" in store.usage().read_only_reason
+
+
+@pytest.mark.parametrize("tree", ["blocks", "blocks_by_place"])
+@pytest.mark.parametrize("part", ["key", "offset"])
+async def test_a_flipped_bit_in_the_index_is_mended_at_the_start_or_stops_the_scrub(
+    open_store: Open, tmp_path: Path, tree: str, part: str
+) -> None:
+    store, blocks = await with_a_flipped_bit(open_store, tmp_path, tree, part)
+    if part == "key":
+        with pytest.raises(StorageError, match=r"contradicts itself.*rebuild-index"):
+            [report async for report in store.verify()]
+        assert "rebuild-index" in store.usage().read_only_reason
+        await store.rebuild_index(lambda *_: None)
+    assert [report async for report in store.verify()][-1].checked_count == 3
+    assert await store.get_many(keys_of(blocks)) == [block.data for block in blocks]
 
 
 async def test_a_disk_that_refuses_reads_is_noticed_without_a_reader(open_store: Open, monkeypatch: Any) -> None:
