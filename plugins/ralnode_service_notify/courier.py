@@ -15,7 +15,7 @@ from typing import Final
 from ralnode.api import Context, RalnodeError
 from ralnode_service_notify.incidents import LIVE, Due, one_line
 from ralnode_service_notify.ledger import Ledger
-from ralnode_service_notify.model import DeliveryError, Message, NotifyOptions
+from ralnode_service_notify.model import PARTLY_SENT, DeliveryError, Message, NotifyOptions
 from ralnode_service_notify.relay import DELIVERY_SECONDS_MAX, deliver
 from ralnode_service_notify.targets import Target
 
@@ -112,8 +112,9 @@ class Courier:
             return True
         before = self._ledger.failure(self._id)
         failure = await self._send(due.message, before) if due.message else None
-        await self._ledger.record(self._id, {} if failure else due.changes, failure if due.message else before or None)
-        return not failure
+        is_told = not failure or PARTLY_SENT in failure
+        await self._ledger.record(self._id, due.changes if is_told else {}, failure if due.message else before or None)
+        return is_told
 
     async def _send(self, message: Message, failure_before: str) -> str | None:
         """Return why it failed, or None."""

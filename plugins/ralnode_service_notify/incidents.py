@@ -60,7 +60,7 @@ class Incidents:
         self.observe(status, now)
 
     def observe(self, status: ClusterStatus, now: float) -> None:
-        self._causes = dict(_causes(status, has_progress=_has_progress(self._status, status)))
+        self._causes = dict(_causes(self._status, status))
         self._status, self._now = status, now
         pressing = [key for key, cause in self._causes.items() if not cause.is_expected]
         self._since = {key: self._since.get(key, now) for key in pressing}
@@ -89,7 +89,8 @@ class Incidents:
         gone = [key for key in told if not self._may_stand(key)]
         if self._now - self._began < self._options.settle_seconds or any(key in self._seen_at for key in gone):
             return None
-        if _COPIES in told and _COPIES not in gone:  # a machine's return is told once its files have their copies
+        if _COPIES in told and _COPIES not in gone and self._status.stored_health in _UNDER_WAY:
+            # A machine's return is told once its files have their copies.
             gone = [key for key in gone if not key.startswith((_OFFLINE, _UNREADABLE))]
         if not gone:
             return None
@@ -121,23 +122,26 @@ class Incidents:
         return Message(event, f"ralnode: {headline}", text.lstrip(), machine, status.health.value, problems)
 
 
-def _causes(status: ClusterStatus, *, has_progress: bool) -> Iterator[tuple[str, Cause]]:
+def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str, Cause]]:
     offline = [node for node in status.nodes if _is_offline(node)]
     announced = [node for node in offline if node.away_until_ms > status.unix_ms]
     for node in offline:
         yield f"{_OFFLINE}{_key(node.id)}", Cause(one_line(f"{node.name} is offline"), node in announced)
+    earlier = {node.id: node.problems for node in before.nodes}
     for node in status.nodes:
         for problem in node.problems:
-            if not problem.is_transient:
+            if problem.kind != SCANNING:  # it has no count that would show progress
                 text = one_line(f"on {node.name}, {problem.summary}")
-                yield _problem_key(node) + _key(problem.kind), Cause(text, node.liveness not in LIVE)
+                gets_on = problem.is_transient and problem not in earlier.get(node.id, ())
+                cause = Cause(text, gets_on or node.liveness not in LIVE, _STALL_FACTOR if problem.is_transient else 1)
+                yield _problem_key(node) + _key(problem.kind), cause
     health = status.stored_health
     if health is Health.UNAVAILABLE:
         yield _UNREADABLE, Cause("some files cannot be opened", bool(announced) and announced == offline)
     if not is_safe(health):
         is_under_way = health in _UNDER_WAY
         is_expected = (bool(announced) and health is not Health.AT_RISK) or (
-            is_under_way and (has_progress or _is_behind(status))
+            is_under_way and (_has_progress(before, status) or _is_behind(status))
         )
         yield _COPIES, Cause("some files are not safe", is_expected, _STALL_FACTOR if is_under_way else 1)
 

@@ -14,6 +14,10 @@ class DeliveryError(UnavailableError):
     """A target did not take a message. The text holds no secret, and nothing that the server said."""
 
 
+PARTLY_SENT: Final = "the server refused mail to"
+"""Begins the text of a DeliveryError when the other recipients have the message. Only text passes the relay."""
+
+
 @dataclass(frozen=True, slots=True)
 class NotifyOptions:
     """`[service.notify]` in the configuration."""

@@ -20,7 +20,7 @@ from typing import Final
 
 from ralnode import __version__
 from ralnode.api.trust import client_context
-from ralnode_service_notify.model import DeliveryError, Message
+from ralnode_service_notify.model import PARTLY_SENT, DeliveryError, Message
 from ralnode_service_notify.targets import Target
 
 SILENT_SECONDS: Final = 10.0
@@ -93,7 +93,7 @@ def _mail(target: Target, message: Message) -> None:
         with suppress(OSError):  # the mail is accepted already
             server.quit()
     if refused:
-        raise DeliveryError(f"the server refused mail to {', '.join(refused)}")
+        raise DeliveryError(f"{PARTLY_SENT} {', '.join(refused)}")
 
 
 def _mail_server(target: Target) -> smtplib.SMTP:

@@ -6,7 +6,7 @@ import pytest
 from page_status import NOW_MS, node, status
 
 from ralnode.api import Health, Liveness
-from ralnode.api.problems import DISK_FILLED, NAMES_STUCK, READ_ONLY, SCANNING, WATCH_MISSING, Problem
+from ralnode.api.problems import DISK_FILLED, NAMES_STUCK, READ_ONLY, SCANNING, WAITING, WATCH_MISSING, Problem
 from ralnode_service_notify.incidents import Incidents
 from ralnode_service_notify.model import NotifyOptions
 
@@ -136,3 +136,20 @@ def test_a_machine_that_cannot_follow_the_pool_does_not_call_its_copying_stalled
     told = [f"ralnode: on attic, {Problem(kind).summary}"]
     assert story.goes(600, Health.AT_RISK, stored=Health.UNCOPIED, attic=behind) == told
     assert story.goes(11, Health.AT_RISK, stored=Health.NO_ROOM, attic=behind) == ["ralnode: some files are not safe"]
+
+
+def test_a_second_death_is_told_in_a_pool_that_lacks_room_all_along(story):
+    assert story.goes(20, Health.NO_ROOM) == ["ralnode: some files are not safe"]
+    for _ in range(2):
+        assert story.goes(60, Health.NO_ROOM, cellar=DEAD) == [OFFLINE]
+        assert story.goes(60, Health.NO_ROOM) == ["ralnode: resolved: cellar is offline"]
+
+
+def test_work_that_should_end_by_itself_is_told_after_an_hour_without_progress(story):
+    def wait(minutes, count):
+        problems = (Problem(WAITING, count, is_transient=True),)
+        return story.goes(minutes, Health.UNCOPIED, stored=Health.HEALTHY, desk={"problems": problems})
+
+    assert wait(50, 9) + wait(50, 8) == []
+    assert wait(200, 8) == ["ralnode: on desk, 8 watched files wait to be stored"]
+    assert story.goes(5) == [WELL]

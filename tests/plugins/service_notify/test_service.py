@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 from home_nodes import Home, know_each_other, until
+from inboxes import Inbox, Smtp
 
 from ralnode.api import Facts, LocalError, RalnodeError, UsageError
 from ralnode.node.commands.registry import run
@@ -66,6 +67,19 @@ async def test_gateways_and_pages_can_neither_read_nor_change_settings(home):
                     answers[name, path] = await call(path)
         assert "SECRET" not in str(answers) and await tree.list("") == []
         assert await attic.api.pool_settings("mine") == {"a": "SECRET"}
+
+
+async def test_a_mail_that_one_recipient_refuses_is_not_repeated_to_the_other(home):
+    with Inbox(Smtp) as mails:
+        async with home.node("attic") as attic:
+            async with home.node("desk") as desk:
+                await until(lambda: know_each_other(attic, desk))
+                url = f"smtp+plain://{mails.where}?to=a@x.test&to=nobody@x.test"
+                added = await run(attic, "notify_add", {"url": url})
+            ledger = attic.services.running("notify")._ledger
+            await until(lambda: ledger.told(added["id"]), 60)
+            assert "refused mail to nobody@x.test" in ledger.failure(added["id"])
+    assert [each.message["subject"] for each in mails.got] == ["ralnode: desk is offline"]
 
 
 async def test_a_node_that_cannot_write_sends_once_and_only_if_no_other_can(home, inbox, monkeypatch):
