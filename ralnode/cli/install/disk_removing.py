@@ -44,6 +44,8 @@ def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> P
         if len(ids) > 1:
             plan.notes.append(f"several nodes are called {disk.options.name}; choose by id with: ralnode forget ID")
             ids = []
+        for each in ids:
+            plan.notes += main.client.ask(ChangePreview, "preview", {"action": "forget", "node": each}).warnings
     plan.steps.append(Step(f"stop {disk.unit}, now and at every boot", never, partial(units.stop_for_good, disk.unit)))
     plan.steps += [Step(f"forget {disk.options.name}", never, partial(_forget, main, each)) for each in ids]
     plan.steps.append(Step(f"remove {disk.config} and the unit's drop-ins", never, partial(_remove_files, disk)))

@@ -24,7 +24,7 @@ _NODE_NAME_BYTES_MAX: Final = 64
 _PORTS_TRIED_MAX: Final = 500
 _OWN_SETTINGS: Final = re.compile(
     r"node\.(name|data_dir|sources_dir|announce|capacity|join_code|secret_file|\w+_port)"
-    r"|use\.(gateway|ui|service)|(gateway|ui|service)\..*"
+    r"|use\.(gateway|ui|service)|(gateway|ui|service(?!\.notify\.))\..*"
 )
 """Not inherited: they describe one node, are secret, or open ports."""
 
@@ -97,6 +97,8 @@ def configuration(main: Mapping[Key, Any], own: Mapping[Key, Any]) -> str:
     """Write a disk's configuration: the main node's settings, its `own`, and neither page nor gateways."""
     inherited = {key: value for key, value in main.items() if not _OWN_SETTINGS.fullmatch(canonical(key))}
     closed: dict[Key, Any] = {("use", "gateway"): [], ("use", "ui"): []}
+    if "notify" not in main.get(("use", "service"), "notify"):  # or the disk's node would send in its place
+        closed["use", "service"] = []
     head = f"{DISK_HEAD}\n# The options are explained in ralnode.toml. Page and gateways are those of the main node.\n"
     settings = {**own, **closed} | inherited | dict(own)
     return with_settings(f"{head}\n[node]\n", dict(reversed(settings.items())))  # each goes to the top of its table

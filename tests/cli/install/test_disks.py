@@ -107,6 +107,16 @@ def test_a_disk_inherits_what_the_machine_shares_and_no_secret_port_or_folder(la
     assert layout.disk_configs == [file]
 
 
+def test_a_disk_notifies_as_its_machine_does(layout: Layout) -> None:
+    def disk_of(text: str):
+        settings = read_settings(configure(layout, "ralnode", text))
+        return load({}, path=configure(layout, "red", disk_settings.configuration(settings, {})))
+
+    late = disk_of('[service.notify]\ndelay = "2h"\n[service.lists]\nfile = "a"\n')
+    assert late.tables == {"service": {"notify": {"delay": "2h"}}} and late.use.service is None
+    assert disk_of('[use]\nservice = ["lists"]\n').use.service == ()
+
+
 def test_the_data_folder_is_made_below_the_disk_unless_it_is_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
