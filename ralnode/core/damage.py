@@ -95,5 +95,8 @@ class LastShares:
     def drop(self, node: NodeId) -> None:
         self._shares.pop(node, None)
 
+    def with_any(self, keys: Keys) -> list[NodeId]:
+        return [node for node, share in self._shares.items() if within(keys, share).any()]
+
     def of(self, node: NodeId) -> Keys | None:
         return self._shares.get(node)

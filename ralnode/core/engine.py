@@ -292,11 +292,12 @@ class Engine:
         return answer
 
     def names_of_absent(self, keys: Keys) -> list[str]:
-        """Of the machines that are off and, by the plan, have some of these blocks."""
+        """Name the nodes that are off and have some of these blocks, by the plan or by what they had when they went."""
         rows, _ = self._table.rows(keys)
         holders = self._planning.holders
         places = np.unique(self._table.owners(rows))
         named = [holders[place] for place in places.tolist() if place >= 0]
+        named += [node for node in self._losses.last_holders(keys) if node not in named and self.node(node)]
         return [self._name(node) for node in named if node != self.me.id and not self._membership.is_live(node)]
 
     def author_of(self, root: Root) -> Peer | None:

@@ -102,6 +102,10 @@ class Losses:
             self._damaged = (stamp, lost, Damaged(self._table, lost, unlisted, shares))
         return self._damaged[2]
 
+    def last_holders(self, keys: Keys) -> list[NodeId]:
+        """Return the nodes that had some of these blocks when they went offline."""
+        return self._shares.with_any(keys)
+
     def _note_shares(self) -> bool:
         """Return whether the plan counts on a node that is offline."""
         places = self._offline_places()

@@ -195,6 +195,8 @@ def test_after_a_loss_every_node_knows_exactly_which_files_are_unreadable(node_c
 
     check("n0", "n1")
     survivor = c["n2"]
+    for root in lost:
+        assert set(survivor.engine.names_of_absent(survivor.engine.table.leaves_of(root))) == {"n0", "n1"}
     assert all(not each.needs_all for each in survivor.engine.damage(survivor.now).values())
     for name in ("n0", "n1"):
         survivor.tell(ev.NodeForgotten(c[name].id))
