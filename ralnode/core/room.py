@@ -19,6 +19,8 @@ REFUSAL_SECONDS: Final = 10.0
 """But a node that cannot take what the plan gives it says so after this long: new files are waiting for their copies."""
 _CLOSED_SECONDS: Final = (20.0, 600.0)
 """Least and most for which it then offers nothing, if the store refuses although it seems to have room; doubled each time."""
+_FORGIVEN_SECONDS: Final = 3600.0
+"""After so long without a refusal the least applies again."""
 
 
 class Intake(NamedTuple):
@@ -51,6 +53,7 @@ class Room:
         """Less fits than the store's figures say."""
         self._closed_until: float | None = None
         self._closed_seconds = _CLOSED_SECONDS[0]
+        self._closed_last = float("-inf")
 
     @property
     def is_closed(self) -> bool:
@@ -86,10 +89,13 @@ class Room:
             self._refusing = (now_seconds, intake.copy_bytes) if is_stuck else None
         if self._refusing is not None and now_seconds >= self._refusing[0] + REFUSAL_SECONDS and intake.can_be_spared():
             self._refusing, self._is_limited = None, True
+            if now_seconds > self._closed_last + _FORGIVEN_SECONDS:
+                self._closed_seconds = _CLOSED_SECONDS[0]
             is_explained = intake.free_bytes < SWAP_BYTES_MIN  # then the figures also tell when it is over
             self._closed_until = now_seconds + (0.0 if is_explained else self._closed_seconds)
             self._closed_seconds = min(2 * self._closed_seconds, _CLOSED_SECONDS[1])
         if self._closed_until is not None:
+            self._closed_last = now_seconds
             if now_seconds < self._closed_until or intake.free_bytes < SWAP_BYTES_MIN:
                 return 0
             self._closed_until = None

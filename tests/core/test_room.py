@@ -4,7 +4,7 @@ import pytest
 
 from ralnode.api import Instant, Usage
 from ralnode.api.limits import GIB, MIB
-from ralnode.core.room import Room, lacking_bytes, quantised
+from ralnode.core.room import Intake, Room, lacking_bytes, quantised
 
 
 def measured(room: Room, seconds: float = 0.0, room_mib: int = 1000, disk_free_mib: int = 0, used_mib: int = 0) -> int:
@@ -64,3 +64,16 @@ def test_a_rounded_room_is_never_more_and_at_most_two_percent_less(room_bytes: i
 def test_copies_that_find_no_place_are_counted_with_no_node_keeping_a_block_twice() -> None:
     assert lacking_bytes([100, 100], 100, 200) == 0
     assert lacking_bytes([1000, 50], 100, 200) == 50
+
+
+def test_the_pause_after_a_refusal_doubles_and_is_short_again_after_a_good_hour() -> None:
+    room, usage = Room(), Usage(1000 * MIB, 0, room_bytes=1000 * MIB)
+
+    def pause_seconds(start: int) -> int:
+        offers = [
+            room.measured(usage, 0, Instant(start + second, 0), Intake(0, 1000 * MIB, second <= 10, lambda: True))
+            for second in range(100)
+        ]
+        return offers.count(0)
+
+    assert [pause_seconds(start) for start in (0, 100, 5000)] == [20, 40, 20]
