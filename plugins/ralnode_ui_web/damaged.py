@@ -56,6 +56,12 @@ async def readable_part(node: NodeApi, path: str, folder: Reading) -> Reading:
     return _Part(folder, page.path, {file.path for file in files}, _Note(files)) if files else folder
 
 
+def _line(file: DamagedFile) -> str:
+    if file.is_folder:
+        return f"{file.path}/: {format_need(file)}; `ralnode get` saves its readable files\n"
+    return f"{file.path}: {format_need(file)}\n"
+
+
 class _Note:
     """A `Reading` of the list of what is left out."""
 
@@ -63,7 +69,7 @@ class _Note:
 
     def __init__(self, files: list[DamagedFile]) -> None:
         self.name = "NOT INCLUDED.txt"
-        self._text = "".join(f"{file.path}{'/' * file.is_folder}: {format_need(file)}\n" for file in files).encode()
+        self._text = "".join(map(_line, files)).encode()
         self.size_bytes = len(self._text)
 
     async def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
