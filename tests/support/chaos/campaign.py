@@ -87,7 +87,8 @@ def run(plans, at_once):
                 del running[plan]
                 _collect(plan, top / f"{plan.layout}-{plan.seed}", tally)
                 print(
-                    f"{time.monotonic() - began:.0f} s: {tally.faults.total()} faults, {len(tally.kept)} pools failed"
+                    f"{time.monotonic() - began:.0f} s: {tally.faults.total()} faults, {len(tally.kept)} pools failed",
+                    flush=True,
                 )
     finally:
         for process in running.values():

@@ -22,7 +22,7 @@ import private_network
 
 from chaos import damage
 from chaos.auditor import Auditor, Complaint
-from chaos.faults import FAULTS, SILENCE_SECONDS, UPGRADE, Fault, damage_database
+from chaos.faults import DISK_SECONDS, FAULTS, SILENCE_SECONDS, UPGRADE, Fault, damage_database
 from chaos.ledger import ABSENT, Ledger
 from chaos.nodes import LAYOUTS, Node
 from chaos.shim import Shim
@@ -64,8 +64,8 @@ class Trial:
         self._active = []
         self._recent = {}
         """Until when each fault may still be undetected."""
-        self._disk_faults_seen = set()
-        """Nodes that may exit, since their disk has failed in this round."""
+        self._disk_faults_seen = {}
+        """Nodes that may exit or be read-only, since their disk has failed in this round or just before, and when last."""
         self._next_request_at = float("inf")
         self._told = {}
         self._faults, self._false_green_seconds = Counter(), Counter()
@@ -174,7 +174,7 @@ class Trial:
         self._faults[fault.name] += 1
         self._active.append(_Active(fault, node, steps, time.monotonic() + seconds, is_held))
         if fault.part == "disk":
-            self._disk_faults_seen.add(node.name)
+            self._disk_faults_seen[node.name] = time.monotonic()
         if fault.part != "date":
             self.auditor.restart_clocks()
 
@@ -183,7 +183,8 @@ class Trial:
         self._next_request_at = float("inf")
         self._look()
         self._until(self._is_settled, "the pool does not become green again")
-        self._disk_faults_seen.clear()
+        since = time.monotonic() - DISK_SECONDS  # a round can end before a node has met the failure
+        self._disk_faults_seen = {name: at for name, at in self._disk_faults_seen.items() if at > since}
         for node in self.nodes:
             node.is_table_suspect = False
         self.note("all green")
@@ -229,6 +230,8 @@ class Trial:
             if time.monotonic() < active.ends_at or (active.is_held and self.auditor.false_green_seconds):
                 return True
             active.is_mended = True
+            if active.fault.part == "disk":
+                self._disk_faults_seen[active.node.name] = time.monotonic()
             self.note(f"mended: {active.fault.name} on {active.node.name}")
         return next(active.steps, StopIteration) is not StopIteration
 
