@@ -9,7 +9,7 @@ carries the effects out in order and reports back.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 from random import Random
 from typing import Any, Final
@@ -88,6 +88,8 @@ _SAID_MAX: Final = 5
 """Names that one change writes into the event log."""
 _CHANGE_TOLD_MS: Final = 600_000
 """A program that writes file after file into a folder must not push everything else out of the event log."""
+_TRACED_MAX: Final = 10_000
+"""Unlisted files whose names each status looks up."""
 _RETRY_SECONDS: Final = 60.0
 _LOOK_SECONDS: Final = 86_400.0
 """Between two looks for copies that no file has."""
@@ -403,7 +405,7 @@ class Engine:
             version=self.options.version,
             now=now,
             nodes=[self._node_facts(info, now, twins, is_urgent=is_urgent) for info in infos],
-            unlisted=self._files.entries_with(self._listing | self._interiors.wanted()),
+            unlisted=self._unlisted_entries(),
             holders=self._planning.holders,
             digest=self._planning.digest,
             copies=self.copies(),
@@ -432,6 +434,12 @@ class Engine:
             advice = f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline."
             return replace(status, sentence=f"{status.sentence} {advice}")
         return status
+
+    def _unlisted_entries(self) -> Set[str]:
+        """Return the top-level names with files whose blocks are not known yet; all of them while very many are listed."""
+        if self._listing and len(self._listing) + self._interiors.count > _TRACED_MAX:
+            return self._files.entries.keys()
+        return self._files.entries_with(self._listing | self._interiors.wanted())
 
     def _on_one_kernel(self) -> Sequence[NodeInfo]:
         return same_kernel(info for info in self.nodes() if self.liveness(info.id) in LIVE)
@@ -1014,6 +1022,8 @@ class Engine:
                 self._interiors.has(found.root)
                 self._table.put(source, found.leaves, found.held, found.interior)
                 self._planning.soon(now)
+        if not self._listing:
+            self._listing, self._unlisted = set(), set()  # an emptied set keeps its memory
         self._fetch_again |= not self._unlisted  # looking after each of 10,000 files would take minutes
         return []
 

@@ -74,7 +74,7 @@ async def add(
     watching = asyncio.create_task(watch.run())
     try:
         added = await ingest.add_path(source, AddOptions(link=link))
-        listed = await index.list_blocks(await describe(store, root_of(added)))
+        (listed,) = await index.list_blocks([await describe(store, root_of(added))])
         assert set(listed.held.tolist()) == {LINKED if link else CACHED}
     finally:
         watching.cancel()

@@ -6,8 +6,9 @@ decoding is done in threads, so the event loop is never held up. It changes noth
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from contextlib import aclosing, suppress
+from functools import partial
 from typing import Final
 
 import numpy as np
@@ -20,9 +21,9 @@ from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.errors import DagError
 from ralnode.dag.keys import LeafKeys
-from ralnode.dag.walk import Bounds, Dag, enumerate_dag
+from ralnode.dag.walk import Bounds, Dag, enumerate_dag, run
 from ralnode.node.blocks.leaf_cache import DagCache
-from ralnode.node.blocks.listing import NOTHING, all_held, list_files, states_of
+from ralnode.node.blocks.listing import NOTHING, all_held, aside, list_files, states_of
 from ralnode.node.blocks.read_groups import groups
 
 CACHE_BYTES: Final = 32 * MIB
@@ -30,6 +31,10 @@ CACHE_BYTES: Final = 32 * MIB
 
 STRANGE_REVISITS_MAX: Final = 1 << 15
 """0.7 TiB of zeros in nodes of 22 MiB, as Kubo makes them; about ten seconds of walking."""
+
+_PORTION_FILES: Final = 1000
+_PORTION_LEAVES: Final = 50_000
+"""Their root blocks take 2.5 MB."""
 
 
 class DagIndex:
@@ -58,22 +63,40 @@ class DagIndex:
             return False
         return await all_held(self._storage, dag.interior)
 
-    async def list_blocks(self, source: Source) -> Listed:
-        """The blocks of a file, and which of them are here. None while interior nodes are missing: leaves cannot be told from others
-        then."""
-        if not await self.has_interior(source):
-            return Listed(source.root, None, NOTHING)
-        return (await list_files(self._storage, [(source.root, await self.dag(source))]))[0]
+    async def whole_dags(self, sources: Sequence[Source]) -> dict[Root, Dag]:
+        """Walk those files whose interior nodes are all here. Roots that link to leaves alone are read together."""
+        flat = [source for source in sources if source.interior_count == 1 and self._cache.get(source.root) is None]
+        blocks = await self._storage.get_many([cids.to_key(source.root) for source in flat]) if flat else []
+        link_count = sum(source.leaf_count for source in flat)
+        dags = await aside(link_count, partial(_walk_flat, flat, blocks))
+        absent = {source.root for source, block in zip(flat, blocks, strict=True) if block is None}
+        for source in sources:
+            if source.root not in dags and source.root not in absent and await self.has_interior(source):
+                dags[source.root] = await self.dag(source)
+        return dags
 
-    async def list_single(self, sources: Sequence[Source]) -> list[Listed]:
-        """As `list_blocks`, for files that are one block each: nothing is walked."""
+    async def list_blocks(self, sources: Sequence[Source]) -> list[Listed]:
+        """Return the blocks of these files, in any order, and which of them are here. Pass one of `portions`.
+
+        A file has no `leaves` while interior nodes are missing, since leaves cannot be told from others then.
+        """
+        larger = [source for source in sources if source.interior_count]
+        dags = await self.whole_dags(larger)
+        return [
+            *await self._list_single([source for source in sources if not source.interior_count]),
+            *await list_files(self._storage, list(dags.items())),
+            *(Listed(source.root, None, NOTHING) for source in larger if source.root not in dags),
+        ]
+
+    async def _list_single(self, sources: Sequence[Source]) -> list[Listed]:
         keys = [cids.to_key(source.root) for source in sources]
         states = await states_of(self._storage, keys)
-        found = []
-        for at, (source, key) in enumerate(zip(sources, keys, strict=True)):
-            size = np.array([max(1, min(source.leaf_bytes, BLOCK_BYTES_MAX))], np.uint32)
-            found.append(Listed(source.root, Leaves(cids.short_keys([key]), size), states[at : at + 1]))
-        return found
+        short = cids.short_keys(keys)
+        sizes = np.array([max(1, min(source.leaf_bytes, BLOCK_BYTES_MAX)) for source in sources], np.uint32)
+        return [
+            Listed(source.root, Leaves(short[at : at + 1], sizes[at : at + 1]), states[at : at + 1])
+            for at, source in enumerate(sources)
+        ]
 
     async def walk(self, root: Root, *, strict: bool = False, bounds: Bounds = Bounds()) -> Dag:  # noqa: B008 - immutable
         """Of a DAG whose blocks are in the store. `strict` for a DAG that others made: every dag-pb block is looked at; `bounds` for a
@@ -106,6 +129,30 @@ class DagIndex:
                 f"{found[1]} interior nodes, its record says {bounds.leaf_count} and {bounds.interior_count}"
             )
         return dag
+
+
+def portions(sources: Iterable[Source]) -> Iterator[list[Source]]:
+    """Divide files into groups whose listing holds up neither the event loop nor much memory."""
+    portion, leaf_count = list[Source](), 0
+    for source in sources:
+        if portion and (len(portion) == _PORTION_FILES or leaf_count + source.leaf_count > _PORTION_LEAVES):
+            yield portion
+            portion, leaf_count = [], 0
+        portion.append(source)
+        leaf_count += source.leaf_count
+    if portion:
+        yield portion
+
+
+def _walk_flat(sources: Sequence[Source], blocks: Sequence[bytes | None]) -> dict[Root, Dag]:
+    """Walk files from their root blocks alone. Leave out those that need more, or do not match their records."""
+    dags = {}
+    for source, block in zip(sources, blocks, strict=True):
+        with suppress(KeyError, DagError):
+            dag = run(enumerate_dag(source.root, bounds_of(source)), {cids.to_key(source.root): block}.__getitem__)
+            if (len(dag.leaves), len(dag.interior)) == (source.leaf_count, 1):
+                dags[source.root] = dag
+    return dags
 
 
 def untrusted_bounds(capacity_bytes: int) -> Bounds:

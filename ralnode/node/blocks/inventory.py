@@ -43,7 +43,7 @@ from ralnode.core.events import (
 from ralnode.core.keysets import distinct
 from ralnode.dag import cid
 from ralnode.node.blocks.gc_guard import GcGuard, Watch
-from ralnode.node.blocks.index import DagIndex
+from ralnode.node.blocks.index import DagIndex, portions
 from ralnode.node.blocks.streams import store_stream, with_limits
 from ralnode.node.blocks.writer import GroupWriter
 from ralnode.node.limits import (
@@ -57,8 +57,6 @@ from ralnode.node.loop.inbox import Inbox
 from ralnode.node.loop.tasks import Tasks
 
 _NONE = np.empty(0, np.uint64)
-_LISTED_AT_ONCE = 64
-"""Files with interior nodes in one event: looking after each of 10,000 would take minutes."""
 _FOUND_AT_ONCE = 4096
 """Keys in one question to the store, so that others come in between."""
 
@@ -133,7 +131,8 @@ class Inventory:
         try:
             async with self._interior_slots:
                 await self._fetch_interior(effect)
-                lacking = [source for source in effect.sources if not await self._dag.has_interior(source)]
+                whole = {root for some in portions(effect.sources) for root in await self._dag.whole_dags(some)}
+                lacking = [source for source in effect.sources if source.root not in whole]
         except (RalnodeError, OSError) as error:
             peer = None if isinstance(error, LocalError | OSError) else effect.peer.id
             fault, reason = isinstance(error, BadBlockError), str(error) or type(error).__name__
@@ -163,23 +162,13 @@ class Inventory:
     # --- what is here -----------------------------------------------------------------------------------------------
 
     def begin_list(self, effect: ListBlocks) -> None:
-        single = [source for source in effect.sources if not source.interior_count]
-        if single:
-            self._tasks.spawn("list blocks", self._list_single(single))
-        larger = [source for source in effect.sources if source.interior_count]
-        for start in range(0, len(larger), _LISTED_AT_ONCE):
-            self._tasks.spawn("list blocks", self._list(larger[start : start + _LISTED_AT_ONCE]))
-
-    async def _list_single(self, sources: Sequence[Source]) -> None:
-        """Files of one block: 10,000 of them are one look into the index."""
-        async with self._list_slots:
-            found = await self._dag.list_single(sources)
-        await self._inbox.put(BlocksListed(tuple(found)))
+        self._tasks.spawn("list blocks", self._list(effect.sources))
 
     async def _list(self, sources: Sequence[Source]) -> None:
-        async with self._list_slots:
-            found = [await self._dag.list_blocks(source) for source in sources]
-        await self._inbox.put(BlocksListed(tuple(found)))
+        for portion in portions(sources):
+            async with self._list_slots:
+                found = await self._dag.list_blocks(portion)
+            await self._inbox.put(BlocksListed(tuple(found)))
 
     async def watch(self, lost: LostBlocks) -> None:
         """Never returns. Tells the engine which blocks turned out to be damaged, or whose file has changed."""

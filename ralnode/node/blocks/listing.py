@@ -96,9 +96,8 @@ def _listed(files: Sequence[tuple[Root, Dag]], leaves: KeyList, states: States) 
         if end - start > 1:
             keys, first = np.unique(keys, return_index=True)
             sizes, held = sizes[first], held[first]
-        else:
-            keys = keys.copy()  # the table keeps it, and a view would keep the keys of all
-        interior = distinct(dag.interior.short_keys()) if len(dag.interior) else NO_KEYS
+        interior = dag.interior.short_keys() if len(dag.interior) else NO_KEYS
+        interior = distinct(interior) if len(interior) > 1 else interior
         found.append(Listed(root, Leaves(keys, sizes), held, interior))
         start = end
     return found

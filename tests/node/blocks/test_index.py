@@ -4,6 +4,7 @@ import asyncio
 import random
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
 from ralnode.dag.profile import V0_2015, V1_2025, Profile
 from ralnode.dag.walk import Dag, enumerate_dag, run
-from ralnode.node.blocks.index import DagIndex
+from ralnode.node.blocks.index import DagIndex, portions
 from ralnode.node.blocks.leaf_cache import DagCache
 from ralnode.node.blocks.read_groups import find_blocks
 from ralnode.testing.content import Blocks, build_file, build_tree, content
@@ -92,7 +93,7 @@ async def test_each_missing_interior_node_is_noticed(storage: MemoryStorage, pro
         await storage.delete([gone])
         index = DagIndex(storage)
         assert not await index.has_interior(source)
-        assert (await index.list_blocks(source)).leaves is None
+        assert (await index.list_blocks([source]))[0].leaves is None
         with pytest.raises(NotFoundError, match="not all here"):
             await index.leaf_keys(source)
 
@@ -103,7 +104,7 @@ async def test_interior_node_lost_after_the_walk_is_noticed(storage: MemoryStora
     index = DagIndex(storage)
     assert await index.has_interior(source)
     await storage.delete([list((await index.dag(source)).interior)[-1]])
-    assert (await index.list_blocks(source)).leaves is None
+    assert (await index.list_blocks([source]))[0].leaves is None
 
 
 async def test_record_that_lies_about_its_dag_is_never_held(storage: MemoryStorage) -> None:
@@ -112,7 +113,7 @@ async def test_record_that_lies_about_its_dag_is_never_held(storage: MemoryStora
     for leaves, interior in ((1, 0), (-1, 0), (0, 1), (0, -1)):
         lie = Source(**{**{name: getattr(source, name) for name in source.__slots__},
                         "leaf_count": source.leaf_count + leaves, "interior_count": source.interior_count + interior})  # fmt: skip
-        assert (await DagIndex(storage).list_blocks(lie)).leaves is None
+        assert (await DagIndex(storage).list_blocks([lie]))[0].leaves is None
 
 
 @pytest.mark.parametrize("profile", [V1_2025, V0_2015, TINY_V0], ids=lambda profile: profile.name)
@@ -126,7 +127,7 @@ async def test_listed_leaves_are_those_in_the_store(storage: MemoryStorage, prof
     file = tmp_path / "linked"
     file.write_bytes(blocks[linked])
     await storage.link(file, [FileSlice(linked, 0, len(blocks[linked]))])
-    listed = await DagIndex(storage).list_blocks(source)
+    (listed,) = await DagIndex(storage).list_blocks([source])
     expected = {
         cids.short_key(key): (len(blocks[key]) or 1, LINKED if key == linked else COPY if key in owned else ABSENT)
         for key in dag.leaves
@@ -142,9 +143,9 @@ async def test_single_block_source_has_no_interior_to_miss(storage: MemoryStorag
     blocks: Blocks = {}
     source = await described(build_file(blocks, b"small", profile).cid, blocks)
     index = DagIndex(storage)
-    assert (await index.list_blocks(source)).held.tolist() == [ABSENT]
+    assert (await index.list_blocks([source]))[0].held.tolist() == [ABSENT]
     await put(storage, blocks)
-    for found in (await index.list_blocks(source), *await index.list_single([source])):
+    for found in await index.list_blocks([source]):
         assert (found.root, found.held.tolist()) == (source.root, [COPY])
         assert found.leaves is not None and found.leaves.keys.tolist() == [cids.short_key(cids.to_key(source.root))]
 
@@ -172,7 +173,7 @@ async def test_interior_comes_whole_and_in_order(storage: MemoryStorage) -> None
     dag = run(enumerate_dag(source.root), blocks.get)
     await put(storage, blocks)
     index = DagIndex(storage)
-    await index.list_blocks(source)
+    await index.list_blocks([source])
     found = [block async for batch in index.interior(source) for block in batch]
     assert found == [Block(key, blocks[key]) for key in dag.interior]
     await storage.delete([found[-1].key])
@@ -180,11 +181,37 @@ async def test_interior_comes_whole_and_in_order(storage: MemoryStorage) -> None
         [batch async for batch in index.interior(source)]
 
 
+@pytest.mark.parametrize("profile", [TINY, TINY_V0], ids=lambda profile: profile.name)
+async def test_many_files_are_listed_with_one_read_as_they_would_be_one_by_one(storage, profile, monkeypatch) -> None:
+    blocks: Blocks = {}
+    roots = [build_file(blocks, content(f"{number}", 3 * profile.chunk_bytes), profile).cid for number in range(20)]
+    sources = [await described(root, blocks) for root in roots]
+    sources[1] = replace(sources[1], leaf_count=4)
+    await put(storage, blocks)
+    await storage.delete([cids.to_key(roots[0]), run(enumerate_dag(roots[2]), blocks.get).leaves[0]])
+    get_many, reads = storage.get_many, []
+    monkeypatch.setattr(storage, "get_many", lambda keys: reads.append(len(keys)) or get_many(keys))
+
+    found = {each.root: each for each in await DagIndex(storage).list_blocks(sources)}
+    assert reads == [20, 1], "only the file that contradicts its record is looked at again"
+    assert [found[root].leaves for root in roots[:2]] == [None, None]
+    assert sorted(found[roots[2]].held.tolist()) == [ABSENT, COPY, COPY]
+    for root in roots[3:]:
+        leaves = run(enumerate_dag(root), blocks.get).leaves
+        assert found[root].leaves.keys.tolist() == sorted(leaves.keys.short_keys().tolist())
+        assert found[root].interior.tolist() == [cids.short_key(cids.to_key(root))]
+
+
+def test_a_portion_is_bounded_by_its_files_and_by_their_blocks() -> None:
+    small, large = (Source(b"r", "a", 1, count, 1, 1, 1) for count in (3, 60_000))
+    assert [len(each) for each in portions([small] * 2500 + [large, small])] == [1000, 1000, 500, 1, 1]
+
+
 async def test_stream_left_early_leaves_nothing_running(storage: MemoryStorage) -> None:
     source, blocks = await tree()
     await put(storage, blocks)
     index = DagIndex(storage)
-    await index.list_blocks(source)
+    await index.list_blocks([source])
     before = len(asyncio.all_tasks())
     async with aclosing(index.interior(source)) as stream:  # type: ignore[type-var]
         await anext(stream)
