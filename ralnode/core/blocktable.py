@@ -16,6 +16,7 @@ import numpy.typing as npt
 from ralnode.api import Blocks, Keys, Plan, Root, Source
 from ralnode.api.measures import wanted_bytes
 from ralnode.core.keysets import distinct, overlap, within
+from ralnode.core.packed_file import PackedFile
 
 ABSENT: Final = 0
 CACHED: Final = 1
@@ -50,18 +51,10 @@ class Leaves(NamedTuple):
         return cls(keys, np.maximum(sizes[first], 1).astype(np.uint32))
 
 
-class _File(NamedTuple):
-    number: int
-    keys: Keys
-    interior: Keys
-    copies: int
-    priority: int
-
-
 class _News(NamedTuple):
     """A file that is not in the rows yet."""
 
-    file: _File
+    file: PackedFile
     leaves: Leaves
     held: States
     is_certain: bool
@@ -110,11 +103,11 @@ class BlockTable:
         self._references: npt.NDArray[np.uint32] = np.empty(0, np.uint32)
         self._file_of: npt.NDArray[np.uint32] = np.empty(0, np.uint32)
         """The number of one of the files that a block is in."""
-        self._files: dict[Root, _File] = {}
+        self._files: dict[Root, PackedFile] = {}
         self._roots: list[Root] = []
-        """By number, those of files long gone too."""
+        """By number; empty for files that have gone."""
         self._news: list[_News] = []
-        self._gone: list[_File] = []
+        self._gone: list[PackedFile] = []
         """Dropped, and still counted in the rows."""
         self._unused: dict[bool, list[Keys]] = {}
         """Of dropped files, by whether a user has erased them; others may have some of them."""
@@ -139,7 +132,7 @@ class BlockTable:
         """A file whose blocks are known now. `held`: what the store has of them, as of a moment ago: of blocks that were known
         before, that counts only if it is certain."""
         before = self._files.get(source.root)
-        if before is not None and (before.copies, before.priority) == _options(source):
+        if before is not None and before.options == _options(source):
             rows, _ = self.rows(leaves.keys)
             counts = self._held[rows] == ABSENT
             self._held[rows] = np.where(counts | is_certain, held, self._held[rows])
@@ -148,7 +141,7 @@ class BlockTable:
         self.drop(source.root)
         if self._news and self._news[-1].is_certain != is_certain:  # of the two kinds the later one counts
             self._settle()
-        file = _File(len(self._roots), leaves.keys, interior, *_options(source))
+        file = PackedFile.of(len(self._roots), leaves.keys, interior, *_options(source))
         self._roots.append(source.root)
         self._files[source.root] = file
         self._files_sum += _digest(source.root, file)
@@ -190,7 +183,8 @@ class BlockTable:
     def interior(self) -> Keys:
         """The interior nodes of all files, ascending."""
         if self._interior is None:
-            self._interior = distinct(np.concatenate([NO_KEYS, *(file.interior for file in self._files.values())]))
+            packed = b"".join([file.packed_interior for file in self._files.values()])
+            self._interior = distinct(np.frombuffer(packed, np.uint64))
         return self._interior
 
     def leaves_of(self, root: Root) -> Keys:
@@ -239,16 +233,16 @@ class BlockTable:
         keys, before = self._blocks.keys[rows], self._blocks
         copies, priority = before.copies.copy(), before.priority.copy()
         copies[rows], priority[rows] = 0, -128
-        is_uniform = len({(file.copies, file.priority) for file in self._files.values()}) == 1
+        is_uniform = len({file.options for file in self._files.values()}) == 1
         for file in reversed(self._files.values()):  # new versions share the most
-            if len(file.keys) < len(keys):
-                shared = rows[np.searchsorted(keys, file.keys[within(file.keys, keys)])]
-            else:
-                shared = rows[within(keys, file.keys)]
-            copies[shared] = np.maximum(copies[shared], file.copies)
-            priority[shared] = np.maximum(priority[shared], file.priority)
+            own = file.keys
+            shared = rows[np.searchsorted(keys, own[within(own, keys)]) if len(own) < len(keys) else within(keys, own)]
+            if not len(shared):
+                continue
+            copies[shared] = np.maximum(copies[shared], file.options[0])
+            priority[shared] = np.maximum(priority[shared], file.options[1])
             self._file_of[shared] = file.number
-            if is_uniform and len(shared) and copies[rows].all():
+            if is_uniform and copies[rows].all():
                 break
         self._blocks = Blocks(before.keys, before.sizes, copies, priority)
 
@@ -309,6 +303,8 @@ class BlockTable:
             self._ask_the_others(rows[is_left])
         if not is_left.all():
             self._take_out(rows[~is_left])
+        for file in gone:
+            self._roots[file.number] = b""
 
     def _settle_news(self) -> None:
         news, self._news = self._news, []
@@ -338,8 +334,8 @@ class BlockTable:
         fresh = _Fresh(
             keys=keys[first],
             sizes=np.maximum.reduceat(np.concatenate([each.leaves.sizes for each in news])[order], first),
-            copies=np.maximum.reduceat(spread([each.file.copies for each in news], np.uint8), first),
-            priority=np.maximum.reduceat(spread([each.file.priority for each in news], np.int8), first),
+            copies=np.maximum.reduceat(spread([each.file.options[0] for each in news], np.uint8), first),
+            priority=np.maximum.reduceat(spread([each.file.options[1] for each in news], np.int8), first),
             references=np.diff(np.append(first, len(keys))).astype(np.uint32),
             file_of=spread([each.file.number for each in news], np.uint32)[first],
             held=held,
@@ -460,9 +456,9 @@ class _Fresh(NamedTuple):
 
     @classmethod
     def of(cls, each: _News) -> _Fresh:
-        file, count = each.file, len(each.leaves.keys)
+        file, (copies, priority), count = each.file, each.file.options, len(each.leaves.keys)
         return cls(
-            *each.leaves, np.full(count, file.copies, np.uint8), np.full(count, file.priority, np.int8),
+            *each.leaves, np.full(count, copies, np.uint8), np.full(count, priority, np.int8),
             np.ones(count, np.uint32), np.full(count, file.number, np.uint32), each.held, np.full(count, each.is_certain),
         )  # fmt: skip
 
@@ -538,6 +534,6 @@ def _options(source: Source) -> tuple[int, int]:
     return min(source.copies, UNRANKED - 1), max(-128, min(127, source.priority))
 
 
-def _digest(root: Root, file: _File) -> int:
-    said = b"%d %d " % (file.copies, file.priority) + root
+def _digest(root: Root, file: PackedFile) -> int:
+    said = b"%d %d " % file.options + root
     return int.from_bytes(hashlib.blake2b(said, digest_size=16).digest(), "big")

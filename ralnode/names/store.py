@@ -284,7 +284,7 @@ class Names:
     def _sources(self, roots: str, values: Sequence[Root] = ()) -> list[Source]:
         """What rows name, each once, with what the files ask for that have it."""
         found: list[Source] = []
-        shared: dict[tuple[str, ...], tuple[str, ...]] = {}
+        shared: dict[Any, Any] = {}  # one object for equal values
         group: list[Any] = []
         policies = Policies(self.table)
         for row in self.table.db.execute(_SOURCES.format(roots=roots), values):
@@ -306,22 +306,23 @@ class Names:
         found = [policies.at(path, *row[13:15]) for path in paths if entry_of(path) == name]
         return (*row[:13], max(each.copies for each in found), max(each.priority for each in found), row[15])
 
-    def _source(self, rows: Sequence[Any], shared: dict[tuple[str, ...], tuple[str, ...]]) -> Source:
+    def _source(self, rows: Sequence[Any], shared: dict[Any, Any]) -> Source:
         root, kind, parent, name, size, leaves, leaf_bytes, interiors, interior_bytes, born, writer = rows[-1][:11]
         entries = tuple(sorted(row[12] for row in rows if row[11] >= NEVER and not row[12].startswith(HIDDEN)))
+        author = node_of(self.table.writer_of(writer))
         return Source(
             root=root,
             name=joined(parent, name),
             size_bytes=size,
             leaf_count=leaves,
-            leaf_bytes=leaf_bytes,
+            leaf_bytes=size if leaf_bytes == size else leaf_bytes,
             interior_count=interiors,
             interior_bytes=interior_bytes,
             copies=max(row[13] for row in rows),
             priority=max(row[14] for row in rows),
             is_directory=kind == Kind.DAG,
-            author=node_of(self.table.writer_of(writer)),
-            added_unix_ms=born,
+            author=shared.setdefault(author, author),
+            added_unix_ms=shared.setdefault(born, born),
             entries=shared.setdefault(entries, entries),
             file_count=sum(row[15] for row in rows if not row[12].startswith(HIDDEN)),
         )
