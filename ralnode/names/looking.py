@@ -15,6 +15,8 @@ from ralnode.names.rows import NEVER, Kind, Row, decode_facts, entry_of, folders
 from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table
 
 _TOGETHER_MS: Final = 60_000
+_SUBTREE: Final = f"r.parent >= :path AND r.parent < :path || '0' AND {BELOW}"
+"""`BELOW` as one range of an index, so that rows come in its order."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,23 +147,32 @@ class ReadTransaction:
         wanted = words.casefold().split()
         found: dict[str, DirEntry] = {}  # a folder that somebody made has a row, and those above what is in it
         known = {folder, *folders_above(folder)}
-        names = self.table.db.execute(
-            f"SELECT r.parent, r.shown FROM rows r WHERE r.shown IS NOT NULL AND {BELOW if folder else EVERYWHERE}",
-            {"path": folder},
-        )
-        for parent, name in names:
-            path = joined(parent, name)
-            above = [] if parent in known else folders_above(path)
-            for each in (*above, path):
-                if each in known or path.startswith(HIDDEN):
-                    continue
-                if each != path:
-                    known.add(each)
-                if all(word in split(each)[1].casefold() for word in wanted) and (seen := self.stat(each)) is not None:
-                    found[each] = seen
-            if len(found) >= limit:
-                break
+        with closing(self._candidates(folder, max(wanted, key=len, default=""))) as candidates:
+            for parent, name in candidates:
+                paths = [joined(parent, name)] if name else [*folders_above(parent), parent]
+                for each in (each for each in paths if each not in known and not each.startswith(HIDDEN)):
+                    if not name:
+                        known.add(each)
+                    if all(word in split(each)[1].casefold() for word in wanted) and (seen := self.stat(each)):
+                        found[each] = seen
+                if len(found) >= limit:
+                    break
         return list(found.values())[:limit]
+
+    def _candidates(self, folder: str, word: str) -> Generator[tuple[str, str], None, None]:
+        """Yield in order (folder, "") for each folder with something in it, and (folder, name) for what may have the word.
+
+        LIKE knows the case of ASCII letters only, so all other names are candidates. Wildcards in the word just add more.
+        """
+        rows = f"FROM rows r INDEXED BY by_shown WHERE r.shown IS NOT NULL AND {_SUBTREE if folder else EVERYWHERE}"
+        may_match = "r.shown LIKE :pattern OR length(r.shown) != length(CAST(r.shown AS BLOB))"
+        values = {"path": folder, "pattern": f"%{word[:100]}%" if word.isascii() else ""}
+        ask = self.table.db.execute
+        with (
+            closing(ask(f"SELECT DISTINCT r.parent, '' {rows} ORDER BY r.parent", values)) as folders,
+            closing(ask(f"SELECT r.parent, r.shown {rows} AND ({may_match}) ORDER BY 1, 2", values)) as names,
+        ):
+            yield from merge(folders, names)
 
     # --- time -------------------------------------------------------------------------------------------------------
 

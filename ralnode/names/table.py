@@ -18,6 +18,8 @@ from ralnode.names.schema import SCHEMA as SCHEMA
 
 FILE: Final = "names.db"
 MEMORY: Final = ":memory:"
+WAL_BYTES_KEPT: Final = 4200 * 1024
+"""A little more than SQLite fills before a checkpoint. What one large change has added goes with the next."""
 COLUMNS: Final = (
     "r.writer, r.number, r.parent, r.name, r.kind, r.root, r.size, r.dag, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, "
     f"r.facts, r.born, r.ended, r.until, r.beside, {STORED}"
@@ -85,6 +87,7 @@ class Table:
     def _prepare(self, path: Path, report: Callable[[str], None]) -> None:
         self.db.execute("PRAGMA journal_mode = WAL")
         self.db.execute("PRAGMA synchronous = FULL")
+        self.db.execute(f"PRAGMA journal_size_limit = {WAL_BYTES_KEPT}")
         self.db.execute("PRAGMA secure_delete = ON")  # or salvage might find deleted rows in free pages
         check_version(self.db)
         migrate(self.db, path, SCHEMA, report)

@@ -18,7 +18,7 @@ from ralnode.names.folders import is_implied
 from ralnode.names.merging import read_news
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, HOUR_MS, KEEP_MS, Content, Kind, decode_facts, encode_facts
 from ralnode.names.store import Names
-from ralnode.names.table import FILE, MEMORY, Table
+from ralnode.names.table import FILE, MEMORY, WAL_BYTES_KEPT, Table
 
 NOON = 20_000 * DAY_MS + 12 * HOUR_MS
 
@@ -619,3 +619,14 @@ def test_files_and_folders_are_found_at_any_depth_by_words_in_their_names(attic:
     assert len(found("o", limit=2)) == 2
     attic.do("delete", "Reise/Köln 2026")
     assert found("dom") == []
+    attic.put("a/Straße 100%.txt", "a/strasse 1000.txt", "a b/x", "a/c_d/e/f")
+    assert found("STRASSE") == found("straße") == ["a/Straße 100%.txt", "a/strasse 1000.txt"]
+    assert (found("100%"), found("_"), found("x", "a")) == (["a/Straße 100%.txt"], ["a/c_d"], found("txt", "a"))
+
+
+def test_the_log_of_a_large_change_is_given_back(tmp_path: Path) -> None:
+    with closing(Table(tmp_path / FILE)) as table:
+        table.set_value("large", bytes(3 * WAL_BYTES_KEPT))
+        assert (tmp_path / f"{FILE}-wal").stat().st_size > 3 * WAL_BYTES_KEPT
+        table.set_value("small", 1)
+        assert (tmp_path / f"{FILE}-wal").stat().st_size <= WAL_BYTES_KEPT
