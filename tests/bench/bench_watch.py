@@ -7,142 +7,24 @@ file, and Syncthing has indexed them. Nothing leaves the loopback interface.
 from __future__ import annotations
 
 import argparse
-import os
 import shutil
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
-from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
-from xml.sax.saxutils import quoteattr
 
-from measured import Measured, running
+from many_files import FILE_BYTES, Node, cost_until, figure, syncthing_scan, warm_cache, write_file
 from pairs import Figure, report
 
-from ralnode.api import ClusterStatus, RalnodeError
-from ralnode.cliapi.node import NodeClient
-from ralnode.cliapi.process import new_join_code, program
-from ralnode_command_demo.processes import free_ports
+from ralnode.cliapi.process import new_join_code
 
-FILE_BYTES = 64
 PHOTO_BYTES = 3_000_000
-FILES_PER_FOLDER = 500
 NEW_FILES = 5
 IDLE_SECONDS = 10
 STARTUP_SECONDS = 12
 """By then a node has begun the checks that follow its start."""
-
-NODE_CONFIG = """\
-[node]
-name = "{home.name}"
-data_dir = "{home}/data"
-capacity = "100 GiB"
-disk_floor = "64 MiB"
-listen_host = "127.0.0.1"
-transport_port = {ports.transport}
-gossip_port = {ports.gossip}
-page_port = {ports.page}
-join_code = "{code}"
-{setting}
-[use]
-discovery = ["static"]
-gateway = []
-"""
-SYNCTHING_CONFIG = """\
-<configuration version="36">
-  <folder id="bench" path={path} fsWatcherEnabled="true" fsWatcherDelayS="10" rescanIntervalS="3600"/>
-  <gui enabled="false"/>
-  <options>
-    <listenAddress>tcp://127.0.0.1:{port}</listenAddress>
-    <globalAnnounceEnabled>false</globalAnnounceEnabled>
-    <localAnnounceEnabled>false</localAnnounceEnabled>
-    <relaysEnabled>false</relaysEnabled>
-    <natEnabled>false</natEnabled>
-    <stunKeepaliveStartS>0</stunKeepaliveStartS>
-    <autoUpgradeIntervalH>0</autoUpgradeIntervalH>
-    <urAccepted>-1</urAccepted>
-    <crashReportingEnabled>false</crashReportingEnabled>
-    <setLowPriority>false</setLowPriority>
-  </options>
-</configuration>
-"""
-
-
-class Cost(NamedTuple):
-    cpu_seconds: float
-    wall_seconds: float
-    peak_mib: float
-
-    def figures(self, what: str) -> list[Figure]:
-        return [
-            figure(f"{what}: CPU", self.cpu_seconds, "s"),
-            figure(f"{what}: wall", self.wall_seconds, "s"),
-            figure(f"{what}: peak memory", self.peak_mib, "MiB"),
-        ]
-
-
-class Node:
-    """A node's folder and configuration, which outlast its processes."""
-
-    def __init__(self, home: Path, code: str, setting: str) -> None:
-        self.home, self.code, self.ports = home, code, free_ports(1)[0]
-        self._config, self._socket = home / "ralnode.toml", home / "node.sock"
-        home.mkdir()
-        self._config.touch(0o600)
-        self._config.write_text(NODE_CONFIG.format(home=home, ports=self.ports, code=code, setting=setting))
-
-    def run(self) -> AbstractContextManager[Measured]:
-        return running([*program(), "--config", str(self._config), "--socket", str(self._socket), "run"], self.home)
-
-    def holds(self, count: int, file_bytes: int = FILE_BYTES) -> bool:
-        """Tell whether the node knows so many files, and has a copy of each in its own store."""
-        try:
-            status = NodeClient([self._socket]).ask(ClusterStatus, "status")
-        except RalnodeError:
-            return False
-        me = next(node for node in status.nodes if node.is_me)
-        return sum(entry.file_count for entry in status.entries) == count and me.copy_bytes >= count * file_bytes
-
-
-def figure(what: str, value: float, unit: str, bar: float | None = None, detail: str = "") -> Figure:
-    return Figure(what, value, unit, bar, at_least=False, detail=detail)
-
-
-def write_file(top: Path, number: int, size_bytes: int) -> None:
-    folder = top / "files" / "Camera" / f"{number // FILES_PER_FOLDER:04}"
-    folder.mkdir(parents=True, exist_ok=True)
-    (folder / f"IMG_{number:07}.jpg").write_bytes(os.urandom(size_bytes))
-
-
-def warm_cache(top: Path) -> None:
-    """Read every file, so that the program that runs first does not do so for the other."""
-    for path in (top / "files").rglob("*.jpg"):
-        path.read_bytes()
-
-
-def cost_until(process: Measured, is_done: Callable[[], bool]) -> Cost:
-    process.wait_until(is_done)
-    wall_seconds = time.monotonic() - process.started_at
-    process.wait_until_quiet()
-    return Cost(process.cpu_seconds(), wall_seconds, process.peak_mib())
-
-
-def syncthing_scan(top: Path) -> Cost:
-    home = top / "syncthing"
-    keys = ["syncthing", "generate", f"--home={home}", "--no-default-folder", "--skip-port-probing"]
-    subprocess.run(keys, check=True, capture_output=True)
-    config = SYNCTHING_CONFIG.format(path=quoteattr(str(top / "files")), port=free_ports(1)[0].transport)
-    (home / "config.xml").write_text(config)
-    serve = ["syncthing", "serve", f"--home={home}", "--no-browser", "--no-restart", "--no-upgrade"]
-    with running(serve, home, {"STMONITORED": "yes"}) as process:  # else the work is done by a child
-        cost = cost_until(process, lambda: "Completed initial scan" in process.log.read_text())
-    shutil.rmtree(top / "files" / ".stfolder")
-    return cost
 
 
 def first_scans(top: Path, count: int, file_bytes: int, bar: float | None) -> tuple[Node, list[Figure]]:

@@ -29,6 +29,13 @@ class Measured:
     def peak_mib(self) -> float:
         return int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text())[0]) / 1024
 
+    def reset_peak(self) -> None:
+        Path(f"/proc/{self.process.pid}/clear_refs").write_text("5")
+
+    def written_mib(self) -> float:
+        """Return what the process has sent to the disk since its start."""
+        return int(re.findall(r"\nwrite_bytes: (\d+)", Path(f"/proc/{self.process.pid}/io").read_text())[0]) / 2**20
+
     def wait_until(self, condition: Callable[[], bool], pause_seconds: float = 1.0) -> None:
         deadline = time.monotonic() + WAIT_SECONDS_MAX
         while not condition():

@@ -1,0 +1,204 @@
+"""Measures how cost grows with the number of files, on three real nodes. Chunks of 64 bytes stand for terabytes.
+
+One node takes the files and restarts, two others join, one of them is lost, and the folder is renamed and removed.
+Each step counts until the pool is healthy and quiet again. A stall is the longest wait for `/healthz`, so other load on
+the machine inflates it. With Syncthing installed, it scans the same files beside the run of 100,000.
+"""
+
+from __future__ import annotations
+
+import argparse
+import http.client
+import random
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+
+from many_files import FILE_BYTES, Node, figure, syncthing_scan, write_file
+from measured import Measured
+from pairs import Figure, report
+
+from ralnode.api import Health, Liveness, RalnodeError
+from ralnode.cliapi.process import new_join_code
+
+FOLDER = "Camera"
+NEW_FILES = 5
+SAMPLE_FOLDERS = 20
+"""Of 500 files each."""
+PROBE_SECONDS = 0.1
+PEAK_MIB_MAX = 450
+STALL_SECONDS_MAX = 0.1
+SYNCTHING_FILES = 100_000
+GRACE = 'repair_grace = "2s"\nrepair_grace_last_copy = "2s"'
+
+
+class Trial:
+    """One pool of so many files of so many blocks."""
+
+    def __init__(self, top: Path, count: int, blocks: int) -> None:
+        self.figures: list[Figure] = []
+        self._top, self._count, self._blocks = top, count, blocks
+        self._title = f"{count:,} files of {blocks} block{'s' * (blocks > 1)}"
+        self._first = Node(top / "first", new_join_code(), GRACE)
+        peer = f'{GRACE}\nknown_peers = ["127.0.0.1:{self._first.ports.transport}"]'
+        self._second, self._third = (Node(top / name, self._first.code, peer) for name in ("second", "third"))
+
+    def run(self, *, is_alone: bool) -> None:
+        for number in range(self._count):
+            write_file(self._top, number, self._blocks * FILE_BYTES)
+        self._add()
+        with self._first.run() as first:
+            self._restart(first)
+            self._add_single_files(first)
+            self._search(first)
+            if not is_alone:
+                self._join_and_repair(first)
+            self._reorganise(first)
+        if self._count == SYNCTHING_FILES and shutil.which("syncthing"):
+            self.figures += syncthing_scan(self._top).figures(f"{self._title}: Syncthing's first scan")
+
+    def _add(self) -> None:
+        with self._first.run() as first:
+            first.wait_until(lambda: self._first.status() is not None)
+            with self._step("add", self._first, first):
+                self._cli(self._first, "add", str(self._top / "files" / FOLDER), "--chunk-size", str(FILE_BYTES))
+                self._settle(first, [self._first])
+            self._note("add: written", first.written_mib(), "MiB")
+
+    def _restart(self, first: Measured) -> None:
+        with self._step("restart", self._first, first, cpu_bar=30, is_new=True):
+            first.wait_until(self._can_read, PROBE_SECONDS)
+            self._note("restart: until the first read", time.monotonic() - first.started_at, "s", 5)
+            self._settle(first, [self._first])
+
+    def _add_single_files(self, first: Measured) -> None:
+        cpu = []
+        for number in range(NEW_FILES):
+            (file := self._top / f"new-{number}").write_bytes(random.randbytes(FILE_BYTES))
+            idle_share, before, began = first.cpu_share(2), first.cpu_seconds(), time.monotonic()
+            self._cli(self._first, "add", str(file))
+            first.wait_until_quiet()
+            cpu.append(first.cpu_seconds() - before - idle_share * (time.monotonic() - began))
+        self._count += NEW_FILES
+        self._note("one more file: CPU", statistics.median(cpu), "s", 0.02)
+
+    def _search(self, first: Measured) -> None:
+        before = first.cpu_seconds()
+        found = self._first.client.command("find", {"path": "", "words": "img 0000007"})
+        if len(found["entries"]) != 1:
+            raise SystemExit(f"the search found {len(found['entries'])} files instead of one")
+        self._note("search: CPU", first.cpu_seconds() - before, "s", 0.3)
+
+    def _join_and_repair(self, first: Measured) -> None:
+        with ExitStack() as stack:
+            second = stack.enter_context(self._second.run())
+            with self._step("a second node joins", self._second, second, is_new=True):
+                self._settle(second, [self._first, self._second])
+            third = stack.enter_context(self._third.run())
+            self._settle(third, [self._first, self._second, self._third])
+            with self._step("repair after a loss", self._first, first):
+                third.process.kill()
+                self._settle(first, [self._first, self._second])
+            self._read_back(self._second)
+
+    def _read_back(self, node: Node) -> None:
+        folders = sorted((self._top / "files" / FOLDER).iterdir())
+        for folder in random.sample(folders, min(SAMPLE_FOLDERS, len(folders))):
+            self._cli(node, "get", f"{FOLDER}/{folder.name}", "-o", str(copy := self._top / f"copy-{folder.name}"))
+            if any(file.read_bytes() != (copy / file.name).read_bytes() for file in folder.iterdir()):
+                raise SystemExit(f"{folder.name} reads back changed")
+
+    def _reorganise(self, first: Measured) -> None:
+        steps = {"rename": ("mv", FOLDER, "Moved"), "remove": ("rm", "-y", "Moved"), "purge": ("rm", "-y", "--trash")}
+        for what, arguments in steps.items():
+            with self._step(what, self._first, first, cpu_bar=5 * max(1, self._count / 100_000)):
+                self._cli(self._first, *arguments)
+                first.wait_until_quiet()
+
+    @contextmanager
+    def _step(
+        self, what: str, node: Node, process: Measured, *, cpu_bar: float | None = None, is_new: bool = False
+    ) -> Iterator[None]:
+        """Note the CPU time, peak memory and longest stall of a node; if it `is_new`, since its start."""
+        before, waits, is_over = 0.0 if is_new else process.cpu_seconds(), [0.0], threading.Event()
+        if not is_new:
+            process.reset_peak()
+        prober = threading.Thread(target=probe, args=(node.ports.page, waits, is_over), daemon=True)
+        prober.start()
+        yield
+        is_over.set()
+        prober.join()
+        self._note(f"{what}: CPU", process.cpu_seconds() - before, "s", cpu_bar)
+        self._note(f"{what}: peak memory", process.peak_mib(), "MiB", PEAK_MIB_MAX)
+        self._note(f"{what}: longest stall", max(waits), "s", STALL_SECONDS_MAX)
+
+    def _settle(self, process: Measured, nodes: list[Node]) -> None:
+        """Wait until exactly these nodes are online, and each says that all files have the copies that they can have."""
+
+        def is_settled(node: Node) -> bool:
+            status = node.status()
+            return (
+                status is not None
+                and status.health is (Health.HEALTHY if len(nodes) > 1 else Health.TOO_FEW_MACHINES)
+                and sum(entry.file_count for entry in status.entries) == self._count
+                and sum(each.liveness is Liveness.ALIVE for each in status.nodes) == len(nodes)
+            )
+
+        process.wait_until(lambda: all(map(is_settled, nodes)))
+        process.wait_until_quiet()
+
+    def _can_read(self) -> bool:
+        with suppress(RalnodeError):
+            return bool(list(self._first.client.frames("/v1/read", {"ref": f"{FOLDER}/0000/IMG_0000000.jpg"})))
+        return False
+
+    def _cli(self, node: Node, *arguments: str) -> None:
+        done = subprocess.run([*node.program, *arguments], capture_output=True, text=True)
+        if done.returncode:
+            raise SystemExit(f"ralnode {' '.join(arguments)} has failed: {done.stderr}")
+
+    def _note(self, what: str, value: float, unit: str, bar: float | None = None) -> None:
+        self.figures.append(figure(f"{self._title}: {what}", value, unit, bar))
+        print(f"{self._title}: {what}: {value:.2f} {unit}", file=sys.stderr, flush=True)
+
+
+def probe(port: int, waits: list[float], is_over: threading.Event) -> None:
+    """Note how long each answer to `/healthz` takes, until it `is_over`."""
+    with closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+        while not is_over.wait(PROBE_SECONDS):
+            began = time.monotonic()
+            try:
+                connection.request("GET", "/healthz")
+                connection.getresponse().read()
+                waits.append(time.monotonic() - began)
+            except (OSError, http.client.HTTPException):  # it does not listen yet
+                connection.close()
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    sizes = "one run for each; a million takes hours (default: %(default)s)"
+    parser.add_argument("--files", type=int, nargs="+", default=[10_000, 100_000], metavar="COUNT", help=sizes)
+    parser.add_argument("--blocks", type=int, default=10, help="of each file (default: %(default)s)")
+    parser.add_argument("--alone", action="store_true", help="leave out joining, repair and reading back")
+    parser.add_argument("--json", action="store_true", help="print the figures as a list")
+    arguments, figures = parser.parse_args(), []
+    if min(arguments.files) < 10 or arguments.blocks < 1:
+        parser.error("it takes at least 10 files of one block")
+    for count in arguments.files:
+        with tempfile.TemporaryDirectory() as top:
+            trial = Trial(Path(top), count, arguments.blocks)
+            trial.run(is_alone=arguments.alone)
+            figures += trial.figures
+    return report(figures)
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())
