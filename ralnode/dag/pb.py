@@ -6,7 +6,9 @@ the nodes of files (thousands of links that differ only in their digest), a hund
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
+from functools import cache
 from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
@@ -24,6 +26,7 @@ _NAME: Final = 0x12
 _TSIZE: Final = 0x18
 _RUNS_MAX: Final = 8
 """A balanced node has two runs of equal links at most; more than a few, and the general decoder is as good."""
+_VARINT_WEIGHTS: Final = 128 ** np.arange(8, dtype=np.int64)
 
 _Bytes: TypeAlias = npt.NDArray[np.uint8]
 
@@ -173,26 +176,23 @@ def _equal_links(block: bytes, at: int) -> _Run | None:
     row_bytes = 2 + head[1]
     if head[1] > 0x7F or not 1 <= row_bytes - tsize_at <= 8 or at + row_bytes > len(block):
         return None
-    rows = np.frombuffer(block, np.uint8, (len(block) - at) // row_bytes * row_bytes, at).reshape(-1, row_bytes)
-    good = _rows_alike(rows, cid_end, tsize_at)
-    count = int(np.argmin(good)) if not good.all() else len(rows)
-    if not count:
-        return None
-    shifts = 7 * np.arange(row_bytes - tsize_at)
-    values = ((rows[:count, tsize_at:] & 0x7F).astype(np.int64) << shifts).sum(axis=1)
     prefix = head[4:8] if head[3] == 36 else head[4:6]
-    return _Run(prefix, rows[:count, 4:cid_end], values, at + count * row_bytes)
+    if len(prefix) == 4 and not prefix.endswith(b"\x12\x20"):
+        return None
+    found = _run_pattern(head[:4] + prefix, tsize_at > cid_end + 1, row_bytes - tsize_at).match(block, at)
+    if found is None:
+        return None
+    rows = np.frombuffer(block, np.uint8, found.end() - at, at).reshape(-1, row_bytes)
+    values = (rows[:, tsize_at:] & 0x7F) @ _VARINT_WEIGHTS[: row_bytes - tsize_at]
+    return _Run(prefix, rows[:, 4:cid_end], values, found.end())
 
 
-def _rows_alike(rows: _Bytes, cid_end: int, tsize_at: int) -> npt.NDArray[np.bool_]:
-    """Which rows are a link like the first: same tags and lengths, same CID prefix, a Tsize of the same length."""
-    prefix_end = 8 if cid_end == 40 else 6
-    good = (rows[:, :prefix_end] == rows[0, :prefix_end]).all(axis=1)
-    good &= (rows[:, 6:8] == (0x12, 0x20)).all(axis=1) if cid_end == 40 else True
-    good &= (rows[:, cid_end:tsize_at] == rows[0, cid_end:tsize_at]).all(axis=1)
-    good &= rows[:, tsize_at - 1] == _TSIZE
-    good &= (rows[:, tsize_at:-1] > 0x7F).all(axis=1)
-    return np.asarray(good & (rows[:, -1] < 0x80), dtype=np.bool_)
+@cache  # three kinds of CID, with and without a name, eight lengths
+def _run_pattern(head: bytes, has_name: bool, tsize_bytes: int) -> re.Pattern[bytes]:
+    """Return the pattern of links that differ only in their digests and in Tsizes of one length."""
+    name = rb"\x12\x00" if has_name else b""
+    link = rb"%b.{32}%b\x18[\x80-\xff]{%d}[\x00-\x7f]" % (re.escape(head), name, tsize_bytes - 1)
+    return re.compile(b"(?:%b)+" % link, re.DOTALL)
 
 
 def _only_data(block: bytes, at: int) -> bytes | None:
