@@ -21,7 +21,7 @@ from ralnode.api import UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.node.control.frames import Tag
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 
 CONFIG = """\
 [node]

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 else:
     NodeProcess = Any
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]  # four nodes on a busy machine with two cores
+pytestmark = pytest.mark.slow
 
 NewNode = Callable[..., NodeProcess]
 

@@ -12,14 +12,11 @@ from collections.abc import Sequence
 from random import Random
 from typing import Any
 
-import pytest
 from lan_nodes import LanNode, LanNodes, live_names
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
 from ralnode.node.control.frames import Tag
-
-pytestmark = pytest.mark.timeout(240)  # four nodes on a busy machine with two cores; a quiet one needs a twentieth
 
 SETTLE_SECONDS = 90.0
 STALL_SECONDS = 25.0

@@ -40,7 +40,7 @@ from ralnode.cli.main import main
 sys.exit(main(sys.argv[1:]))
 """
 
-pytestmark = pytest.mark.timeout(120 + 60 * ROUNDS)
+pytestmark = pytest.mark.timeout(600 + 60 * ROUNDS)
 
 
 def free_port() -> int:

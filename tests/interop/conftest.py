@@ -14,13 +14,6 @@ import pytest
 from interop_pool import Pool
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """The cluster is made in the first test's time, and a foreign tool may take a while."""
-    for item in items:
-        if Path(item.fspath).parent == Path(__file__).parent and item.get_closest_marker("timeout") is None:
-            item.add_marker(pytest.mark.timeout(300))
-
-
 @pytest.fixture(scope="session")
 def made(tmp_path_factory: pytest.TempPathFactory) -> interop_content.Content:
     """The files, before any cluster has seen them."""

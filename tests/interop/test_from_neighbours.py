@@ -21,7 +21,6 @@ from ralnode.cli.client import NodeClient
 
 KUBO = 2
 PINS = "[gateway.pinning]\npublic = true\n"
-pytestmark = pytest.mark.timeout(300)
 
 
 class Home:

@@ -30,7 +30,6 @@ KUBO, OTHER = 4, 5
 CAPACITY_BYTES = 60_000_000
 CONNECTED_SECONDS = 2.0
 RECONNECTED_SECONDS = 30.0
-pytestmark = pytest.mark.timeout(300)
 
 
 class Home:

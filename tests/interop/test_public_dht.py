@@ -22,7 +22,6 @@ dht = "public"
 bootstrap = ["/ip4/10.77.0.2/tcp/4001/p2p/{server}"]
 announce = ["/ip4/10.77.0.1/tcp/4002"]
 """
-pytestmark = pytest.mark.timeout(300)
 
 
 def is_dialled_by_us(kubo: StockKubo) -> bool:

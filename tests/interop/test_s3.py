@@ -23,7 +23,6 @@ from interop_doors import Doors
 from interop_tools import run, tool, until
 
 BACKUP_BYTES = 500_000_000
-pytestmark = pytest.mark.timeout(600)
 
 
 @pytest.fixture

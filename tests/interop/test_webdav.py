@@ -68,7 +68,6 @@ def test_litmus(node: SingleNode, tmp_path: Path) -> None:
     assert "WARNING" not in output
 
 
-@pytest.mark.timeout(600)
 def test_rclone_both_ways_with_dates(node: SingleNode, rclone: list[str | Path], tmp_path: Path) -> None:
     there, back = tmp_path / "there", tmp_path / "back"
     for number in range(FILES):

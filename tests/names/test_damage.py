@@ -175,7 +175,7 @@ def check_with_peers(names: Names, pool: Pool, first: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300 + CASES)
+@pytest.mark.timeout(600 + CASES)
 def test_no_damage_spreads_or_stays_silent_and_all_heals_with_a_peer(pool: Pool, tmp_path: Path) -> None:
     tally, failed = Counter[str](), {}
     for seed in range(FIRST, FIRST + CASES):

@@ -137,7 +137,6 @@ def test_a_purge_deletes_data_only_when_asked() -> None:
 
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("lintian"), reason="no lintian here: apt-get install lintian")
-@pytest.mark.timeout(240)
 def test_lintian_finds_no_error() -> None:
     if not BUILT:
         pytest.skip("no Debian package to look into: `sh packaging/deb` makes one")

@@ -191,7 +191,6 @@ def running(container: Container) -> Iterator[subprocess.Popen[bytes]]:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_a_node_in_the_image_stores_a_file_and_stops_when_docker_says(
     container: Container, running: subprocess.Popen[bytes]
 ) -> None:

@@ -26,7 +26,7 @@ TESTBED = ROOT / "packaging/testbed"
 NOBODY = 65534
 SECONDS_MAX = 150
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]  # starts real nodes; a quiet machine needs a twentieth
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

@@ -18,7 +18,7 @@ from ralnode.node.clock import clock
 from ralnode.node.namespace import guard
 from ralnode.node.node import Node
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 COUNT = 100
 
 

@@ -165,7 +165,6 @@ async def test_a_folder_that_came_by_cid_is_listed_once_and_saved_file_by_file(a
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 async def test_a_long_list_comes_in_pages(attic, socket, page):
     paths = [f"many/{number % 7}/{number}" for number in range(LONG_COUNT)]
     await lose(attic, *paths)

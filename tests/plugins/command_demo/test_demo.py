@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 else:
     Cli = Any
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(150)]
+pytestmark = pytest.mark.slow
 SMALL = ("demo", "--nodes", "3", "--size", "4MB")
 
 

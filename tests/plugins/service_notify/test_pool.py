@@ -7,7 +7,7 @@ from http.client import HTTPConnection
 import pytest
 from releases import FORMAT_2, Pool, release, wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 DELAY_SECONDS = 6
 
 

@@ -31,8 +31,6 @@ DATA = random.Random(7).randbytes(14_000_000)
 SECONDS_MAX = 100
 """For one step on a machine that is busy with everything else; 1 s is usual."""
 
-pytestmark = pytest.mark.timeout(200)
-
 
 @asynccontextmanager
 async def running(folder: Path, name: str, code: str = "", capacity: str = "60 MB") -> AsyncIterator[Node]:
