@@ -244,10 +244,11 @@ class ReadTransaction:
         return list(found)
 
     def versions_at(self, path: str) -> Sequence[Row]:
-        """Of one file, the newest first."""
+        """List one file's versions, newest first. It takes two queries, since one with OR reads the whole folder."""
         parent, name = split(path)
-        where = "r.kind = 1 AND r.root != x'' AND r.parent = :parent AND (r.name = :name OR r.shown = :name) ORDER BY r.born DESC"
-        return list(self.table.rows(where, parent=parent, name=name))
+        beside = self.table.rows("r.parent = :parent AND r.shown = :name AND r.name != :name", parent=parent, name=name)
+        files = (row for row in (*self.table.ever_at(path), *beside) if row.content.kind is Kind.FILE)
+        return sorted((row for row in files if row.content.root), key=lambda row: row.born, reverse=True)
 
     def history(self, path: str, limit: int) -> list[Version]:
         """The newest first."""

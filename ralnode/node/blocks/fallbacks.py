@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from ralnode.api import Root, UnavailableError
 from ralnode.api.paths import path_argument
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.rows import Kind, Row
+from ralnode.names.rows import Row
 from ralnode.node.blocks.copies import Copies
 from ralnode.node.namespace.db import NamespaceDb
 
@@ -63,17 +63,9 @@ def reference_of(row: Row) -> str:
 def _earlier_versions(looking: ReadTransaction, path: str, root: Root) -> list[Row]:
     """List the versions before one, newest first, also under its former names. File managers write empty ones: these are left out."""
     found: list[Row] = []
-    row = next((each for each in _versions_at(looking, path) if each.content.root == root), None)
+    row = next((each for each in looking.versions_at(path) if each.content.root == root), None)
     while row is not None:
-        found += [each for each in _versions_at(looking, row.path) if each.born < row.born]
+        found += [each for each in looking.versions_at(row.path) if each.born < row.born]
         moved = "r.root = :root AND r.root != x'' AND r.ended = :born AND r.born < :born LIMIT 1"
         (row,) = list(looking.table.rows(moved, root=root, born=row.born)) or (None,)
     return [each for each in found if each.content.root != root and each.content.size_bytes]
-
-
-def _versions_at(looking: ReadTransaction, path: str) -> list[Row]:
-    """List a file's versions, newest first, by two lookups in indexes. `versions_at` reads the whole folder for that."""
-    shown = looking.table.shown_at(path)
-    rows = {row.id: row for row in (*looking.table.ever_at(path), *([shown] if shown else ()))}.values()
-    files = (row for row in rows if row.content.kind is Kind.FILE and row.content.root)
-    return sorted(files, key=lambda row: row.born, reverse=True)
