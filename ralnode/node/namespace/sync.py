@@ -26,6 +26,10 @@ TYPE_NAMES: Final = 4
 PIECE_BYTES: Final = 4 * limits.MIB
 NEWS_BYTES_MAX: Final = 256 * limits.MIB
 """Two million rows."""
+_TOO_LARGE: Final = (
+    "its list of files is too long to be sent: about 1.9 million files and old versions fit. "
+    "Empty the trash there (ralnode rm --trash), or remove files"
+)
 _SPOOLS_MAX: Final = 8
 _WHOLE_SECONDS: Final = 600.0
 """Between two requests for all rows of a peer whose digest differs: it may be the one that has to give way."""
@@ -125,7 +129,9 @@ class NamespaceSync:
                 version, kind, number, total, piece = fields.array(dagcbor.decode(body), "the answer", 5)[:5]
                 if (version, kind) != (VERSION, TYPE_NAMES):
                     raise ValueError("that is no answer to a request for names")
-                left_bytes = fields.integer(total, "the length", NEWS_BYTES_MAX) - len(data)
+                if fields.integer(total, "the length") > NEWS_BYTES_MAX:
+                    raise PeerError(_TOO_LARGE)
+                left_bytes = total - len(data)
                 piece = fields.binary(piece, "the piece", PIECE_BYTES)
                 if len(piece) != min(PIECE_BYTES, left_bytes):  # so it ends, whoever sends it
                     raise ValueError("a piece has a wrong length")

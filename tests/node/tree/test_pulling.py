@@ -97,7 +97,7 @@ def answered(*rest: Any) -> bytes:
 @pytest.mark.parametrize(
     "body",
     [
-        b"", b"\xff", dagcbor.encode(7), dagcbor.encode([1, 2, 1, 0, b""]), answered(1, 5), answered(1, 1 << 40, b"x"),
+        b"", b"\xff", dagcbor.encode(7), dagcbor.encode([1, 2, 1, 0, b""]), answered(1, 5),
         answered(1, 5, b""), answered(1, 5, b"too much"), answered(1, -5, b""), answered("1", 1, b"x"), answered(1, 1, "x"),
         answered(1, 1, b"x"),
     ],
@@ -111,6 +111,13 @@ async def test_answers_that_make_no_sense_are_refused_and_change_nothing(sides: 
     one.wire.answer = answer
     assert "malformed" in await one.pull()
     assert (await one.machine.paths(), one.wire.count) == ([], 1)
+
+
+async def test_a_list_that_is_too_long_is_refused_with_its_remedy(sides: tuple[Side, Side], monkeypatch) -> None:
+    one, two = sides
+    await two.machine.put("file")
+    monkeypatch.setattr(module, "NEWS_BYTES_MAX", 100)
+    assert "too long to be sent" in await one.pull() and await one.machine.paths() == []
 
 
 async def test_a_member_that_sends_bytes_one_by_one_or_never_answers_is_given_up(
