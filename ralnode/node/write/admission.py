@@ -210,20 +210,17 @@ class Admission:
 
     def refusal(self, destination: Destination, missing_bytes: int, *, can_link: bool = False) -> StorageFullError:
         """Return the error with which every entrance refuses a write for lack of room."""
-        copies, what = destination.policy.copies, destination.path or "this upload"
-        if self._is_disk_full():
-            elsewhere = "write through another machine, " if self._has_peers() else ""
-            return StorageFullError(
-                f"there is no room for {what}: the disk of {self._engine.me.name} is full, apart from what `[node] "
-                f"disk_floor` keeps free. Nothing was stored. {self._trash.advice()}You can make room on that disk, "
-                f"{elsewhere}or delete other files for good (ralnode rm --now)"
-            )
+        copies = destination.policy.copies
         purpose = f" for {copies} copies of it" if self._has_peers() and copies > 1 else ""
         link = "share it from where it is (ralnode add --link), " if can_link and not self._has_peers() else ""
+        disk, remedy = "", "raise a capacity (ralnode capacity)"
+        if self._is_disk_full():
+            disk = f"The disk of {self._engine.me.name} is full, apart from what `[node] disk_floor` keeps free. "
+            remedy = "make room on that disk"
         return StorageFullError(
-            f"there is no room for {what}: {format_size(missing_bytes)} are missing{purpose}. "
-            f"Nothing was stored. {self._trash.advice()}You can add a machine or a disk, raise a capacity (ralnode "
-            f"capacity), {link}or delete other files for good (ralnode rm --now)"
+            f"there is no room for {destination.path or 'this upload'}: {format_size(missing_bytes)} are missing{purpose}. "
+            f"Nothing was stored. {disk}{self._trash.advice()}You can add a machine or a disk, {remedy}, {link}"
+            "or delete other files for good (ralnode rm --now)"
         )
 
     def _lacking_here(self, size_bytes: int) -> int:
@@ -288,6 +285,8 @@ class Admission:
         held = await self._storage.held([block.key for block in blocks])
         size_bytes = _stored_bytes([block for block, how in zip(blocks, held, strict=True) if how is not Held.COPY])
         size_bytes += margin_bytes
+        may_leave = self._engine.files.trash_bytes or self._may_grow() or self._spiller.has_blocks()
+        full_disk_seconds = _SETTLED_SECONDS if may_leave else 2 * ROOM_SECONDS
         while True:
             if self._has_peers():
                 await self._spiller.activate(spill)
@@ -299,7 +298,9 @@ class Admission:
                 continue
             waited, rest_bytes = time.monotonic() - began, max(size_bytes, spill.left_bytes)
             lacking = self.lacking_bytes(rest_bytes - spill.left_bytes, spill.copies)
-            has_hope = not claim.is_withdrawn and waited < self._patience_seconds()
+            if not self._is_disk_full() or await self._disk_may_empty():
+                full_disk_seconds = max(full_disk_seconds, waited + _FREEING_SECONDS)
+            has_hope = not claim.is_withdrawn and waited < min(_PATIENCE_SECONDS, full_disk_seconds)
             if has_hope and lacking == 0:
                 await self._spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
             elif not (has_hope and (self._may_grow() or await self._evict_for(claim, lacking, rest_bytes))):
@@ -311,13 +312,10 @@ class Admission:
                 raise self.refusal(claim.destination, lacking or self._lacking_here(rest_bytes))
             await asyncio.sleep(ROOM_SECONDS)
 
-    def _patience_seconds(self) -> float:
-        """Return how long a group may wait for room. A disk that is full of other data gets it only if copies leave."""
+    async def _disk_may_empty(self) -> bool:
+        """Tell whether blocks are on their way out: copies that the plan gives to others, or those of files that have gone."""
         figures = self._engine.table.figures()
-        if not self._is_disk_full() or figures.copy_bytes > figures.planned_bytes - figures.missing_bytes:
-            return _PATIENCE_SECONDS
-        has_parts = any(each.leaves or each.part_count for each in self._spiller.spills.values())
-        return _SETTLED_SECONDS if has_parts or self._engine.files.trash_bytes or self._may_grow() else 2 * ROOM_SECONDS
+        return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes or await self._is_freeing()
 
     def _is_disk_full(self) -> bool:
         """Tell whether the disk has run out while the capacity has not."""

@@ -142,6 +142,10 @@ class Spiller:
             self._closed.set()
         await self._renew_spare()
 
+    def has_blocks(self) -> bool:
+        """Tell whether open writes have stored something that peers could take."""
+        return any(each.leaves or each.part_count for each in self.spills.values())
+
     def has_leftovers(self) -> bool:
         """Tell whether parts of ended writes still take room."""
         return any(map(self._is_over, self._engine.files.parts()))

@@ -132,7 +132,7 @@ async def test_a_disk_that_another_program_has_filled_refuses_at_once_and_is_nam
         with monkeypatch.context() as patch:
             patch.setattr(ann.store._home, "free_bytes", lambda: (0, 10**12))
             await ann.store.measure()
-            with pytest.raises(StorageFullError, match=r"the disk of ann is full.*write through another machine"):
+            with pytest.raises(StorageFullError, match=r"The disk of ann is full.*make room on that disk"):
                 await asyncio.wait_for(put(ann, "film", 5, **options), 40)
         await ann.store.measure()
         await put(ann, "film", 5, **options)
