@@ -127,12 +127,13 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
     announced = [node for node in offline if node.away_until_ms > status.unix_ms]
     for node in offline:
         yield f"{_OFFLINE}{_key(node.id)}", Cause(one_line(f"{node.name} is offline"), node in announced)
-    earlier = {node.id: node.problems for node in before.nodes}
+    earlier = {node.id: node for node in before.nodes}
     for node in status.nodes:
+        was = earlier.get(node.id, node)
         for problem in node.problems:
             if problem.kind != SCANNING:  # it has no count that would show progress
                 text = one_line(f"on {node.name}, {problem.summary}")
-                gets_on = problem.is_transient and problem not in earlier.get(node.id, ())
+                gets_on = problem.is_transient and (problem not in was.problems or node.used_bytes > was.used_bytes)
                 cause = Cause(text, gets_on or node.liveness not in LIVE, _STALL_FACTOR if problem.is_transient else 1)
                 yield _problem_key(node) + _key(problem.kind), cause
     health = status.stored_health

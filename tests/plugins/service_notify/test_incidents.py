@@ -146,10 +146,10 @@ def test_a_second_death_is_told_in_a_pool_that_lacks_room_all_along(story):
 
 
 def test_work_that_should_end_by_itself_is_told_after_an_hour_without_progress(story):
-    def wait(minutes, count):
+    def wait(minutes, count, **facts):
         problems = (Problem(WAITING, count, is_transient=True),)
-        return story.goes(minutes, Health.UNCOPIED, stored=Health.HEALTHY, desk={"problems": problems})
+        return story.goes(minutes, Health.UNCOPIED, stored=Health.HEALTHY, desk={"problems": problems, **facts})
 
-    assert wait(50, 9) + wait(50, 8) == []
-    assert wait(200, 8) == ["ralnode: on desk, 8 watched files wait to be stored"]
+    assert wait(50, 9) + wait(50, 8) + wait(50, 8, used_bytes=10**15) == []
+    assert wait(200, 8, used_bytes=10**15) == ["ralnode: on desk, 8 watched files wait to be stored"]
     assert story.goes(5) == [WELL]
