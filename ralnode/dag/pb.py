@@ -164,7 +164,7 @@ def _decode_link(block: bytes, at: int, end: int) -> Link:
 
 def _equal_links(block: bytes, at: int) -> _Run | None:
     """The run of links from `at` on that have the first one's form."""
-    head = block[at : at + 8]
+    head = bytes(block[at : at + 8])
     if (
         len(head) < 8
         or head[2] != _HASH

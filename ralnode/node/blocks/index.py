@@ -65,7 +65,8 @@ class DagIndex:
 
     async def whole_dags(self, sources: Sequence[Source]) -> dict[Root, Dag]:
         """Walk those files whose interior nodes are all here. Roots that link to leaves alone are read together."""
-        flat = [source for source in sources if source.interior_count == 1 and self._cache.get(source.root) is None]
+        flat = [each for each in sources if each.interior_count == 1 and cids.is_hash(each.root)]
+        flat = [each for each in flat if self._cache.get(each.root) is None]
         blocks = await self._storage.get_many([cids.to_key(source.root) for source in flat]) if flat else []
         link_count = sum(source.leaf_count for source in flat)
         dags = await aside(link_count, partial(_walk_flat, flat, blocks))
