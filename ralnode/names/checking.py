@@ -50,6 +50,12 @@ def check_structure(db: sqlite3.Connection) -> None:
         raise DamagedError(found.splitlines()[-1])
 
 
+def check_side_tables(db: sqlite3.Connection) -> None:
+    """Check the definitions of the checksums' tables, if the file has them, before anything is read from them."""
+    if db.execute("SELECT 1 FROM sqlite_master WHERE name = 'digests'").fetchone():
+        _check_schema(db, schema.TABLES + checksums.TABLES)
+
+
 def check_version(db: sqlite3.Connection) -> None:
     """Tell a flipped bit in the version from a later release, which is left alone: that has other tables too."""
     is_near = (read_user_version(db) % 2**32 ^ schema.VERSION).bit_count() == 1

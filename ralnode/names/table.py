@@ -11,7 +11,7 @@ from ralnode.api import LocalError
 from ralnode.api.database import database_uri
 from ralnode.api.migrations import migrate
 from ralnode.names import checksums
-from ralnode.names.checking import check_all, check_structure, check_version, damage_in
+from ralnode.names.checking import check_all, check_side_tables, check_structure, check_version, damage_in
 from ralnode.names.checksums import STORED, DamagedError, row_checksum
 from ralnode.names.rows import NEVER, Content, Id, Kind, Row, Writer, joined, split
 from ralnode.names.schema import SCHEMA as SCHEMA
@@ -91,6 +91,7 @@ class Table:
         self.db.execute("PRAGMA secure_delete = ON")  # or salvage might find deleted rows in free pages
         check_version(self.db)
         migrate(self.db, path, SCHEMA, report)
+        check_side_tables(self.db)
         if checksums.are_current(self.db):
             check_all(self.db)
         else:

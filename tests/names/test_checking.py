@@ -58,6 +58,15 @@ def test_636bb0d_can_write_to_the_file_and_that_is_no_damage(tmp_path: Path, bar
     assert not warns(attic) and not any(tmp_path.glob("names-damaged-*"))
 
 
+def test_a_flipped_bit_in_the_definition_of_the_digests_costs_no_row(tmp_path: Path, barn: Names, keep: Keep) -> None:
+    file = tmp_path / FILE
+    file.write_bytes(file.read_bytes().replace(b" digest INTEGER", b" digesu INTEGER"))
+    attic = keep(start(tmp_path))
+    assert any(tmp_path.glob("names-damaged-*"))
+    meet(attic, barn)
+    assert tree(attic) == tree(barn) and "album/3" in tree(attic) and not warns(attic)
+
+
 @pytest.mark.parametrize("field", ["root = x'01'", "name = 'x'", "shown = 'x'", "born = 5", "number = 77"])
 def test_a_row_that_goes_bad_under_a_node_is_not_read_copied_changed_or_told(
     tmp_path: Path, barn: Names, keep: Keep, field: str
