@@ -14,7 +14,7 @@ from typing import Final
 
 import typer
 
-from ralnode.api import RefusedError, UnavailableError
+from ralnode.api import ClusterStatus, RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
 from ralnode.cli.install import access, datafolder, units
 from ralnode.cli.install.disks import LOOK_SECONDS, UP, Disk, wait_until
@@ -33,6 +33,8 @@ def plan_removing(disk: Disk, main: Disk, *, one_copy: bool, is_lost: bool) -> P
     node, plan = disk.status(), Plan()
     if node is not None:
         ids = [node.id]
+        with suppress(UnavailableError):  # nodes that disagree for long are judged by this one's plan
+            wait_until(partial(_has_plan, disk), "the nodes did not agree on a plan")
         found = disk.client.ask(ChangePreview, "preview", {"action": "drain", "one_copy": one_copy})
         if found.refusal and not node.draining:
             way = " Add a machine or a disk, or say --one-copy." if found.one_copy_helps else ""
@@ -78,6 +80,12 @@ def _check(disk: Disk, main: Disk, *, is_lost: bool) -> None:
         )
     if not is_lost and (disk.options.sources_dir or access.read_grants(disk.config)):
         raise RefusedError(f"{disk.unit} watches folders. Nothing was changed. Let the main node watch them instead")
+
+
+def _has_plan(disk: Disk) -> bool:
+    """Tell whether a node knows its files and its peers. Just after a start it would see no copy that needs a place."""
+    status = disk.client.ask(ClusterStatus, "status")
+    return bool(status.plan_digest) and status.plan_agreement
 
 
 def _drain(disk: Disk, *, one_copy: bool) -> None:
