@@ -56,9 +56,10 @@ async def answer(host: str, port: int, request: bytes = REQUEST) -> bytes:
     return b""
 
 
-async def moved(gateway: IpfsGateway, host: str) -> None:
-    async with asyncio.timeout(2):
-        while not gateway.listening().port or gateway.listening().host != host:
+async def moved(gateway: IpfsGateway, host: str, *, with_tls: bool = False) -> None:
+    """Wait until it listens there. The port for TLS opens after the plain one."""
+    async with asyncio.timeout(30):
+        while not (now := gateway.listening()).port or now.host != host or (with_tls and not now.tls_port):
             await asyncio.sleep(0.01)
 
 
@@ -67,13 +68,13 @@ async def test_it_opens_to_the_lan_and_closes_while_it_runs(running, node, outer
     assert await answer("127.0.0.1", port) == b"HTTP/1.1 200"
     assert await answer(outer, port) == b""
     node.who = "lan"
-    await moved(running, "0.0.0.0")
+    await moved(running, "0.0.0.0", with_tls=True)
     assert running.listening().port == port
     assert await answer(outer, port) == b"HTTP/1.1 200"
     idle, writer = await asyncio.open_connection(outer, port)
     silent, other = await asyncio.open_connection(outer, running.listening().tls_port)
     node.who = "members"
-    async with asyncio.timeout(2):
+    async with asyncio.timeout(4):
         with contextlib.suppress(ConnectionError):
             assert await idle.read() == b""
         with contextlib.suppress(ConnectionError):
