@@ -3,7 +3,7 @@
 from ralnode.cliapi import NODE, CommandPlugin
 
 COMMAND = CommandPlugin(
-    "Run a test cluster here, kill a node, add one, drain one, and show that nothing is lost.",
+    "Run a test pool here, kill a node, add one, drain one, and show that nothing is lost.",
     "ralnode_command_demo.command:command",
     NODE,
     before="version",

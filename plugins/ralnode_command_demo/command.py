@@ -35,7 +35,7 @@ def command(
     keep: Annotated[bool, typer.Option("--keep", help="Keep it running until Ctrl-C.")] = False,
     folder: Annotated[Path | None, typer.Option(metavar="FOLDER", help="Where to create the temporary folder.")] = None,
 ) -> None:
-    """Run a test cluster here, kill a node, add one, drain one, and show that nothing is lost.
+    """Run a test pool here, kill a node, add one, drain one, and show that nothing is lost.
 
     Starts real nodes on this machine, each with its own data folder and capacity. Everything is kept in a temporary folder,
     which is deleted at the end.

@@ -3,5 +3,5 @@
 from ralnode.cliapi import CommandPlugin
 
 COMMAND = CommandPlugin(
-    "Compare planners on this cluster, or on one that you describe.", "ralnode_command_simulate.command:simulate"
+    "Compare planners on this pool, or on one that you describe.", "ralnode_command_simulate.command:simulate"
 )

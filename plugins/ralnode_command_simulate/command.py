@@ -20,14 +20,14 @@ def simulate(
     ] = None,
     nodes: Annotated[
         str | None,
-        typer.Option(metavar="SIZES", help="For example 4TB,attic=2TB@cellar,500GB*3.", show_default="this cluster"),
+        typer.Option(metavar="SIZES", help="For example 4TB,attic=2TB@cellar,500GB*3.", show_default="this pool"),
     ] = None,
     files: Annotated[
         str | None,
         typer.Option(
             metavar="SIZES",
             help="For example films=2TB:3,1GB*40 (:3 for 3 copies).",
-            show_default="this cluster's files",
+            show_default="this pool's files",
         ),
     ] = None,
     lose: Annotated[
@@ -50,7 +50,7 @@ def simulate(
     rounds: Annotated[int | None, typer.Option(hidden=True, min=1, max=10_000, help="Plans per node, at most.")] = None,
     out: Annotated[Path | None, typer.Option(hidden=True, help="Also write a .html or .svg file.")] = None,
 ) -> None:
-    """Compare planners on this cluster, or on one that you describe.
+    """Compare planners on this pool, or on one that you describe.
 
     Shows for each planner how many copies every block gets, how full each node gets, how much data moves when nodes are lost or
     added, and the processor time. This is only a simulation: nothing is changed. The same seed gives the same result.
@@ -59,7 +59,7 @@ def simulate(
     Examples:
       ralnode plan simulate --nodes 4TB,2TB,500GB --lose 1 --grow 1
       ralnode plan simulate --planner rendezvous --planner mine --plugins-dir . --nodes 2TB*5 --files 3TB
-      ralnode plan simulate --lose attic      this cluster without attic
+      ralnode plan simulate --lose attic      this pool without attic
     """
     if global_options(ctx).node:
         raise UsageError("a simulation runs on this machine, with the view of the node here; leave --node out")

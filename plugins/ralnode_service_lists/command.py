@@ -60,7 +60,7 @@ def follow(
     to: Annotated[
         str,
         typer.Option(
-            metavar="FOLDER", help="Put the files into this folder of the cluster.", show_default="the list's name"
+            metavar="FOLDER", help="Put the files into this folder of the pool.", show_default="the list's name"
         ),
     ] = "",
     gateway: Annotated[
@@ -88,7 +88,7 @@ def unfollow(
     ctx: typer.Context,
     where: Annotated[str, typer.Argument(metavar="LIST", help="As `ralnode sources` shows it.")],
 ) -> None:
-    """Stop following a list. Its files stay in the cluster.
+    """Stop following a list. Its files stay in the pool.
 
     \b
     Example:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 @dataclass(frozen=True, slots=True)
 class HttpOptions:
     connections_max: int = 256
-    """Open connections to this node. A cluster of 50 nodes needs about 100."""
+    """Open connections to this node. A pool of 50 nodes needs about 100."""
     requests_per_peer_max: int = 16
     """Requests of one peer answered at once; more get status 429."""
     requests_max: int = 64

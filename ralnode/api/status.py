@@ -73,7 +73,7 @@ class NodeStatus:
     address: str
     page_url: str
     copy_bytes: int
-    """What it keeps for the cluster."""
+    """What it keeps for the pool."""
     cache_bytes: int
     """What goes as soon as room is needed."""
     planned_count: int

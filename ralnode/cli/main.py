@@ -182,7 +182,7 @@ def root(
     *,
     json: Annotated[bool, typer.Option("--json", help="Print JSON, for scripts.")] = False,
     node: Annotated[
-        str | None, typer.Option(metavar="NAME", help="Run the command on this machine of the cluster.")
+        str | None, typer.Option(metavar="NAME", help="Run the command on this machine of the pool.")
     ] = None,
     debug: Annotated[bool, typer.Option("--debug", help="Show tracebacks.")] = False,
     socket: Annotated[Path | None, typer.Option(help="The running node's socket.", envvar="RALNODE_SOCKET")] = None,

@@ -8,8 +8,8 @@ import typer
 
 from ralnode.api.limits import COPIES_MAX, PRIORITY_MAX
 
-Name = Annotated[str, typer.Option(help="Its name in the cluster.", show_default="the file's name")]
-To = Annotated[str, typer.Option(metavar="FOLDER", help="Put it into this folder of the cluster.")]
+Name = Annotated[str, typer.Option(help="Its name in the pool.", show_default="the file's name")]
+To = Annotated[str, typer.Option(metavar="FOLDER", help="Put it into this folder of the pool.")]
 Replace = Annotated[bool, typer.Option("--replace", help="Replace whatever has its name.")]
 Copies = Annotated[
     int | None,

@@ -34,7 +34,7 @@ def command(
     ] = False,
     cid: Annotated[bool, typer.Option("--cid", help="Print the CID of the file or folder, for IPFS tools.")] = False,
 ) -> None:
-    """List the files in the cluster, or the contents of a folder.
+    """List the files in the pool, or the contents of a folder.
 
     \b
     Examples:

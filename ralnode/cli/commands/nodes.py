@@ -10,7 +10,7 @@ from ralnode.node.commands.answers import NodesAnswer
 
 
 def command(ctx: typer.Context) -> None:
-    """List the machines in the cluster.
+    """List the machines in the pool.
 
     A star marks this node. The disks of a machine that has several are listed below it.
 

@@ -48,8 +48,8 @@ def command(
 ) -> None:
     """Restore a node from its backup.
 
-    The new machine takes the old one's place in the cluster, and fetches its blocks from the others once it runs. Never
-    start the old machine's node again: two nodes with the same identity confuse the cluster.
+    The new machine takes the old one's place in the pool, and fetches its blocks from the others once it runs. Never
+    start the old machine's node again: two nodes with the same identity confuse the pool.
 
     \b
     Examples:

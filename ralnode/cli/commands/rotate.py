@@ -24,7 +24,7 @@ _TOGETHER_SECONDS_MAX: Final = 60.0
 def command(
     ctx: typer.Context,
     nodes: Annotated[
-        list[str] | None, typer.Argument(metavar="[NODE…]", help="Machines that stay in the cluster.")
+        list[str] | None, typer.Argument(metavar="[NODE…]", help="Machines that stay in the pool.")
     ] = None,
     everyone: Annotated[bool, typer.Option("--all", help="Keep all machines that are online.")] = False,
     but: Annotated[
@@ -32,7 +32,7 @@ def command(
         typer.Option("--except", metavar="NODE", help="Keep all machines that are online except this one."),
     ] = None,
 ) -> None:
-    """Change the cluster's secret after its join code has leaked.
+    """Change the pool's secret after its join code has leaked.
 
     The machines that you name switch to the new secret by themselves; without names you are asked about each. The old join
     code and old backups stop working. Machines that are offline now can join again later with the new code, and keep their

@@ -33,7 +33,7 @@ Text = str | None
 def command(
     ctx: typer.Context,
     join: Annotated[
-        Text, typer.Option(metavar="CODE", help="Join the cluster with this code; - reads standard input.")
+        Text, typer.Option(metavar="CODE", help="Join the pool with this code; - reads standard input.")
     ] = None,
     capacity: Annotated[
         Text, typer.Option(metavar="SIZE", help="Space to share, e.g. 500GB.", show_default="half of the free space")
@@ -50,11 +50,11 @@ def command(
     data: Annotated[
         Path | None, typer.Option(metavar="FOLDER", parser=local_path, help="Where the node keeps its data.")
     ] = None,
-    name: Annotated[Text, typer.Option(help="This machine's name in the cluster.", show_default="host name")] = None,
+    name: Annotated[Text, typer.Option(help="This machine's name in the pool.", show_default="host name")] = None,
     group: Annotated[Text, typer.Option(help="Only nodes of the same group find each other.")] = None,
     zone: Annotated[Text, typer.Option(help="Where the machine is, e.g. cellar; copies are spread over zones.")] = None,
     peer: Annotated[
-        list[str] | None, typer.Option(metavar="HOST[:PORT]", help="Address of a machine in the cluster.")
+        list[str] | None, typer.Option(metavar="HOST[:PORT]", help="Address of a machine in the pool.")
     ] = None,
     listen: Annotated[
         Text, typer.Option(metavar="ADDRESS", help="Listen on this address only.", show_default="all")
@@ -73,7 +73,7 @@ def command(
 ) -> None:
     """Run a node in the foreground.
 
-    The first node starts a new cluster and prints the join code for the others. Settings also come from the configuration
+    The first node starts a new pool and prints the join code for the others. Settings also come from the configuration
     file and the environment; ralnode doctor lists them. Press Ctrl-C to stop.
 
     \b

@@ -22,7 +22,7 @@ def command(
     """Say who may read files without a password.
 
     With lan, every device on your network can read a file whose address (CID) it knows, with a browser or with IPFS tools. With
-    members, only the machines of your cluster can. This holds for all machines, also for those that are off now.
+    members, only the machines of your pool can. This holds for all machines, also for those that are off now.
 
     \b
     Examples:

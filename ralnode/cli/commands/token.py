@@ -36,12 +36,12 @@ def command(
     ] = None,
     days: Annotated[int, typer.Option(help="For the status page: days until it expires.")] = 90,
 ) -> None:
-    """Create, list or remove tokens for other programs.
+    """Create, list or remove keys for other programs.
 
     With the scope read or write, backup programs and file managers can use your files through S3 or WebDAV. All they ask for is printed.
-    Such a token is valid on all machines until you remove it.
+    Such a key is valid on all machines until you remove it.
 
-    With the other scopes, programs can use the API of the status page. They send the token as `Authorization: Bearer ral_…`.
+    With the other scopes, programs can use the API of the status page. They send the key as `Authorization: Bearer ral_…`.
     It is shown only once.
 
     \b

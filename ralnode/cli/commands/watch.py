@@ -33,9 +33,9 @@ Folder = Annotated[str, typer.Argument(metavar="FOLDER", help="A folder on this 
 
 @app.callback(invoke_without_command=True)
 def overview(ctx: typer.Context) -> None:
-    """Keep folders of this machine stored in the cluster.
+    """Keep folders of this machine stored in the pool.
 
-    New and changed files are stored within seconds. What you delete in a watched folder stays in the cluster.
+    New and changed files are stored within seconds. What you delete in a watched folder stays in the pool.
 
     \b
     Examples:
@@ -107,7 +107,7 @@ def remove(
     folder: Folder,
     force: Annotated[bool, typer.Option("--force", help="Even if some files are not copied yet.")] = False,
 ) -> None:
-    """Stop watching a folder. Its files stay, on the disk and in the cluster.
+    """Stop watching a folder. Its files stay, on the disk and in the pool.
 
     \b
     Examples:
