@@ -1,5 +1,5 @@
-# Prometheus alerts for ralnode; list this file under `rule_files:`. The job must be called "ralnode", as in the README.
-# METRICS.md explains each metric.
+# Prometheus alerts for ralnode; list this file under `rule_files:`. The job must be called "ralnode".
+# ralnode/docs/metrics.md explains each metric.
 groups:
   - name: ralnode-data
     rules:

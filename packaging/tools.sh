@@ -5,7 +5,7 @@ KUBO=0.40.1
 CONFORMANCE=0.13.2
 HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'
 DEBIAN_PACKAGES='
-    acl binutils btrfs-progs ca-certificates chromium curl debootstrap e2fsprogs exfat-fuse exfatprogs fuse3 git iproute2
+    acl binutils btrfs-progs ca-certificates chromium curl debootstrap e2fsprogs exfat-fuse exfatprogs fuse3 git iproute2 jq
     libfaketime lintian litmus mergerfs ntfs-3g rclone restic systemd xfsprogs
 '
 export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"

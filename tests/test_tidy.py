@@ -107,10 +107,10 @@ def test_every_built_in_plugin_is_registered_like_a_third_partys() -> None:
 
 
 def test_every_hook_is_documented_with_its_arguments() -> None:
-    guide = (ROOT / "plugins" / "README.md").read_text()
+    guide = (ROOT / "ralnode/docs/plugins.md").read_text()
     for name, hook in inspect.getmembers(hooks, lambda value: hasattr(value, "ralnode_spec")):
         arguments = ", ".join(inspect.signature(hook).parameters)
-        assert f"`{name}({arguments})`" in guide, f"plugins/README.md has no row for {name}({arguments})"
+        assert f"`{name}({arguments})`" in guide, f"docs/plugins.md has no row for {name}({arguments})"
 
 
 def test_the_core_names_no_plugin() -> None:
@@ -129,7 +129,7 @@ def test_every_folder_of_code_is_a_package() -> None:
 
 @pytest.mark.parametrize("path", sorted(ROOT.glob("ralnode/cliapi/[a-z]*.py")), ids=lambda p: p.stem)
 def test_every_helper_for_commands_is_documented(path: Path) -> None:
-    guide = (ROOT / "plugins" / "README.md").read_text()
+    guide = (ROOT / "ralnode/docs/plugins.md").read_text()
     assert [name for name in importlib.import_module(_module(path)).__all__ if f"`{name}`" not in guide] == []
 
 

@@ -1,4 +1,4 @@
-"""Membership by SWIM with suspicion and Lifeguard, over encrypted datagrams. The protocol is described in README.md."""
+"""Membership by SWIM with suspicion and Lifeguard, over encrypted datagrams. See ralnode/docs/protocols.md."""
 
 from ralnode.api import Gossip, Provider, hookimpl
 from ralnode_gossip_swim.machine import Swim

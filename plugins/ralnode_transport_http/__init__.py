@@ -1,6 +1,6 @@
 """Peers speak HTTP/1.1 over TLS 1.3 with certificates on both sides; blocks are served as an IPFS Trustless Gateway.
 
-What was measured and chosen stands in DESIGN.md beside this file.
+The requests and the reasons for the design are in ralnode/docs/protocols.md.
 """
 
 from ralnode.api import Provider, Transport, hookimpl

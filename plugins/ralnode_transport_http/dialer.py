@@ -1,6 +1,6 @@
 """Blocking connections to peers, for worker threads: dialled, checked to be the node that was meant, and kept for reuse.
 
-A thread with a blocking socket is faster than the event loop here (DESIGN.md): decryption, hashing and copying release
+A thread with a blocking socket is faster than the event loop here: decryption, hashing and copying release
 the interpreter, and the loop stays free for gossip.
 """
 

@@ -75,9 +75,9 @@ class Actions:
 
     def parse(self, action: str, form: Form) -> Change:
         """Raises NotFoundError for an unknown action or node, UsageError for a field that cannot be."""
-        make = _MAKERS.get(action)
+        make = ACTIONS.get(action)
         if make is None:
-            raise NotFoundError(f"there is no action {action[:40]!r}; there are: {', '.join(_MAKERS)}")
+            raise NotFoundError(f"there is no action {action[:40]!r}; there are: {', '.join(ACTIONS)}")
         change = make(self, form)
         if change.preview is None or action not in _MAKE_ROOM or form.text("one_copy") != "yes":
             return change
@@ -122,7 +122,8 @@ class Actions:
         return fitting[0]
 
     def remove(self, form: Form) -> Change:
-        """Delete a path, with `now` for good. As a command, since its JSON has the first release's keys too."""
+        """Move `path` to the trash; with `now`, delete it and its versions for good, confirmed by its last part."""
+        # It runs as a command, since that JSON has the first release's keys too.
         path, now = _path(form), form.text("now") == "yes"
         if not now:
             return Change(
@@ -136,7 +137,10 @@ class Actions:
         )  # fmt: skip
 
     def undelete(self, form: Form) -> Change:
-        """Restore what was deleted last, or what was there at `time`, which may also follow the path after `@`."""
+        """Restore `path` as it was deleted last, or as it was at `time`.
+
+        The time may also follow the path after `@`. `trash_later` moves later files to the trash.
+        """
         path, choice = _path(form), form.text("trash_later", "no")
         if choice not in ("yes", "no"):
             raise UsageError(f"trash_later = {choice[:40]!r}: must be yes or no. Nothing was changed")
@@ -151,6 +155,7 @@ class Actions:
         )  # fmt: skip
 
     def empty(self, form: Form) -> Change:
+        """Delete the trash and all old versions for good; with `path`, only there."""
         path = _path(form) if form.texts("path") else ""
         where = f" of {path}" if path else ""
         line = f"All deleted files and all earlier versions{where} are deleted from all machines, at once. This cannot be undone."
@@ -160,13 +165,18 @@ class Actions:
         )  # fmt: skip
 
     def set(self, form: Form) -> Change:
-        """Change settings of a path. A field that still equals its `was_` field is left alone: it may be rounded or stale."""
+        """Change `copies`, `priority`, `keep`, `quota` or `sync` of `path`.
+
+        An empty value or `inherit` removes a setting. A `keep` that destroys trash is confirmed by the path's last
+        part.
+        """
         path = _path(form)
         known = {"path", "back", "confirmed", "typed", "dry_run", *SETTINGS}
         if unknown := [name for name in form.fields if name.removeprefix("was_") not in known]:
             raise UsageError(
                 f"{unknown[0][:40]!r} is no setting; there are: {', '.join(SETTINGS)}. Nothing was changed"
             )
+        # A field that still equals its `was_` field is left alone: it may be rounded or stale.
         edited = [word for word in SETTINGS if form.texts(word) not in ((), form.texts(f"was_{word}"))]
         texts = {word: form.text(word).strip() or "inherit" for word in edited}
         change = {SETTINGS[word]: parse_setting(word, text) for word, text in texts.items()}
@@ -178,6 +188,7 @@ class Actions:
         )  # fmt: skip
 
     def move(self, form: Form) -> Change:
+        """Rename or move `path` to `new`."""
         path, new = _path(form), form.text("new").strip().lstrip("/")
         if not new:
             raise UsageError("the new name is empty. Nothing was changed")
@@ -187,6 +198,7 @@ class Actions:
         )  # fmt: skip
 
     def capacity(self, form: Form) -> Change:
+        """Set the `capacity` of `node`, such as `500 GB`. Takes `one_copy`."""
         node = self._found(form)
         try:
             capacity_bytes = parse_size(form.text("capacity"))
@@ -199,6 +211,7 @@ class Actions:
         )  # fmt: skip
 
     def drain(self, form: Form) -> Change:
+        """Copy everything off `node`. Takes `one_copy`."""
         node = self._found(form)
         return Change(
             "drain", f"Drain {node.name}?", "Drain", "drain", {"draining": True}, (("node", node.id),), node.id,
@@ -206,6 +219,7 @@ class Actions:
         )  # fmt: skip
 
     def undrain(self, form: Form) -> Change:
+        """Put a drained `node` back into use."""
         node = self._found(form)
         return Change(
             "undrain", f"Stop draining {node.name}?", "Stop draining", "drain", {"draining": False},
@@ -213,6 +227,7 @@ class Actions:
         )  # fmt: skip
 
     def stop(self, form: Form) -> Change:
+        """Stop `node`, confirmed by its name. The others wait `away_minutes` for it."""
         node, away = self._found(form), form.text("away_minutes").strip()
         try:
             params = {"away_minutes": float(away)} if away else {}
@@ -224,6 +239,7 @@ class Actions:
         )  # fmt: skip
 
     def forget(self, form: Form) -> Change:
+        """Forget a dead `node`, confirmed by its name."""
         node = self._found(form)
         return Change(
             "forget", f"Forget {node.name}?", "Forget", "forget", {"node": node.id}, (("node", node.id),),
@@ -231,6 +247,7 @@ class Actions:
         )  # fmt: skip
 
     def share(self, form: Form) -> Change:
+        """Set who may read without a password: `readers` is `members` or `lan`."""
         readers = form.text("readers")
         if readers not in READERS_SENTENCES:
             raise UsageError(f"readers = {readers[:40]!r}: must be members or lan. Nothing was changed")
@@ -242,6 +259,7 @@ class Actions:
         )  # fmt: skip
 
     def scrub(self, form: Form) -> Change:
+        """Control the check of the blocks of `node`: `do` is `start`, `pause`, `resume` or `stop`."""
         node, word = self._found(form), form.text("do", "start")
         if word not in _SCRUB:
             raise UsageError(f"do = {word[:40]!r}: must be one of {', '.join(_SCRUB)}. Nothing was changed")
@@ -261,7 +279,7 @@ def _path(form: Form) -> str:
 
 _MAKE_ROOM: Final = ("capacity", "drain")
 """Some files may be on one machine only afterwards, if whoever asks accepts that."""
-_MAKERS: Final[Mapping[str, Callable[[Actions, Form], Change]]] = {
+ACTIONS: Final[Mapping[str, Callable[[Actions, Form], Change]]] = {
     "remove": Actions.remove,
     "undelete": Actions.undelete,
     "empty": Actions.empty,
@@ -338,6 +356,11 @@ class Changing:
         return go_to(address("files", answer["new"]) if change.action == "move" else form.text("back", "/files"))
 
     async def json(self, request: Request) -> Response:
+        """Perform an action, whose fields are a JSON object.
+
+        Answers with `done`, a sentence, and `answer`. With `dry_run` it changes nothing, and answers with `lines`,
+        `warnings`, `refusal`, `typed_name` and `one_copy_helps`.
+        """
         form: Form = request.state.form
         change, preview, problem = await self._look(request, form)
         if form.text("dry_run") == "yes":

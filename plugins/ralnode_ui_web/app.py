@@ -40,7 +40,7 @@ _LOG: Final = logging.getLogger("ralnode.ui web")
 
 
 class Site:
-    """`app` is the whole ASGI application."""
+    """`app` is the whole ASGI application, and `routes` are the routes behind its guard."""
 
     def __init__(
         self,
@@ -66,7 +66,7 @@ class Site:
             Facts(node),
             OldRoutes(node),
         )
-        routes = [
+        self.routes = [
             Route("/", self.root),
             Route("/healthz", self.healthz),
             Route("/readyz", self.readyz),
@@ -80,7 +80,7 @@ class Site:
             HTTPException: self._not_there,
             Exception: self._broken,
         }
-        inner = Starlette(routes=routes, exception_handlers=handlers)
+        inner = Starlette(routes=self.routes, exception_handlers=handlers)
         inner.router.redirect_slashes = False
         self.app: ASGIApp = Guard(inner, auth, hosts, self._replies)
 
@@ -94,11 +94,11 @@ class Site:
         return RedirectResponse("/files", 302)
 
     async def healthz(self, _request: Request) -> Response:
-        """The process answers. No detail."""
+        """Answer 200 while the process runs."""
         return PlainTextResponse("ok\n", headers=NO_STORE)
 
     async def readyz(self, _request: Request) -> Response:
-        """The node has started and can say how it is."""
+        """Answer 200 once the node has started, else 503."""
         try:
             self._node.status()
         except RalnodeError:
@@ -106,13 +106,14 @@ class Site:
         return PlainTextResponse("ready\n", headers=NO_STORE)
 
     async def safez(self, _request: Request) -> Response:
-        """All files are known to be safe. No detail, since anybody may ask."""
+        """Answer 200 while all files are known to be safe, else 503. No detail, since anybody may ask."""
         with suppress(RalnodeError):
             if is_safe(self._node.status().health):
                 return PlainTextResponse("safe\n", headers=NO_STORE)
         return PlainTextResponse("not safe\n", 503, NO_STORE)
 
     async def metrics(self, _request: Request) -> Response:
+        """Return the metrics in Prometheus's text format."""
         try:
             samples = (await self._node.command("metrics", {}))["metrics"]
             text = metrics.exposition([Metric(**each) for each in samples])

@@ -43,9 +43,11 @@ class OldRoutes:
         ]
 
     async def source(self, request: Request) -> Response:
+        """Return a file or folder in the form of the first release."""
         return as_json(dict(await self._node.command("source", request.path_params)))
 
     async def why(self, request: Request) -> Response:
+        """Return the reasons for the place of block number `index`, for scripts of the first release."""
         index = parse_number(request.query_params.get("index", ""), "index", 0, 10**9)
         return as_json(dict(await self._node.command("plan_why", {**request.path_params, "index": index})))
 

@@ -53,7 +53,11 @@ class Contents:
         ]
 
     async def get(self, request: Request) -> Response:
-        """As it is now, or with `@` and a time behind its path as it was; CIDs are paths too."""
+        """Return a file's bytes, with ranges and a strong ETag, or a folder as a tar.
+
+        The path may be a CID, or end in `@TIME`. `readable` leaves damaged files out of a tar and lists them in it.
+        `show` displays pictures, films, sound, PDF and text in a sandbox instead of saving them.
+        """
         found = await self._node.open(request.path_params["path"])
         if found.kind == "file":
             return await self._file(request, found)

@@ -39,6 +39,10 @@ class DamagedList:
         return self._replies.page(request, "damaged.html", tab="files", damaged=found, start=start, need=format_need)
 
     async def facts(self, request: Request) -> Response:
+        """Return the files that cannot be read, as `DamagedPage`.
+
+        A page has `limit` (1,000) files; its `next` is the `start` of the following one.
+        """
         path, query = request.path_params.get("path", "").strip("/"), request.query_params
         limit = parse_number(query.get("limit", str(PAGE_FILES_MAX)), "limit", 1, PAGE_FILES_MAX)
         return as_json(dataclasses.asdict(await self._node.tree.damaged(path, query.get("start", ""), limit)))

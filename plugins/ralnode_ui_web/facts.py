@@ -45,6 +45,11 @@ class Facts:
         ]
 
     async def status(self, request: Request) -> Response:
+        """Return the `ClusterStatus`.
+
+        `entries_offset` and `entries_limit` (1,000) choose a page of its entries, and `q` and `health` filter them. The
+        answer also has `entries_total`, `entries_matching` and `entries_offset`.
+        """
         query, status = request.query_params, self._fresh()
         offset = parse_number(query.get("entries_offset", "0"), "entries_offset", 0, 10**9)
         limit = parse_number(query.get("entries_limit", str(STATUS_ENTRIES)), "entries_limit", 0, STATUS_ENTRIES_MAX)
@@ -58,14 +63,19 @@ class Facts:
         return as_json({**table, **await self._old.keys(status, query)})
 
     async def me(self, request: Request) -> Response:
+        """Return the caller's `role`, `scopes` and `is_signed_in`."""
         who = request.state.who
         return as_json({"role": who.role, "scopes": sorted(who.scopes), "is_signed_in": who.is_signed_in})
 
     async def plan(self, _request: Request) -> Response:
+        """Return this node's plan, as `ralnode plan --json` does."""
         return as_json(dict(await self._node.command("plan", {})))
 
     async def files(self, request: Request) -> Response:
-        """A page of a folder, or a file in full."""
+        """Return a page of a folder as `FolderAnswer`, or a file as `FileAnswer`.
+
+        A page has `limit` (200) entries; its `next` is the `start` of the following one.
+        """
         path, query = request.path_params.get("path", ""), request.query_params
         limit = parse_number(query.get("limit", str(FOLDER_PAGE)), "limit", 1, STATUS_ENTRIES_MAX)
         path = path.strip("/")
@@ -73,19 +83,24 @@ class Facts:
         return as_json(dataclasses.asdict(found if found.is_folder else await self._node.tree.describe(path)))
 
     async def versions(self, request: Request) -> Response:
+        """Return the versions of a file, or the latest changes in a folder, as `LogAnswer`."""
         return as_json(dataclasses.asdict(await self._node.tree.history(request.path_params["path"].strip("/"))))
 
     async def trash(self, request: Request) -> Response:
+        """Return what was deleted, anywhere or in one folder, as `TrashAnswer`."""
         return as_json(dataclasses.asdict(await self._node.tree.trash(request.path_params.get("path", "").strip("/"))))
 
     async def why(self, request: Request) -> Response:
-        """Why one block is where it is, in the planner's own words."""
+        """Return the planner's reasons for the place of block number `index` of a file."""
         index = parse_number(request.query_params.get("index", ""), "index", 0, 10**9)
         params = {"path": request.path_params["path"], "index": index}
         return as_json(dict(await self._node.command("plan_why", params)))
 
     async def events(self, request: Request) -> Response:
-        """The latest events, oldest first, as JSON or as a text file."""
+        """Return the latest `events`, oldest first, each an `EventLine`.
+
+        `limit` bounds their number, and `format=text` gives a text file.
+        """
         query = request.query_params
         limit = parse_number(query.get("limit", str(EVENT_LOG_MAX)), "limit", 1, EVENT_LOG_MAX)
         lines = self._fresh().events[-limit:]

@@ -50,8 +50,11 @@ class Uploading:
         ]
 
     async def offset(self, request: Request) -> Response:
-        """How much is here of an upload that was cut off, and why it would be refused: asked before the bytes are sent, since
-        a browser that is cut off while it sends shows no reason."""
+        """Return how much of an interrupted upload is here (`offset`), and whether all of it is (`is_there`).
+
+        Takes the query of the PUT. `refusal` says why that would be refused: a browser that is cut off while it sends
+        shows no reason.
+        """
         content = _content(request.query_params)
         if await self._is_there(content):
             return as_json({"offset": content.size_bytes, "refusal": "", "is_there": True})
@@ -60,7 +63,11 @@ class Uploading:
         return as_json({"offset": offset, "refusal": refusal, "is_there": False})
 
     async def put(self, request: Request) -> Response:
-        """The bytes from `offset` on."""
+        """Store the body as the file `name` in `folder`.
+
+        Needs Content-Length. Takes `copies`, `mtime_ms` and `replace=yes`; to resume, also the whole `size` and the
+        body's `offset`. Answers 201 with `root`, `name`, `size_bytes`, `leaf_count` and `note`.
+        """
         length = request.headers.get("content-length", "")
         if not length.isdigit():
             return self._replies.trouble(request, Trouble(411, "The request needs a Content-Length."))

@@ -1,7 +1,7 @@
 """Every hook there is. A hook is called once, at load; that of a role returns a `Provider`, or None (not on this platform).
 
 None of them is `firstresult`: a file name must not decide. Implementations are called one by one, so a broken plugin
-is refused by name and the others live. plugins/README.md has the author's guide; a test compares it with this file.
+is refused by name and the others live. docs/plugins.md has the author's guide; a test compares it with this file.
 """
 
 from __future__ import annotations

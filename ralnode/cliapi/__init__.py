@@ -1,4 +1,4 @@
-"""The public interface for command plugins; plugins/README.md is its guide.
+"""The public interface for command plugins; docs/plugins.md is its guide.
 
 `ralnode --help` imports this module, so it imports nothing of ralnode. The helpers are in its submodules.
 """

@@ -1,4 +1,4 @@
-"""The recovery script of FORMAT.md over the data folders of three nodes: CPU time and peak memory, at a size and a tenth of it.
+"""The recovery script of docs/format.md over the data folders of three nodes: CPU time and peak memory, at a size and a tenth of it.
 
 Needs twice the size free in the temporary folder.
 """

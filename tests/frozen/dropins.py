@@ -11,7 +11,7 @@ ROOT = Path(__file__).parents[2]
 
 def mirror_planner() -> str:
     """The planner `mirror` that the guide for plugins shows."""
-    text = (ROOT / "plugins/README.md").read_text()
+    text = (ROOT / "ralnode/docs/plugins.md").read_text()
     found = re.search(r"```python\n(.*?)```", text[text.index("## A planner in 20 lines") :], re.DOTALL)
     assert found
     return found[1]

@@ -32,7 +32,7 @@ def home(tmp_path: Path) -> Iterator[Doors]:
 
 
 def environment(home: Doors, tmp_path: Path) -> Mapping[str, str]:
-    """What the recipes in the plugin's README set."""
+    """What the recipes in docs/s3.md set."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
     return {
         **kept, "HOME": str(tmp_path), "AWS_ACCESS_KEY_ID": "all", "AWS_SECRET_ACCESS_KEY": home.secret,

@@ -100,7 +100,7 @@ def members() -> dict[str, tuple[str, str]]:
         "/lib/systemd/system/ralnode.service", "/lib/systemd/system/ralnode@.service", "/usr/lib/sysusers.d/ralnode.conf",
         "/usr/lib/tmpfiles.d/ralnode.conf", "/usr/share/man/man1/ralnode.1.gz", "/usr/share/doc/ralnode/copyright",
         "/usr/share/bash-completion/completions/ralnode", "/usr/share/zsh/vendor-completions/_ralnode",
-        "/usr/share/fish/vendor_completions.d/ralnode.fish",
+        "/usr/share/fish/vendor_completions.d/ralnode.fish", "/usr/share/doc/ralnode/install.md",
     ],
 )  # fmt: skip
 def test_the_package_has(path: str, members: dict[str, tuple[str, str]]) -> None:

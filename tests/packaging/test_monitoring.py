@@ -1,4 +1,4 @@
-"""The dashboard, the alerts and the page about metrics say nothing that a node does not tell."""
+"""The dashboard and the alerts say nothing that a node does not tell."""
 
 from __future__ import annotations
 
@@ -129,11 +129,6 @@ def test_every_alert_says_what_happened_and_what_to_do() -> None:
     for rule in rules():
         assert rule["labels"]["severity"] in ("warning", "critical")
         assert set(rule["annotations"]) == {"summary", "description"}
-
-
-def test_the_page_about_metrics_is_made_from_the_table() -> None:
-    remedy = "run: python -m ralnode.node.metrics.table > packaging/METRICS.md"
-    assert (PACKAGING / "METRICS.md").read_text() == table.markdown(), remedy
 
 
 def test_the_scrape_of_the_page_is_one() -> None:

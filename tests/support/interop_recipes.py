@@ -1,20 +1,19 @@
-"""The recipes of plugins/IPFS.md, so that what is tested is what people read."""
+"""The recipes of the manual, so that what is tested is what people read."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-PAGE = Path(__file__).resolve().parents[2] / "plugins" / "IPFS.md"
+DOCS = Path(__file__).resolve().parents[2] / "ralnode" / "docs"
 
 
 def recipe(name: str) -> list[str]:
     """Its lines."""
-    found = re.search(
-        rf"<!-- recipe: {re.escape(name)} -->\n```\w+\n(.*?)```", PAGE.read_text(encoding="utf-8"), re.DOTALL
-    )
-    assert found is not None, f"{PAGE.name} has no recipe {name}"
-    return found.group(1).rstrip("\n").split("\n")
+    manual = "\n".join(page.read_text(encoding="utf-8") for page in DOCS.glob("*.md"))
+    found = re.findall(rf"<!-- recipe: {re.escape(name)} -->\n```\w+\n(.*?)```", manual, re.DOTALL)
+    assert len(found) == 1, f"the manual has {len(found)} recipes called {name}"
+    return found[0].splitlines()
 
 
 def filled(line: str, **words: object) -> str:

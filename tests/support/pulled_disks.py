@@ -1,4 +1,4 @@
-"""Data folders of any size, written without a node, and a run of the recovery script in FORMAT.md over them."""
+"""Data folders of any size, written without a node, and a run of the recovery script in docs/format.md over them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ralnode.dag.build import FileBuilder, make_leaf
 from ralnode.dag.profile import Profile
 from ralnode_storage_sqlite import carfile
 
-PAGE = Path(__file__).parents[2] / "ralnode" / "FORMAT.md"
+PAGE = Path(__file__).parents[2] / "ralnode" / "docs" / "format.md"
 SEGMENT_BYTES = 1 << 30
 _MEASURED = """
 import atexit, runpy, sys, time

@@ -1,12 +1,11 @@
-"""Every metric of /metrics in one table: name, kind, labels, meaning. `packaging/METRICS.md` is written from it
-(`python -m ralnode.node.metrics.table`), and a sample whose name or labels do not stand here cannot be made.
+"""Every metric of /metrics in one table: name, kind, labels, meaning. docs/metrics.md is written from it
+(`packaging/make_reference.py`), and a sample whose name or labels do not stand here cannot be made.
 
 Labels are bounded: nodes at most NODES_MAX, the others by lists in this program. No metric has a label per source.
 """
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
@@ -133,14 +132,14 @@ _SCRAPE: Final = """\
 scrape_configs:
   - job_name: ralnode
     scrape_interval: 30s
-    # From another machine, with the token that `ralnode token add prometheus --scope metrics --days 3650` prints:
+    # From another machine, with the key that `ralnode token add prometheus --scope metrics --days 3650` prints:
     # authorization: {credentials_file: /etc/prometheus/ralnode-token}
     static_configs:
       - targets: ["127.0.0.1:9080"]
 ```
 
-Import the [dashboard](grafana-dashboard.json) into Grafana, and list the [alerts](prometheus-alerts.yml) under `rule_files:`. `/healthz` and `/readyz`
-are health checks of the process; `/safez` fails when files are not safe. See [monitoring](../ralnode/docs/monitoring.md)."""
+Import the [dashboard](../../packaging/grafana-dashboard.json) into Grafana, and list the [alerts](../../packaging/prometheus-alerts.yml)
+under `rule_files:`. [Monitoring](monitoring.md) has checks and notifications that need no Prometheus."""
 
 
 def markdown() -> str:
@@ -148,8 +147,7 @@ def markdown() -> str:
     lines = [
         "# Metrics",
         "",
-        "What `/metrics` of the status page exports for Prometheus (text format 0.0.4). This page is generated from",
-        "`ralnode/node/metrics/table.py` by `python -m ralnode.node.metrics.table`; do not edit it.",
+        "What `/metrics` of the status page exports for Prometheus (text format 0.0.4).",
         "",
         _SCRAPE,
     ]
@@ -157,7 +155,3 @@ def markdown() -> str:
         lines += ["", f"## {title}", "", "| name | kind | labels | meaning |", "|---|---|---|---|"]
         lines += [f"| `{s.name}` | {s.kind} | {', '.join(s.labels)} | {s.help} |" for s in specs]
     return "\n".join(lines) + "\n"
-
-
-if __name__ == "__main__":
-    sys.stdout.write(markdown())

@@ -24,7 +24,7 @@ FILE_COUNT, MB = 20, 1_000_000
 
 
 def recipe(name):
-    guide = (ROOT / "plugins/ralnode_gateway_s3/README.md").read_text()
+    guide = (ROOT / "ralnode/docs/s3.md").read_text()
     return re.search(rf"<!-- recipe: {name} -->\n```sh\n(.*?)```", guide, re.DOTALL)[1].splitlines()
 
 

@@ -1,4 +1,4 @@
-"""Reads a node's data folder as ralnode/FORMAT.md describes it. It imports nothing of ralnode, and changes nothing there."""
+"""Reads a node's data folder as ralnode/docs/format.md describes it. It imports nothing of ralnode, and changes nothing there."""
 
 import hashlib
 import re

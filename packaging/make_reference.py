@@ -1,0 +1,242 @@
+"""Write the manual's reference pages from the program: commands, settings, JSON API and metrics.
+
+`make_reference.py` rewrites them in ralnode/docs, and `make_reference.py FOLDER` writes them there. The words come from
+help texts, packaging/ralnode.toml and docstrings, so change them in those places.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import inspect
+import os
+import re
+import sys
+import typing
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import make_docs
+import typer
+from starlette.routing import Route
+
+from ralnode.api import ClusterStatus, EventLine
+from ralnode.api.damaged import DamagedPage
+from ralnode.api.tree_answers import FileAnswer, FolderAnswer, LogAnswer, TrashAnswer
+from ralnode.cli.arguments import hoist
+from ralnode.cli.main import COMPLETION_VARIABLE, build
+from ralnode.node.metrics import table as metrics
+from ralnode.node.settings.node_options import NodeOptions, UseOptions
+from ralnode.node.settings.plugin_find import Where
+from ralnode.node.settings.plugins import load
+from ralnode_ui_web.actions import ACTIONS
+from ralnode_ui_web.app import Site
+from ralnode_ui_web.guard import needed_scope
+from ralnode_ui_web.options import WebOptions
+
+DOCS = Path(__file__).parents[1] / "ralnode" / "docs"
+NOTICE = "<!-- Written by packaging/make_reference.py. Do not edit. -->"
+NO_PLUGINS = {"RALNODE_PLUGINS_DIR": "", "HOME": "/nonexistent"}
+ANSWERS = (ClusterStatus, EventLine, FolderAnswer, FileAnswer, LogAnswer, TrashAnswer, DamagedPage)
+CHECKS = ("/healthz", "/readyz", "/safez", "/metrics")
+
+EXIT_CODES = """\
+| Exit code | Meaning |
+|---|---|
+| 0 | success |
+| 1 | a check found something, as in `status --check`, `verify` and `doctor` |
+| 64 | wrong command line |
+| 66 | not found |
+| 69 | no node answers, or no copy can be reached |
+| 74 | disk or network error on this machine; no room |
+| 77 | refused |
+| 78 | wrong configuration |"""
+
+SETTINGS_INTRO = """\
+# Settings
+
+A node reads one file: `--config`, else `RALNODE_CONFIG`, else the first of `~/.config/ralnode/ralnode.toml` and
+`/etc/ralnode/ralnode.toml`. Root tries the second one first. Variables override the file, and flags override both:
+`RALNODE_CAPACITY` sets `[node] capacity`, and `RALNODE_USE_PLANNER` sets `[use] planner`.
+
+Restart the node after a change. `ralnode doctor` shows where each setting comes from. [Values](values.md) says how to
+write sizes and times; copies, history and quotas are [set for each folder](folders.md)."""
+
+API_INTRO = """\
+# JSON API
+
+Every command prints JSON with `--json`. For other machines, the [status page](page.md) serves the routes below.
+
+<!-- recipe: api -->
+```sh
+KEY=$(ralnode token add script --scope view --scope add --json | jq -r .token)
+curl -fsS -H "Authorization: Bearer $KEY" -T notes.txt 'http://127.0.0.1:9080/api/v1/upload?name=notes.txt&folder=inbox'
+curl -fsS -H "Authorization: Bearer $KEY" http://127.0.0.1:9080/api/v1/files/inbox
+```
+
+A key is valid on the machine that made it, and the scope `admin` includes the others. `/metrics` also answers the
+scope `view`, and any client on its own machine. Percent-encode paths.
+
+An error is `{"error", "class", "exit_code"}`, with the status 400 (bad request), 401 (no valid key), 403 (wrong scope
+or origin), 404, 409 (refused), 413 (too large), 421 (unknown host name), 429 (too often), 503 (unavailable) or 507
+(no room)."""
+
+ACTIONS_INTRO = """\
+## Actions
+
+`node` is a name or an id, and a switch is `true`. To confirm, send the text that the table names as `typed`.
+`one_copy` accepts that some files stay on one machine only; without it such a change is refused."""
+
+
+def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    lines = ["| " + " | ".join(one_line(cell).replace("|", r"\|") for cell in row) + " |" for row in (header, *rows)]
+    return "\n".join([lines[0], "|" + "---|" * len(header), *lines[1:]])
+
+
+def one_line(text: str | None) -> str:
+    return " ".join((text or "").split())
+
+
+def commands() -> Iterator[str]:
+    os.environ.update(NO_PLUGINS | {COMPLETION_VARIABLE: "none"})  # loads every command, and only those built in
+    whole: Any = typer.main.get_command(build(hoist([])))
+    yield "# Commands"
+    yield " · ".join(f"[{name}](#ralnode-{name})" for name, _ in subcommands(whole))
+    yield "These options go with every command:"
+    yield parameters(whole)
+    yield EXIT_CODES
+    for name, command in subcommands(whole):
+        yield from command_section(f"ralnode {name}", command)
+
+
+def subcommands(group: Any) -> list[tuple[str, Any]]:
+    return sorted((name, each) for name, each in getattr(group, "commands", {}).items() if not each.hidden)
+
+
+def command_section(words: str, command: Any) -> Iterator[str]:
+    yield f"{'#' * len(words.split())} {words}"
+    for part in inspect.cleandoc(command.help or "").split("\n\n"):
+        if part.startswith("\b"):
+            lines = [line.strip() for line in part.splitlines()[1:] if not line.startswith("Example")]
+            yield "\n".join(["```sh", *(re.sub(r"( {2,})", r"\1# ", line, count=1) for line in lines), "```"])
+        else:
+            yield one_line(part)
+    if any(not getattr(each, "hidden", False) for each in command.params):
+        yield parameters(command)
+    for name, each in subcommands(command):
+        yield from command_section(f"{words} {name}", each)
+
+
+def parameters(command: Any) -> str:
+    shown = [each for each in command.params if not getattr(each, "hidden", False)]
+    return table(("Argument", "Meaning"), ((f"`{usage(each)}`", meaning(each)) for each in shown))
+
+
+def usage(param: Any) -> str:
+    value = param.metavar or param.name.rstrip("_").upper()
+    if param.param_type_name != "option":
+        return str(value)
+    names = ", ".join([*param.opts, *param.secondary_opts])
+    return names if param.is_flag else f"{names} {value}"
+
+
+def meaning(param: Any) -> str:
+    default = param.show_default if isinstance(param.show_default, str) else param.show_default and param.default
+    is_told = default and not getattr(param, "is_flag", False)
+    return f"{param.help or ''} Default: {default}." if is_told else param.help or ""
+
+
+def settings() -> Iterator[str]:
+    offers = load(Where(NO_PLUGINS)).offers
+    classes = {"node": NodeOptions, "use": UseOptions} | {
+        f"{each.role}.{each.provider.name}": each.provider.options for each in offers
+    }
+    yield SETTINGS_INTRO
+    _, *parts = re.split(r"\n\n((?:#.*\n)*)\[(.+)\]\n", make_docs.config())
+    for comment, name, body in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
+        yield f"## [{name}]"
+        if comment:
+            yield uncommented(comment)
+        yield table(("Setting", "Default", "Meaning"), setting_rows(body, classes[name]))
+
+
+def setting_rows(body: str, options: type) -> Iterator[tuple[str, str, str]]:
+    """Yield a row for each setting in a table of the configuration file, with its comment or else its docstring."""
+    fields = {each.name: each for each in dataclasses.fields(options)}
+    meanings = make_docs.docstrings(options)
+    for comment, key, value in re.findall(r"^((?:# .*\n)*)#(\w+) = (.*)$", body, re.MULTILINE):
+        (name,) = {key, f"{key}_bytes", f"{key}_seconds"} & fields.keys()
+        is_default = options is UseOptions or make_docs.default(fields[name]) not in (None, "", ())
+        example = "" if is_default or value in ('""', "[]") else f" Example: `{value}`"
+        yield f"`{key}`", f"`{value}`" if is_default else "", (uncommented(comment) or meanings.get(name, "")) + example
+
+
+def uncommented(comment: str) -> str:
+    return one_line(re.sub("^# ?", "", comment, flags=re.MULTILINE))
+
+
+def api() -> Iterator[str]:
+    site = Site(Mock(), WebOptions(), Mock(), Mock(), Mock())
+    routes = [each for each in site.routes if isinstance(each, Route)]
+    served = sorted((each for each in routes if each.path.startswith(("/api/", *CHECKS))), key=lambda each: each.path)
+    yield API_INTRO
+    yield "## Routes"
+    yield table(("Route", "Scope", "Meaning"), route_rows(served))
+    yield ACTIONS_INTRO
+    yield table(("Action", "Meaning"), ((f"`{name}`", documentation(make)) for name, make in ACTIONS.items()))
+    yield "## Answers"
+    yield "Times that end in `unix_ms` are milliseconds since 1970. Tuples are JSON arrays."
+    for each in answer_types():
+        yield f"### {each.__name__}"
+        yield from answer_section(each)
+
+
+def route_rows(routes: Sequence[Route]) -> Iterator[tuple[str, str, str]]:
+    """Yield a row for each function, with all the paths that lead to it."""
+    for endpoint in dict.fromkeys(each.endpoint for each in routes):
+        own = [each for each in routes if each.endpoint == endpoint]
+        (method,) = (own[0].methods or set()) - {"HEAD"}
+        paths = ", ".join(f"`{each.path_format}`" for each in own)
+        yield f"{method} {paths}", needed_scope(method, own[0].path) or "none", documentation(endpoint)
+
+
+def documentation(function: Any) -> str:
+    assert function.__doc__, f"{function.__qualname__} needs a docstring for the reference"
+    return str(function.__doc__)
+
+
+def answer_types() -> list[type]:
+    """Return the dataclasses and enumerations that answers are made of."""
+    found: list[type] = list(ANSWERS)
+    for each in found:
+        hints = typing.get_type_hints(each).values() if dataclasses.is_dataclass(each) else ()
+        found += dict.fromkeys(kind for hint in hints for kind in own_types(hint) if kind not in found)
+    return found
+
+
+def own_types(hint: Any) -> Iterator[type]:
+    if isinstance(hint, type) and (dataclasses.is_dataclass(hint) or issubclass(hint, enum.Enum)):
+        yield hint
+    for each in typing.get_args(hint):
+        yield from own_types(each)
+
+
+def answer_section(kind: type) -> Iterator[str]:
+    meanings = make_docs.docstrings(kind)
+    if issubclass(kind, enum.Enum):
+        yield "One of " + ", ".join(f"`{each.value}`" for each in kind) + "."
+    else:
+        rows = ((f"`{each.name}`", f"`{each.type}`", meanings.get(each.name, "")) for each in dataclasses.fields(kind))
+        yield table(("Field", "Type", "Meaning"), rows)
+
+
+def write(folder: Path) -> None:
+    pages = {"commands": commands(), "settings": settings(), "api": api(), "metrics": [metrics.markdown().strip()]}
+    for name, paragraphs in pages.items():
+        (folder / f"{name}.md").write_text("\n\n".join([NOTICE, *paragraphs]) + "\n", encoding="utf-8")
+
+
+if __name__ == "__main__":
+    write(Path(sys.argv[1]) if sys.argv[1:] else DOCS)

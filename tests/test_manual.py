@@ -1,0 +1,180 @@
+"""The manual agrees with the program: its references, links, command lines, configuration examples and recipes."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tomllib
+
+import pytest
+import typer
+from interop_doors import is_open
+from interop_recipes import DOCS, filled, recipe
+from releases import ROOT, Pool, wait_for, write_tree
+
+from ralnode.cli.arguments import hoist
+from ralnode.cli.main import build
+from ralnode.node.settings.config import load as load_config
+from ralnode.node.settings.plugin_find import Where
+from ralnode.node.settings.plugins import load as load_plugins
+from ralnode.node.settings.roles import DEFAULTS
+
+PAGES = sorted(
+    [ROOT / "README.md"]
+    + [page for top in ("ralnode", "plugins", "packaging", "sources", "tests") for page in (ROOT / top).rglob("*.md")]
+)
+BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.DOTALL | re.MULTILINE)
+each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+
+
+def prose(page):
+    return BLOCK.sub("", page.read_text())
+
+
+def blocks(page, *languages):
+    return [text for language, text in BLOCK.findall(page.read_text()) if language in languages]
+
+
+def anchors(page):
+    """Return the ids that GitHub gives to the headings."""
+    headings = re.findall(r"^#+ (.*)$", prose(page), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def test_the_references_are_up_to_date(tmp_path):
+    subprocess.run([sys.executable, ROOT / "packaging/make_reference.py", tmp_path], check=True)
+    assert {page.stem for page in tmp_path.iterdir()} == {"api", "commands", "metrics", "settings"}
+    for page in tmp_path.iterdir():
+        assert (DOCS / page.name).read_text() == page.read_text(), "run: .venv/bin/python packaging/make_reference.py"
+
+
+def test_the_readme_lists_every_page():
+    listed = re.findall(r"^\| \[.*?\]\(ralnode/docs/(.*?)\)", prose(ROOT / "README.md"), re.MULTILINE)
+    assert sorted(listed) == sorted(page.name for page in DOCS.iterdir())
+
+
+@each_page
+def test_links_and_anchors_resolve(page):
+    for link in re.findall(r'(?:\]\(|src=")(?!https?:)([^)"]+)', re.sub("`.*?`", "", prose(page))):
+        path, _, anchor = link.partition("#")
+        target = page.parent / path if path else page
+        assert target.exists(), link
+        assert not anchor or anchor in anchors(target), link
+
+
+def command_lines(page):
+    """Yield the words of each `ralnode` command in a page's shell blocks and inline code."""
+    lines = [line for block in blocks(page, "sh", "console") for line in block.splitlines()]
+    for line in lines + re.findall("`([^`]+)`", prose(page)):
+        for found in re.findall(r"(?:^|sudo |[$&|] |\(|dist/|\./)ralnode ([a-z][^#|&)]*)", " ".join(line.split())):
+            yield found.split()
+
+
+@each_page
+def test_commands_and_their_options_exist(page, whole_command_line):
+    for words in command_lines(page):
+        command = whole_command_line
+        known = {"--help", *(name for each in command.params for name in each.opts)}
+        assert words[0] in command.commands, words
+        for word in words:
+            command = getattr(command, "commands", {}).get(word, command)
+            known |= {name for each in command.params for name in (*each.opts, *each.secondary_opts)}
+            assert not re.match("--?[a-z]", word) or word.partition("=")[0] in known, (word, words)
+
+
+@pytest.fixture(scope="module")
+def whole_command_line():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("_RALNODE_COMPLETE", "none")  # loads every command
+        return typer.main.get_command(build(hoist([])))
+
+
+EXAMPLES = [text for page in PAGES for text in blocks(page, "toml") if not text.startswith("[project")]
+SHIPPED = (ROOT / "packaging/ralnode.toml").read_text()
+
+
+@pytest.mark.parametrize("text", EXAMPLES, ids=lambda text: text.split("\n")[0])
+def test_configuration_examples_load(text, tmp_path):
+    (tmp_path / "ralnode.toml").write_text(text)
+    environ = {"HOME": str(tmp_path)}
+    config = load_config(environ, path=tmp_path / "ralnode.toml")
+    options = {(each.role, each.provider.name): each.provider.options for each in load_plugins(Where(environ)).offers}
+    assert config.warnings == ()
+    for role, tables in config.tables.items():
+        for name in tables:
+            config.provider_options(role, name, options[role, name])
+
+
+def test_no_list_of_gateways_to_copy_turns_a_default_one_off():
+    lists = re.findall(r"gateway = (\[.*?\])", "\n".join([SHIPPED, *EXAMPLES]))
+    assert len(lists) >= 3
+    assert [each for each in lists if not set(DEFAULTS["gateway"]) <= set(json.loads(each))] == []
+
+
+def test_the_shipped_configuration_shows_the_default_plugins():
+    use = tomllib.loads(re.sub(r"^#(?=\w+ = )", "", SHIPPED, flags=re.MULTILINE))["use"]
+    assert {role: (names,) if isinstance(names, str) else tuple(names) for role, names in use.items()} == DEFAULTS
+
+
+@pytest.fixture(scope="module")
+def nas():
+    with Pool() as pool:
+        yield pool.machine("nas", gateway="s3").start()
+
+
+def run_recipe(name, machine, **words):
+    """Run a recipe in one shell, in the machine's folder, and return what it prints."""
+    program = shlex.join([*machine.program, "--config", str(machine.config), "--socket", str(machine.folder / "sock")])
+    script = "\n".join([f'ralnode() {{ {program} "$@"; }}', *recipe(name)]).replace(":9080", f":{machine.ports.page}")
+    script = filled(script, **words)
+    environ = {"HOME": str(machine.folder), "PATH": os.environ["PATH"]}
+    done = subprocess.run(
+        ["sh", "-exc", script],
+        cwd=machine.folder,
+        env=environ,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.mark.slow
+def test_the_everyday_recipe_brings_a_moved_and_deleted_file_back(nas):
+    write_tree(nas.folder, {"photos/2026/beach.jpg": b"sand"})
+    run_recipe("everyday", nas)
+    assert (nas.folder / "beach.jpg").read_bytes() == b"sand"
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not (shutil.which("curl") and shutil.which("jq")), reason="needs curl and jq")
+def test_the_api_recipe_uploads_and_lists_a_file(nas):
+    write_tree(nas.folder, {"notes.txt": b"milk"})
+    assert '"entries"' in run_recipe("api", nas)
+    assert nas.read("inbox") == {"notes.txt": b"milk"}
+
+
+@pytest.mark.slow
+def test_the_settings_recipe_leaves_three_copies_and_no_quota(nas):
+    write_tree(nas.folder, {"photos/2026/dune.jpg": b"grass"})
+    nas.run("add", "photos")
+    run_recipe("settings", nas)
+    photos, backups = (
+        nas.client.command("show", {"path": path})["settings"]["policy"] for path in ("photos/2026", "backups")
+    )
+    assert (photos["copies"], photos["keep_seconds"]) == (3, 365 * 86400)
+    assert (backups["keep_seconds"], backups["quota_bytes"]) == (0, 0)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("rclone"), reason="needs rclone")
+def test_the_rclone_recipe_copies_a_folder_over_s3(nas):
+    write_tree(nas.folder, {"Photos/cat.jpg": b"fur"})
+    secret = nas.json("token", "add", "rclone", "--scope", "write")["secret"]
+    wait_for(lambda: is_open(nas.gateway_url))
+    run_recipe("rclone s3", nas, NAS__9070=nas.gateway_url.removeprefix("http://"), SECRET=secret)
+    assert nas.read("photos/laptop") == {"cat.jpg": b"fur"}
