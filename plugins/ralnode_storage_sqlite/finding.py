@@ -1,40 +1,87 @@
-"""`find`: blocks by their short keys, the first 8 bytes of the digest.
+"""Blocks by their short keys, the first 8 bytes of the digest.
 
-The index is sorted by whole keys, which begin with version, codec, hash and length. So each short key is looked up behind every
+The index is sorted by whole keys, which begin with version, codec, hash and length. So short keys are looked up behind every
 such head that many blocks have. Blocks with other heads are gone through one by one: strangers may make up as many codecs as
 they like.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import Final
+
+import numpy as np
+import numpy.typing as npt
 
 from ralnode.api import BlockKey, Keys
 from ralnode.dag import cid
-from ralnode_storage_sqlite.index import Index
+from ralnode_storage_sqlite.index import SHORT_BYTES, Index
 
-_MANY: Final = 1000
-_SHORT_BYTES: Final = 8
+_MANY: Final = 200
+_KINDS: Final = np.array([1, 2, 3], np.uint8)
+"""Cached, linked, copy: see `ListsHeld`."""
 
 
 async def find(index: Index, keys: Keys) -> Sequence[BlockKey]:
     """See `Storage.find`."""
     wanted = set(keys.tolist())
-    prefixes = sorted(short.to_bytes(_SHORT_BYTES, "big") for short in wanted)
+    if not wanted:
+        return []
+    prefixes = [short.to_bytes(SHORT_BYTES, "big") for short in sorted(wanted)]
     found: set[BlockKey] = set()
-    start: BlockKey = b""
-    while wanted and (page := await index.keys_from(start, _MANY)):
-        head = cid.head(page[0])
-        if len(page) == _MANY and page[-1].startswith(head):
-            found.update(
-                await index.find([edge for short in prefixes for edge in (head + short, _behind(head + short))])
-            )
-            start = _behind(head)
+    async for head, page in _heads(index):
+        if head:
+            edges = [edge for short in prefixes for edge in (head + short, _behind(head + short))]
+            found.update(await index.find(edges))
         else:
             found.update(key for key in page if cid.short_key(key) in wanted)
-            start = page[-1] + b"\0"
     return list(found)
+
+
+async def held_between(
+    index: Index, first: int, last: int, banned: Sequence[BlockKey]
+) -> tuple[Keys, npt.NDArray[np.uint8]]:
+    """See `ListsHeld.held_between`. `banned` are in the index and not held."""
+    keys, kinds = [np.empty(0, np.uint64)], [np.empty(0, np.uint8)]
+    low, high = first.to_bytes(SHORT_BYTES, "big"), last.to_bytes(SHORT_BYTES, "big")
+    async for head, page in _heads(index):
+        if head:
+            groups = await index.short_keys(head, head + low, _behind(head + high))
+            gone = cid.short_keys(key for key in banned if key.startswith(head))
+            groups = [group[~np.isin(group, gone)] for group in groups] if banned else groups
+        else:
+            inside = {key for key in page if first <= cid.short_key(key) <= last}.difference(banned)
+            entries = (await index.entries(list(inside))).items()
+            groups = [cid.short_keys(key for key, entry in entries if entry.kind == kind) for kind in _KINDS]
+        keys += groups
+        kinds.append(np.repeat(_KINDS, [len(group) for group in groups]))
+    return _sorted(np.concatenate(keys), np.concatenate(kinds))
+
+
+def _sorted(keys: Keys, kinds: npt.NDArray[np.uint8]) -> tuple[Keys, npt.NDArray[np.uint8]]:
+    """Sort by key. Of blocks that share one, the best held stands for all."""
+    order = np.argsort(keys, kind="stable")  # merges the runs, which are sorted
+    keys, kinds = keys[order], kinds[order]
+    is_first = np.append(True, keys[1:] != keys[:-1])[: len(keys)]
+    if is_first.all():
+        return keys, kinds
+    return keys[is_first], np.maximum.reduceat(kinds, np.flatnonzero(is_first))
+
+
+async def _heads(index: Index) -> AsyncIterator[tuple[bytes, list[BlockKey]]]:
+    """Yield each head that many blocks have, and all other blocks in pages with an empty head."""
+    start: BlockKey = b""
+    while page := await index.keys_from(start, _MANY):
+        head = cid.head(page[0])
+        if len(page) == _MANY and page[-1].startswith(head) and len(page[0]) >= len(head) + SHORT_BYTES:
+            yield head, []
+            start = _behind(head)
+        else:
+            next_head = cid.head(page[-1])
+            if len(page) == _MANY and next_head != head:  # it may be one of many
+                page = [key for key in page if not key.startswith(next_head)]
+            yield b"", page
+            start = page[-1] + b"\0"
 
 
 def _behind(prefix: bytes) -> bytes:

@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import aiosqlite
+import numpy as np
 
-from ralnode.api import BlockKey, StorageError
+from ralnode.api import BlockKey, Keys, StorageError
 from ralnode.api.database import remedy_for
 from ralnode.api.limits import BLOCK_BYTES_MAX
 from ralnode_storage_sqlite import schema
@@ -28,6 +29,7 @@ KEYS_PER_QUERY: Final = 1000
 
 
 RANGES_PER_QUERY: Final = 400
+SHORT_BYTES: Final = 8
 REBUILD: Final = "Stop the node and run `ralnode rebuild-index`"
 DAMAGED: Final = "index.db is damaged; run `ralnode rebuild-index`"
 """Why the store is read-only. The status shows it, and a restart alone would not help."""
@@ -60,6 +62,11 @@ class Entry(NamedTuple):
 
     place: Place
     until: int
+
+    @property
+    def kind(self) -> int:
+        """1 for cache, 2 for a block in a linked file, 3 for a copy."""
+        return 2 if self.place.is_linked else 1 if self.until > 0 else 3
 
 
 class LinkedFile(NamedTuple):
@@ -169,6 +176,16 @@ class Index:
             sql = f"WITH wanted(first, behind) AS (VALUES {marks}) SELECT key FROM wanted CROSS JOIN blocks ON key >= first AND key < behind"  # noqa: S608
             found += [row[0] for row in await self._rows(self._scans, sql, piece)]
         return found
+
+    async def short_keys(self, head: bytes, first: BlockKey, behind: BlockKey) -> list[Keys]:
+        """Return the short keys of the cache, the linked blocks and the copies in a range of keys with one head."""
+        # As hex, since SQLite 3.34 ends a concatenation at its first zero byte.
+        joined = f"group_concat(hex(substr(key, {len(head) + 1}, {SHORT_BYTES})), '')"
+        kinds = ("until > 0 AND file > 0", "file < 0", "until <= 0 AND file > 0")
+        columns = ", ".join(f"{joined} FILTER (WHERE {kind})" for kind in kinds)
+        sql = f"SELECT {columns} FROM blocks WHERE key >= ? AND key < ?"  # noqa: S608
+        (row,) = await self._rows(self._scans, sql, (first, behind))
+        return [np.frombuffer(bytes.fromhex(text or ""), ">u8").astype(np.uint64) for text in row]
 
     async def keys_from(self, key: BlockKey, limit: int) -> list[BlockKey]:
         rows = await self._rows(self._scans, "SELECT key FROM blocks WHERE key >= ? ORDER BY key LIMIT ?", (key, limit))

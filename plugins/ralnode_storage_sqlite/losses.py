@@ -37,6 +37,10 @@ class Losses:
     def has_banned(self) -> bool:
         return bool(self._banned)
 
+    @property
+    def banned(self) -> list[BlockKey]:
+        return list(self._banned)
+
     def is_banned(self, key: BlockKey) -> bool:
         return key in self._banned
 

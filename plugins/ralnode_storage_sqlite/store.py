@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+from array import array
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import partial
+from itertools import pairwise
 from logging import Logger
 from pathlib import Path
 from typing import Final
 
 import numpy as np
+import numpy.typing as npt
 
 from ralnode.api import (
     Block,
@@ -27,7 +30,6 @@ from ralnode.api import (
     VerifyProgress,
 )
 from ralnode.api.limits import BLOCK_BYTES_MAX
-from ralnode.dag import cid
 from ralnode_storage_sqlite import ledger as room
 from ralnode_storage_sqlite.cache import Cache
 from ralnode_storage_sqlite.changes import (
@@ -38,7 +40,7 @@ from ralnode_storage_sqlite.changes import (
     SaveState,
 )
 from ralnode_storage_sqlite.disk import Disk
-from ralnode_storage_sqlite.finding import find
+from ralnode_storage_sqlite.finding import find, held_between
 from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import DAMAGED, REBUILD, InconsistentError, pieces
 from ralnode_storage_sqlite.opening import Opened, open_store, start_store
@@ -50,7 +52,9 @@ from ralnode_storage_sqlite.segments import UNACKNOWLEDGED_BYTES_MAX, segment_le
 from ralnode_storage_sqlite.threads import Threads
 
 _SORTED_AT_ONCE: Final = 32_768
-_PAGE_KEYS: Final = 20_000
+_RANGE_BLOCKS: Final = 40_000
+"""Listed by one query, in some 20 ms."""
+_COPY: Final = 3
 
 OnLost = Callable[[Sequence[BlockKey]], None]
 
@@ -225,12 +229,17 @@ class SqliteStorage:
         return opened.losses.without_banned(await find(opened.parts.index, keys))
 
     async def copies(self) -> Keys:
-        found, start = [], b""
-        while page := await self._open.parts.index.keys_from(start, _PAGE_KEYS):
-            held = await self.held(page)
-            found.append(cid.short_keys([key for key, each in zip(page, held, strict=True) if each is Held.COPY]))
-            start = page[-1] + b"\0"
-        return np.unique(np.concatenate(found)) if found else np.empty(0, np.uint64)
+        found = array("Q")  # grows in place
+        range_count = 1 + self.usage().block_count // _RANGE_BLOCKS
+        for first, behind in pairwise((number << 64) // range_count for number in range(range_count + 1)):
+            keys, kinds = await self.held_between(first, behind - 1)
+            found.frombytes(keys[kinds == _COPY].tobytes())
+        return np.frombuffer(found, np.uint64)
+
+    async def held_between(self, first: int, last: int) -> tuple[Keys, npt.NDArray[np.uint8]]:
+        """See `ralnode.api.ListsHeld`."""
+        opened = self._open
+        return await held_between(opened.parts.index, first, last, opened.losses.banned)
 
     async def load_state(self, prefix: bytes) -> dict[bytes, bytes]:
         return await self._open.parts.index.state(prefix)

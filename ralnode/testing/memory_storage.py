@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 import numpy as np
+import numpy.typing as npt
 
 from ralnode.api import (
     Block,
@@ -387,6 +388,12 @@ class MemoryStorage:
 
     async def copies(self) -> Keys:
         return np.unique(cid.short_keys([key for key in self._blocks if key not in self._cached]))
+
+    async def held_between(self, first: int, last: int) -> tuple[Keys, npt.NDArray[np.uint8]]:
+        numbers = {Held.CACHED: 1, Held.LINKED: 2, Held.COPY: 3}
+        pairs = ((cid.short_key(key), numbers[self._held(key)]) for key in [*self._blocks, *self._links])
+        found = dict(sorted(pair for pair in pairs if first <= pair[0] <= last))
+        return np.array(list(found), np.uint64), np.array(list(found.values()), np.uint8)
 
     async def load_state(self, prefix: bytes) -> dict[bytes, bytes]:
         return {name: document for name, document in self._state.items() if name.startswith(prefix)}

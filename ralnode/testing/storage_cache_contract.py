@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from ralnode.api import Block, Held, Storage, StorageFullError
+from ralnode.api import Block, Held, ListsHeld, Storage, StorageFullError
 from ralnode.api.limits import KIB, MIB
 from ralnode.dag import cid
 from ralnode.testing.store_under_test import (
@@ -202,6 +202,26 @@ class StorageCacheContract(StoreUnderTest):
         found = await store.find(cid.short_keys(asked))
         assert sorted(found) == sorted([*keys_of(blocks[::7]), *keys_of(odd), linked[1].key])
         assert list(await store.find(cid.short_keys([]))) == []
+
+    @pytest.mark.parametrize("count", [6, 450])
+    async def test_blocks_are_listed_by_ranges_of_short_keys(self, store: Storage, tmp_path: Path, count: int) -> None:
+        if not isinstance(store, ListsHeld):
+            pytest.skip("the store does not list its blocks in bulk")
+        linked, *blocks = make_blocks(count, 100)
+        twin = Block(cid.make(cid.DAG_PB, blocks[0].data), blocks[0].data)
+        other = Block(cid.make(cid.DAG_CBOR, b"other"), b"other")
+        await store.put([*blocks, twin, other])
+        await store.release(keys_of([*blocks[:3], other]))
+        await store.link(tmp_path / "file", write_file(tmp_path / "file", [linked]))
+        kinds = {linked: 2, other: 1, **dict.fromkeys(blocks, 3), **dict.fromkeys(blocks[1:3], 1)}
+        expected = sorted((cid.short_key(block.key), kind) for block, kind in kinds.items())
+        low, high = expected[1][0], expected[-2][0]
+        for first, last in [(0, 2**64 - 1), (low, high), (low + 1, high - 1), (low, low), (0, 0)]:
+            keys, found = await store.held_between(first, last)
+            assert (keys.dtype, found.dtype) == ("uint64", "uint8")
+            inside = [pair for pair in expected if first <= pair[0] <= last]
+            assert list(zip(keys.tolist(), found.tolist(), strict=True)) == inside
+        assert (await store.copies()).tolist() == [key for key, kind in expected if kind == 3]
 
     async def test_after_the_index_was_rebuilt_everything_is_a_copy_or_known_as_cache(self, store: Storage) -> None:
         copy, cached = make_blocks(2)

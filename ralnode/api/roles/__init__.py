@@ -19,7 +19,7 @@ from ralnode.api.roles.gossip import (
 )
 from ralnode.api.roles.planner import ExplainingPlanner, Planner
 from ralnode.api.roles.service import Service
-from ralnode.api.roles.storage import Reservation, Storage, VerifyProgress
+from ralnode.api.roles.storage import ListsHeld, Reservation, Storage, VerifyProgress
 from ralnode.api.roles.surface import (
     BlockClient,
     BlockSource,
@@ -73,6 +73,7 @@ __all__ = [
     "KeyScope",
     "Listed",
     "Listening",
+    "ListsHeld",
     "ManagedUi",
     "Member",
     "MemberChanged",

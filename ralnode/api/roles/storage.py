@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Protocol, runtime_checkable
+
+import numpy as np
+import numpy.typing as npt
 
 from ralnode.api.model import Block, BlockKey, FileSlice, Held, Keys, Usage
 from ralnode.compat.api import restore
@@ -139,6 +142,16 @@ class Storage(Protocol):
 
     async def rebuild_index(self, progress: Callable[[int, int], None]) -> int:
         """Rebuilds the index from the segments; `progress(done_bytes, total_bytes)`; returns the count of blocks."""
+        ...
+
+
+@runtime_checkable
+class ListsHeld(Protocol):
+    """Optional for a `Storage`: it lists its blocks in bulk, so that a start need not ask `held` about each."""
+
+    async def held_between(self, first: int, last: int) -> tuple[Keys, npt.NDArray[np.uint8]]:
+        """Return the short keys from `first` to `last` of all blocks that are held, ascending, and how each is held: 1 cached,
+        2 linked, 3 as a copy. A short key that several blocks share comes once, with the highest of their numbers."""
         ...
 
 
