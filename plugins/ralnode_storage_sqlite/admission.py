@@ -93,7 +93,7 @@ class Admission:
         What is owned is read and compared: the caller may delete its own copy as soon as it is answered."""
         puts = [entry.change for entry in batch if isinstance(entry.change, PutBlocks)]
         offered = {block.key: block for put in puts for block in put.offered}
-        entries = await self._index.entries(list(offered))
+        entries = await self._index.entries(sorted(offered))
         linked = {key: entry.place for key, entry in entries.items() if entry.place.is_linked}
         stored = [(entry.place, offered[key]) for key, entry in entries.items() if key not in linked]
         damaged = await self._threads.write(self._segments.damaged, stored) if stored else set()
@@ -102,11 +102,9 @@ class Admission:
         own = {key: entry.until for key, entry in entries.items() if key not in linked and key not in damaged}
         known, minute = set(own), self._ledger.cache.minute
         for put in puts:
-            fresh = {
-                block.key: block
-                for block in put.offered
-                if block.key not in known and not any(block.key in keys for keys in written)
-            }
+            fresh = {block.key: block for block in put.offered if block.key not in known}
+            for keys in written:
+                fresh = {key: block for key, block in fresh.items() if key not in keys}
             put.blocks = list(fresh.values())
             put.linked, put.damaged = linked, damaged
             # What is not committed yet may change them.

@@ -9,7 +9,7 @@ import sqlite3
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from ralnode.api import BlockKey, StorageError
 from ralnode_storage_sqlite.admission import Admission, Entry
@@ -21,6 +21,9 @@ from ralnode_storage_sqlite.schema import PAGE_BYTES
 from ralnode_storage_sqlite.segments import Layout, Tail
 from ralnode_storage_sqlite.table import Delta
 from ralnode_storage_sqlite.transaction import Transaction
+
+_ROOMY: Final = 16
+"""A store has room if so many WALs would fit."""
 
 
 @dataclass(slots=True)
@@ -52,6 +55,7 @@ class _Sizes(NamedTuple):
 
     index_bytes: int
     wal_bytes: int
+    wal_filled_bytes: int
     disk_free_bytes: int
     disk_total_bytes: int
 
@@ -138,11 +142,23 @@ class Committer:
         if sizes is not None:
             ledger.index_bytes, ledger.wal_bytes = sizes.index_bytes, max(ledger.wal_bytes, sizes.wal_bytes)
             ledger.disk_free_bytes, ledger.disk_total_bytes = sizes.disk_free_bytes, sizes.disk_total_bytes
+            ledger.wal_filled_bytes = sizes.wal_filled_bytes
 
-    async def checkpoint(self) -> None:
-        """Copies the WAL into the index, so that it starts again at its beginning."""
-        limit_bytes = wal_bytes(self._ledger.capacity_bytes)
-        is_too_long = self._ledger.wal_bytes > limit_bytes
+    @property
+    def can_tidy(self) -> bool:
+        """Tell whether `rest` has something to do."""
+        return self._ledger.wal_filled_bytes > 0 or self._ledger.wal_bytes > wal_bytes(self._ledger.capacity_bytes)
+
+    async def rest(self) -> None:
+        """Empty the WAL, and give back the disk and the memory that large transactions have taken."""
+        await self.checkpoint(is_busy=False)
+        await self._threads.sync(Transaction(self._index.writer, {}).rows, "PRAGMA shrink_memory")
+
+    async def checkpoint(self, *, is_busy: bool = True) -> None:
+        """Copies the WAL into the index, so that it starts again at its beginning. A busy store with room leaves it long."""
+        ledger, limit_bytes = self._ledger, wal_bytes(self._ledger.capacity_bytes)
+        room_bytes = min(ledger.room_bytes(), ledger.disk_free_bytes - ledger.disk_floor_bytes)
+        is_too_long = ledger.wal_bytes > limit_bytes and not (is_busy and room_bytes > _ROOMY * ledger.wal_bytes)
         sql = f"PRAGMA wal_checkpoint({'TRUNCATE' if is_too_long else 'RESTART'})"
         rows = await self._threads.sync(Transaction(self._index.writer, {}).rows, sql)
         if rows and not rows[0][0]:

@@ -11,6 +11,7 @@ from __future__ import annotations
 import fcntl
 import os
 import re
+from bisect import bisect_left
 from pathlib import Path
 from typing import Final
 
@@ -18,8 +19,9 @@ from ralnode.api import NodeId, StorageError
 from ralnode.api.ballast import Ballast
 from ralnode.dag import cid
 from ralnode_storage_sqlite.disk import Disk
-from ralnode_storage_sqlite.schema import Generation
+from ralnode_storage_sqlite.schema import FRAME_BYTES, Generation
 
+_WAL_HEADER_BYTES: Final = 32
 _MARKER: Final = re.compile(r"this is a ralnode store of node \w+\n")
 
 
@@ -31,6 +33,7 @@ class Home:
         self.segments = data_dir / "segments"
         self.index = data_dir / "index.db"
         self.wal = data_dir / "index.db-wal"
+        self.seal = data_dir / "index.db-seal"
         self.old_index = data_dir / "index.old"
         """There while a rebuilt index takes its place, and after a crash in that moment."""
         self._marker = self.segments / "NODE"
@@ -131,6 +134,17 @@ class Home:
     def wal_bytes(self) -> int:
         return self.wal.stat().st_size if self.wal.exists() else 0
 
+    def wal_filled_bytes(self) -> int:
+        """Return how much of the WAL is in use: its frames with the header's salt (https://sqlite.org/fileformat2.html)."""
+        with self.wal.open("rb", buffering=0) as file:
+            descriptor = file.fileno()
+            salt, count = os.pread(descriptor, 8, 16), os.fstat(descriptor).st_size // FRAME_BYTES
+
+            def is_stale(frame: int) -> bool:
+                return os.pread(descriptor, 8, _WAL_HEADER_BYTES + frame * FRAME_BYTES + 8) != salt
+
+            return _WAL_HEADER_BYTES + FRAME_BYTES * bisect_left(range(count), True, key=is_stale)
+
     def free_bytes(self) -> tuple[int, int]:
         """(free, total) of the disk with the segments."""
         return self._disk.free_bytes(self.segments)
@@ -145,9 +159,9 @@ class Home:
                 if each.is_file(follow_symlinks=False) and not each.name.startswith(own)
             )
 
-    def measure(self) -> tuple[int, int, int]:
-        """(size of the WAL, free, total)."""
-        return (self.wal_bytes(), *self.free_bytes())
+    def measure(self) -> tuple[int, int, int, int]:
+        """(size of the WAL, how much of it is in use, free, total)."""
+        return (self.wal_bytes(), self.wal_filled_bytes(), *self.free_bytes())
 
 
 def unused(path: Path) -> Path:

@@ -88,6 +88,8 @@ class Index:
 
     def __init__(self, path: Path, threads: Threads) -> None:
         self.path = path
+        self.has_failed = False
+        """Whether SQLite has complained since the start."""
         self._threads = threads
         self._writer: sqlite3.Connection | None = None
         self._lookups: aiosqlite.Connection | None = None
@@ -127,7 +129,7 @@ class Index:
 
     def failure(self, action: str, error: sqlite3.Error) -> StorageError:
         """What to tell the user about SQLite's complaint."""
-        is_damage = schema.is_damage(error)
+        self.has_failed, is_damage = True, schema.is_damage(error)
         remedy = REBUILD if is_damage else remedy_for(error)
         return StorageError(f"cannot {action} storage {self.path}: {error}. No block was deleted. {remedy}.")
 

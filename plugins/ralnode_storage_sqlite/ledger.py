@@ -15,7 +15,7 @@ from ralnode.api import StorageFullError, Usage
 from ralnode.api.limits import GIB, KIB, MIB, PUT_BATCH_BLOCKS, PUT_BATCH_BYTES
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.cache import Cache
-from ralnode_storage_sqlite.schema import BLOCK_ROW_BYTES, CACHE_ROW_BYTES, PAGE_BYTES
+from ralnode_storage_sqlite.schema import BLOCK_ROW_BYTES, CACHE_ROW_BYTES, FRAME_BYTES, PAGE_BYTES
 
 _WAL_BYTES_SMALL: Final = 2 * MIB
 _WAL_BYTES_LARGE: Final = 4 * MIB
@@ -24,7 +24,6 @@ _WAL_SHARE: Final = 1024
 """Of a large capacity: then thousands of blocks change their state in one transaction, wherever their rows are."""
 _SMALL_FILES_BYTES: Final = 64 * KIB
 """Shared memory of the WAL (32 KiB), marker, lock and folders."""
-_FRAME_BYTES: Final = PAGE_BYTES + 24
 _STATE_ROOM_BYTES: Final = 512 * KIB
 _ROWS_AT_ONCE_MIN: Final = 200
 _ROWS_AT_ONCE_MAX: Final = 6_400
@@ -178,7 +177,7 @@ class Ledger:
         than every page there is, and a few pages of the small tables."""
         pages = self.index_bytes // PAGE_BYTES
         touched = min(2 * row_count, pages + row_count * BLOCK_ROW_BYTES // PAGE_BYTES) + row_count // 32 + 12
-        return touched * _FRAME_BYTES
+        return touched * FRAME_BYTES
 
     def needed_bytes(self, cost: Cost) -> int:
         """At most what carrying out `cost` adds to `used_bytes`."""

@@ -26,6 +26,7 @@ from ralnode_storage_sqlite.reader import Reader
 from ralnode_storage_sqlite.reclaim import Reclaimer
 from ralnode_storage_sqlite.recovery import recover
 from ralnode_storage_sqlite.schema import PAGE_BYTES
+from ralnode_storage_sqlite.seal import Audit, break_seal, seal
 from ralnode_storage_sqlite.segments import NO_ROOM, SegmentWriter
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
@@ -62,9 +63,16 @@ class Opened:
     def start(self) -> None:
         self.writer.start()
         self.tasks = [
+            asyncio.create_task(self._in_background("checking the index", self._audit)),
             asyncio.create_task(self._in_background("giving back space", self.reclaimer.run)),
             asyncio.create_task(self._in_background("checking linked files", self.linking.check_all)),
         ]
+
+    async def _audit(self) -> None:
+        parts = self.parts
+        await parts.audit.run(parts.home, parts.threads)
+        if parts.audit.failure:
+            self.writer.fail(parts.audit.failure, "Check the disk")
 
     async def _in_background(self, what: str, work: Callable[[], Awaitable[None]]) -> None:
         try:
@@ -79,9 +87,12 @@ class Opened:
         for task in self.tasks:
             task.cancel()
         await asyncio.gather(*self.tasks, return_exceptions=True)
+        self.parts.audit.end()
         try:
             await self.writer.stop()
             await self.parts.index.close()
+            if not (self.parts.ledger.read_only_reason or self.parts.index.has_failed):
+                await self.parts.threads.write(seal, self.parts.home)
         except sqlite3.Error as error:  # the last checkpoint: the next start does it
             self.parts.log.warning("the index could not be closed well: %s", error)
         finally:
@@ -108,7 +119,8 @@ async def open_store(
     threads = Threads(options.read_threads, log)
     index = Index(home.index, threads)
     try:
-        lost = await threads.write(recover, home, disk, log, say)
+        is_sealed = await threads.write(break_seal, home)
+        lost = await threads.write(recover, home, disk, log, say, is_sealed=is_sealed)
         await index.open()
         rows = await index.segments()
         await threads.write(disk.set_aside, home.wal, room.wal_bytes(ledger.capacity_bytes))
@@ -118,7 +130,9 @@ async def open_store(
         tail = (rows[-1].id, rows[-1].end) if rows else None
         segments = SegmentWriter(disk, home.segments, ledger.segment_length_bytes, tail, await index.last_segment_id())
         verified = Verified(options.verified_seconds)
-        parts = Parts(home, disk, index, table, ledger, segments, threads, verified, options, log)
+        parts = Parts(
+            home, disk, index, table, ledger, segments, threads, verified, Audit(is_due=is_sealed), options, log
+        )
         return Recovery(parts, lost)
     except sqlite3.Error as error:
         await _abandon(index, threads)

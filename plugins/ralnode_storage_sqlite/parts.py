@@ -10,6 +10,7 @@ from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import Index
 from ralnode_storage_sqlite.ledger import Ledger
 from ralnode_storage_sqlite.options import SqliteOptions
+from ralnode_storage_sqlite.seal import Audit
 from ralnode_storage_sqlite.segments import SegmentWriter
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
@@ -26,5 +27,6 @@ class Parts:
     segments: SegmentWriter
     threads: Threads
     verified: Verified
+    audit: Audit
     options: SqliteOptions
     log: Logger

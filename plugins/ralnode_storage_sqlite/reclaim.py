@@ -50,6 +50,7 @@ class Reclaimer:
 
     def __init__(self, parts: Parts, writer: Writer, reader: Reader) -> None:
         self._index = parts.index
+        self._audit = parts.audit
         self._table = parts.table
         self._ledger = parts.ledger
         self._disk = parts.disk
@@ -90,6 +91,7 @@ class Reclaimer:
 
     async def give_back(self) -> None:
         """Remove empty segments and punch out dead records. Raises StorageError when the store is read-only or full."""
+        await self._audit.passed()
         async with self._lock:
             self._is_behind = True
             await self._home.ballast.retry_when_full(self._give_back)

@@ -24,18 +24,20 @@ from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.rebuild import Rebuild
 from ralnode_storage_sqlite.scanning import Progress, Scan, count_links, forget_lost_damage
 from ralnode_storage_sqlite.schema import Say
+from ralnode_storage_sqlite.seal import adds_up
 from ralnode_storage_sqlite.segments import segment_ids, segment_path
 
 _SAY_SECONDS: Final = 10.0
 _CHECKPOINT_PAGES: Final = 1000
 
 
-def recover(home: Home, disk: Disk, log: Logger, say: Say) -> list[BlockKey]:
+def recover(home: Home, disk: Disk, log: Logger, say: Say, *, is_sealed: bool = False) -> list[BlockKey]:
     """Blocking. Returns the blocks that are gone with their segment, or with its end. Raises StorageError, OSError and
-    sqlite3.Error; no block was deleted then. May be interrupted: the next start goes on. `say` is told what takes long."""
+    sqlite3.Error; no block was deleted then. May be interrupted: the next start goes on. `say` is told what takes long.
+    The pages of an index that `is_sealed` are left to the caller: see seal.py."""
     home.check_owner()
     check_version(home.index, schema.SCHEMA)
-    doubt = _doubt(home, disk, say)
+    doubt = _doubt(home, disk, say, is_sealed=is_sealed)
     if doubt:
         log.warning("%s: all segments are read again, every block that verifies is kept", doubt)
         say(f"{doubt}: reading all blocks again; you can interrupt it; the next start begins again")
@@ -67,7 +69,7 @@ def _spoken(what: str, say: Say) -> Progress:
 # --- whether the index can be relied upon
 
 
-def _doubt(home: Home, disk: Disk, say: Say) -> str:
+def _doubt(home: Home, disk: Disk, say: Say, *, is_sealed: bool) -> str:
     """Why the index has to be rebuilt; empty if it need not. Raises StorageError when a disk seems not to be mounted."""
     sizes = _sizes(home, disk)
     if not home.index.exists():
@@ -79,7 +81,7 @@ def _doubt(home: Home, disk: Disk, say: Say) -> str:
             if sizes and schema.has_first_generation(index) and home.generation() is None:
                 home.note(schema.generation(index))  # or an upgrade would hash every block again
             if sizes:
-                return _disagreement(home, index, sizes)
+                return _disagreement(home, index, sizes) or ("" if is_sealed else _damage(index))
             home.check_disk_is_there(_live_count(index))
             return ""
     except sqlite3.Error as error:
@@ -103,9 +105,13 @@ def _disagreement(home: Home, index: sqlite3.Connection, sizes: Mapping[int, int
         return "index.db is older than the segments"
     if noted.removals < generation.removals and any(sizes.get(row[0], 0) < row[1] for row in _live_ends(index)):
         return "index.db is newer than the segments"  # what they lack may still lie where it was moved from
+    return ""
+
+
+def _damage(index: sqlite3.Connection) -> str:
     if index.execute("PRAGMA quick_check(1)").fetchone()[0] != "ok":
         return "index.db is damaged"
-    return "" if _adds_up(index) else "index.db contradicts itself"
+    return "" if adds_up(index) else "index.db contradicts itself"
 
 
 def _live_count(index: sqlite3.Connection) -> int:
@@ -124,18 +130,6 @@ def _last_id(index: sqlite3.Connection) -> int:
 def _live_ends(index: sqlite3.Connection) -> list[tuple[int, int]]:
     """Without empty segments: their files are removed before their rows."""
     return index.execute("SELECT id, end FROM segments WHERE live_count > 0").fetchall()
-
-
-def _adds_up(index: sqlite3.Connection) -> bool:
-    """Whether all three tables know of the same blocks. They do not when the file and its WAL are of different times, or when
-    it was copied while it was written, or after a flipped bit in a place. Takes under a second for a million blocks."""
-    sums = "count(*), total(file), total(offset % 1000003)"  # small enough to be exact in any order
-    by_place = index.execute(f"SELECT file, {sums} FROM blocks INDEXED BY blocks_by_place GROUP BY file").fetchall()  # noqa: S608
-    # Without a column that only the table has, SQLite reads the index again, even if told NOT INDEXED.
-    by_key = index.execute(f"SELECT {sums}, total(length) FROM blocks").fetchone()[:3]  # noqa: S608
-    counted = dict(index.execute("SELECT id, live_count FROM segments WHERE live_count != 0").fetchall())
-    are_equal = by_key == tuple(sum(row[column] for row in by_place) for column in (1, 2, 3))
-    return are_equal and counted == {file: count for file, count, *_ in by_place if type(file) is not int or file > 0}
 
 
 # --- where they differ
@@ -162,6 +156,7 @@ class _Mending:
             self._enter_tails(index, sizes)
             self._home.note(schema.generation(index))
             schema.end_first_generation(index)
+            schema.reorder_cache(index)
             return [key for key in lost if not index.execute("SELECT 1 FROM blocks WHERE key = ?", (key,)).fetchall()]
 
     def _forget(self, index: sqlite3.Connection, segment: int, size_bytes: int) -> list[BlockKey]:

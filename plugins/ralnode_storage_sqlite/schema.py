@@ -14,16 +14,22 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from ralnode.api.database import database_uri
+from ralnode.api.database import database_uri, is_full
 from ralnode.api.migrations import Migration, Schema, migrate
 
 SCHEMA_VERSION: Final = 2
 
 PAGE_BYTES: Final = 4096
+FRAME_BYTES: Final = PAGE_BYTES + 24
+"""A page in the WAL."""
 BLOCK_ROW_BYTES: Final = 130
 """A row of `blocks` with its entry in `blocks_by_place`, pages three quarters full."""
 CACHE_ROW_BYTES: Final = 60
 """An entry in `cache`."""
+
+_CACHE_INDEX: Final = "CREATE INDEX cache ON blocks(until, file * 512 + (offset >> 21), key, length) WHERE until > 0"
+"""Sorted by key within each 2 MiB of a segment. So blocks that are stored together touch few pages, and so do blocks that
+become copies in the order of their keys."""
 
 CREATE: Final = (
     "CREATE TABLE meta(name TEXT PRIMARY KEY, value) WITHOUT ROWID",
@@ -35,7 +41,7 @@ CREATE: Final = (
     "CREATE TABLE blocks(key BLOB PRIMARY KEY, file INTEGER NOT NULL, offset INTEGER NOT NULL,"
     " length INTEGER NOT NULL, until INTEGER NOT NULL DEFAULT 0) WITHOUT ROWID",
     "CREATE INDEX blocks_by_place ON blocks(file, offset)",
-    "CREATE INDEX cache ON blocks(until, length) WHERE until > 0",
+    _CACHE_INDEX,
     # Records forgotten whose bytes are still to be punched out.
     "CREATE TABLE dead(segment INTEGER NOT NULL, offset INTEGER NOT NULL, length INTEGER NOT NULL,"
     " PRIMARY KEY(segment, offset)) WITHOUT ROWID",
@@ -74,6 +80,18 @@ def _add_cache_and_generation(connection: sqlite3.Connection) -> None:
     connection.execute("ALTER TABLE blocks ADD COLUMN until INTEGER NOT NULL DEFAULT 0")
     connection.execute("CREATE INDEX cache ON blocks(until, length) WHERE until > 0")
     _set_meta(connection, lineage=secrets.token_hex(8), removals=0, minutes=0, first_generation=1)
+
+
+def reorder_cache(connection: sqlite3.Connection) -> None:
+    """Replace the `cache` index of an earlier release, if there is room. Every release works with either."""
+    if connection.execute("SELECT 1 FROM sqlite_schema WHERE sql = ?", (_CACHE_INDEX,)).fetchall():
+        return
+    try:
+        connection.executescript(f"BEGIN IMMEDIATE; DROP INDEX cache; {_CACHE_INDEX}; COMMIT")
+    except sqlite3.Error as error:
+        connection.rollback()
+        if not is_full(error):
+            raise
 
 
 def _set_meta(connection: sqlite3.Connection, **values: int | str) -> None:
@@ -153,7 +171,7 @@ def connect(path: Path, *, read_only: bool = False) -> sqlite3.Connection:
         else:
             connection.execute("PRAGMA journal_mode = WAL")
             connection.execute("PRAGMA synchronous = FULL")
-            connection.execute("PRAGMA cache_size = -16384")  # KiB; a larger transaction writes its pages repeatedly
+            connection.execute("PRAGMA cache_size = -6144")  # KiB; a larger transaction writes its pages repeatedly
     except BaseException:
         connection.close()
         raise

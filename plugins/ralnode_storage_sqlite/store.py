@@ -221,6 +221,8 @@ class SqliteStorage:
         async for piece, kinds in opened.parts.index.kinds(keys):
             if opened.losses.has_banned:
                 kinds = {key: kind for key, kind in kinds.items() if not opened.losses.is_banned(key)}
+            if kinds:
+                await opened.parts.audit.passed()
             answers += [_HELD[kinds.get(key)] for key in piece]
         return answers
 
@@ -239,6 +241,7 @@ class SqliteStorage:
     async def held_between(self, first: int, last: int) -> tuple[Keys, npt.NDArray[np.uint8]]:
         """See `ralnode.api.ListsHeld`."""
         opened = self._open
+        await opened.parts.audit.passed()
         return await held_between(opened.parts.index, first, last, opened.losses.banned)
 
     async def load_state(self, prefix: bytes) -> dict[bytes, bytes]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -17,6 +17,8 @@ PUNCH_BYTES_MIN: Final = 8192
 """Records with less data than this contain too few whole pages to be worth a hole."""
 
 QUARANTINE_ROWS_MAX: Final = 10_000
+_ROWS_PER_INSERT: Final = 256
+"""Each statement gives up the interpreter's lock, and has to wait for it again."""
 
 
 class Transaction:
@@ -72,11 +74,13 @@ class Transaction:
             return
         for place in linked:
             self._count(b"", place, -1)
-        for key in keys:
-            self._count(key, self.appended[key], 1)
-            self._count_cache(until, self.appended[key].length)
-        rows = [(key, *self.appended[key], until) for key in keys]
-        self.many("INSERT OR REPLACE INTO blocks(key, file, offset, length, until) VALUES(?, ?, ?, ?, ?)", sorted(rows))
+        rows = [(key, self.appended[key]) for key in sorted(keys)]
+        self._count_all(rows, 1)
+        self._count_cache(until, sum(place.length for _, place in rows))
+        for piece in pieces(rows, _ROWS_PER_INSERT):
+            values = ",".join([f"(?,?,?,?,{until:d})"] * len(piece))
+            sql = f"INSERT OR REPLACE INTO blocks(key, file, offset, length, until) VALUES {values}"  # noqa: S608
+            self.rows(sql, [value for key, place in piece for value in (key, *place)])
 
     def mark(self, keys: Sequence[BlockKey], until_of: Callable[[int], int]) -> set[BlockKey]:
         """Makes copies of cache, or the other way round: `until_of` tells the new `until` from the old one. Answers the keys of
@@ -114,8 +118,7 @@ class Transaction:
     def remove(self, rows: Sequence[tuple[BlockKey, Place]], *, keeps_bytes: bool = False) -> None:
         """Forgets blocks that are held at just these places, and notes the bytes that can be given back."""
         self._count_removal()
-        for key, place in rows:
-            self._count(key, place, -1)
+        self._count_all(rows, -1)
         for piece in pieces(sorted(key for key, _ in rows), KEYS_PER_QUERY):
             marks = ",".join("?" * len(piece))
             sql = f"SELECT until, length FROM blocks WHERE key IN ({marks}) AND until > 0"  # noqa: S608
@@ -211,6 +214,12 @@ class Transaction:
             segment = self.delta.segment(place.file)
             segment.live_count += sign
             segment.live_bytes += sign * carfile.record_bytes(key, place.length)
+
+    def _count_all(self, rows: Sequence[tuple[BlockKey, Place]], sign: int) -> None:
+        """As `_count` for each, but once for all records that are alike."""
+        alike = Counter((len(key), place.file, place.length) for key, place in rows)
+        for (key_bytes, file, length), count in alike.items():
+            self._count(bytes(key_bytes), Place(file, 0, length), sign * count)
 
     def _count_cache(self, until: int, size_bytes: int) -> None:
         if until > 0:

@@ -42,6 +42,7 @@ class Writer:
     """`submit` changes between `start` and `stop`."""
 
     def __init__(self, parts: Parts) -> None:
+        self._audit = parts.audit
         self._segments = parts.segments
         self._ledger = parts.ledger
         self._threads = parts.threads
@@ -85,6 +86,8 @@ class Writer:
 
     async def submit(self, change: Change) -> Any:
         """Durable on return, with what the change answers. Raises StorageError; cancelling the caller undoes nothing."""
+        if change.rank != ANY_RANK:
+            await self._audit.passed()
         async with self._slots:
             self.check_writable()
             entry = Entry(change, asyncio.get_running_loop().create_future())
@@ -147,12 +150,12 @@ class Writer:
     async def _rest(self) -> None:
         """Until there is something to do. What is in the WAL alone goes into the index file meanwhile: a machine that loses the WAL
         loses seconds, and not the names of all files."""
-        has_news = self._is_idle and self._ledger.wal_filled_bytes and not self._ledger.read_only_reason
+        has_news = self._is_idle and self._committer.can_tidy and not self._ledger.read_only_reason
         try:
             async with asyncio.timeout(_REST_SECONDS if has_news else None):
                 await self._wake.wait()
         except TimeoutError:
-            await self._committer.checkpoint()
+            await self._committer.rest()
 
     async def _linger(self) -> None:
         """Lets other callers of this moment come along."""

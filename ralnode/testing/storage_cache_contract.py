@@ -218,7 +218,7 @@ class StorageCacheContract(StoreUnderTest):
         low, high = expected[1][0], expected[-2][0]
         for first, last in [(0, 2**64 - 1), (low, high), (low + 1, high - 1), (low, low), (0, 0)]:
             keys, found = await store.held_between(first, last)
-            assert (keys.dtype, found.dtype) == ("uint64", "uint8")
+            assert (keys.dtype.name, found.dtype.name) == ("uint64", "uint8")
             inside = [pair for pair in expected if first <= pair[0] <= last]
             assert list(zip(keys.tolist(), found.tolist(), strict=True)) == inside
         assert (await store.copies()).tolist() == [key for key, kind in expected if kind == 3]

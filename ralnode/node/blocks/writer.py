@@ -11,15 +11,19 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from ralnode.api import Block, BlockKey, Reservation, Storage, StorageError
-from ralnode.api.limits import PUT_BATCH_BLOCKS
+from ralnode.api.limits import MIB, PUT_BATCH_BLOCKS
 from ralnode.node.limits import GROUP_BYTES, GROUP_SECONDS_MAX, GROUPS_BYTES_MAX, GROUPS_UNDER_WAY_MAX
 
 Stored: TypeAlias = Callable[[Sequence[BlockKey], int], Awaitable[None]]
 Notes: TypeAlias = Callable[[], Awaitable[Mapping[bytes, bytes | None]]]
 Put: TypeAlias = Callable[[Reservation], Awaitable[None]]
+_SCALE_MAX: Final = 8
+"""Larger groups would hold up the event loop."""
+_ROOM_BYTES_PER_SCALE: Final = 64 * MIB
+"""While it commits, a store may need two pages for each block."""
 
 
 class Budget:
@@ -76,6 +80,8 @@ class GroupWriter:
         self._beside = beside
         self._group_bytes = group_bytes
         self._budget = budget or Budget(2 * group_bytes)
+        self._scale = 1
+        """By how much the limits of a group in blocks and in time are raised."""
         self._group = _Group()
         self._running: deque[asyncio.Task[None]] = deque()
         self._unwritten_bytes = 0
@@ -97,30 +103,42 @@ class GroupWriter:
         """Returns when there is room for more. `then` is called when this and all that was added before is durable. Raises
         what storing an earlier group raised."""
         for block in blocks:
-            await self._begin_if_enough()
+            if self._is_enough():
+                await self.begin()
             self._group.blocks.append(block)
             self._group.size_bytes += len(block.data)
             self._budget.held_bytes += len(block.data)
         self._group.then += [then] if then is not None else []
-        await self._begin_if_enough()
+        if self._is_enough():
+            await self.begin()
 
     async def finish(self) -> None:
         """All that was added is durable. Raises what storing raised."""
         await self.begin()
         await self._settle(0)
 
-    async def _begin_if_enough(self) -> None:
+    def _is_enough(self) -> bool:
         group = self._group
-        is_large = group.size_bytes >= self._group_bytes or len(group.blocks) >= PUT_BATCH_BLOCKS
-        if is_large or self._budget.is_spent or time.monotonic() - group.begun_at > GROUP_SECONDS_MAX:
-            await self.begin()
+        is_large = group.size_bytes >= self._group_bytes or len(group.blocks) >= self._scale * PUT_BATCH_BLOCKS
+        is_old = time.monotonic() - group.begun_at > self._scale * GROUP_SECONDS_MAX
+        return is_large or is_old or self._budget.is_spent
+
+    def _rescale(self, group: _Group) -> None:
+        """Let groups grow while tiny blocks keep coming. Each commit rewrites an index page for every row, up to all pages."""
+        if len(group.blocks) < PUT_BATCH_BLOCKS // 2 or group.size_bytes >= self._group_bytes:
+            self._scale = 1
+            return
+        usage = self._storage.usage()
+        room_bytes = min(usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes, usage.disk_free_bytes)
+        self._scale = max(1, min(2 * self._scale, _SCALE_MAX, room_bytes // _ROOM_BYTES_PER_SCALE))
 
     async def begin(self) -> None:
         """Hands over what has been gathered. While too much is in memory, waits for what came from here; others see to their
         own."""
-        await self._settle(self._under_way_max - 1)
+        await self._settle(max(1, self._under_way_max // self._scale) - (self._scale == 1))
         group, self._group = self._group, _Group()
         if group.blocks or group.then:
+            self._rescale(group)
             notes = await self._notes() if self._notes is not None else {}
             before = self._running[-1] if self._running else None
             self._unwritten_bytes += group.size_bytes

@@ -1,0 +1,105 @@
+"""Lets a store with a large index serve reads before that index has been checked.
+
+A store that closes well notes how `index.db` looks (the *seal*). If it looks the same at the next start, no crash and no other
+program has touched it, and what remains is a disk that has rotted. The sums that find that are then taken beside the first
+reads (`Audit`). Until they are right, the store claims no block and changes none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sqlite3
+from contextlib import closing, suppress
+from typing import Final
+
+from ralnode.api import StorageError
+from ralnode.api.limits import MIB
+from ralnode_storage_sqlite import schema
+from ralnode_storage_sqlite.home import Home
+from ralnode_storage_sqlite.threads import Threads
+
+SEALED_BYTES_MIN: Final = 16 * MIB
+"""A smaller index is checked in a fraction of a second."""
+CONTRADICTS: Final = "index.db contradicts itself; the next start reads all blocks again"
+_INSTRUCTIONS: Final = 2_000_000
+"""SQLite instructions between two looks whether the store is closing: some milliseconds."""
+
+
+def seal(home: Home) -> None:
+    """Note how the closed index looks. Blocking. A seal that is lost only costs a longer start."""
+    with suppress(OSError):
+        if home.index.stat().st_size >= SEALED_BYTES_MIN:
+            home.seal.write_text(_looks(home))
+
+
+def break_seal(home: Home) -> bool:
+    """Remove the seal, and tell whether the index is as it was closed. Blocking; before SQLite opens it."""
+    try:
+        noted = home.seal.read_text(errors="replace")
+        home.seal.unlink()
+        return noted == _looks(home) and not home.wal_bytes()
+    except OSError:
+        return False
+
+
+def _looks(home: Home) -> str:
+    found = home.index.stat()
+    return f"{found.st_ino} {found.st_size} {found.st_mtime_ns} {found.st_ctime_ns}\n"
+
+
+class Audit:
+    """Takes the sums of a sealed index while the store runs."""
+
+    def __init__(self, *, is_due: bool) -> None:
+        self.failure = ""
+        self._is_stopped = False
+        self._over = asyncio.Event()
+        if not is_due:
+            self._over.set()
+
+    async def run(self, home: Home, threads: Threads) -> None:
+        """Set `failure` unless the index adds up. If cancelled, it ends without a verdict."""
+        if self._over.is_set():
+            return
+        work = asyncio.ensure_future(threads.read(self._check, home))
+        try:
+            self.failure = await asyncio.shield(work)
+            self._over.set()
+        finally:
+            self._is_stopped = True
+            await asyncio.wait([work])  # its connection must not be the last to close
+
+    def end(self) -> None:
+        """Refuse those who still wait."""
+        if not self._over.is_set():
+            self.failure = "it is not open"
+            self._over.set()
+
+    async def passed(self) -> None:
+        """Return once the index can be relied upon. Raises StorageError."""
+        await self._over.wait()
+        if self.failure:
+            raise StorageError(f"cannot use the store: {self.failure}. No block was deleted. Restart the node.")
+
+    def _check(self, home: Home) -> str:
+        try:
+            with closing(schema.connect(home.index, read_only=True)) as index:
+                index.set_progress_handler(lambda: self._is_stopped, _INSTRUCTIONS)
+                index.execute("BEGIN")
+                return "" if adds_up(index) else CONTRADICTS
+        except (sqlite3.Error, OSError) as error:
+            return f"index.db cannot be read ({error})"
+
+
+def adds_up(index: sqlite3.Connection) -> bool:
+    """Whether all three tables know of the same blocks. They do not when the file and its WAL are of different times, or when
+    it was copied while it was written, or after a flipped bit in a place. Takes under a second for a million blocks."""
+    sums = "count(*), total(file), total(offset % 1000003)"  # small enough to be exact in any order
+    by_place = f"SELECT file, {sums} FROM blocks INDEXED BY blocks_by_place"  # noqa: S608
+    segments = index.execute(f"{by_place} WHERE file > 0 GROUP BY file").fetchall()
+    linked = index.execute(f"{by_place} WHERE file <= 0").fetchone()
+    # Without a column that only the table has, SQLite reads the index again, even if told NOT INDEXED.
+    by_key = index.execute(f"SELECT {sums}, total(length) FROM blocks").fetchone()[:3]  # noqa: S608
+    counted = dict(index.execute("SELECT id, live_count FROM segments WHERE live_count != 0").fetchall())
+    are_equal = by_key == tuple(sum(row[column] for row in [*segments, linked]) for column in (1, 2, 3))
+    return are_equal and counted == {file: count for file, count, *_ in segments}
