@@ -84,7 +84,7 @@ def pack(
                 if is_begun:
                     yield encode(Frame(Tag.FILE_END, b"withdrawn"))
         if selection:
-            selection.sent += batch
+            selection.sent += (item for item in batch if selection.keeps_sent or item.kind == SYMLINK)
     yield from _end(selection)
 
 

@@ -24,18 +24,20 @@ class Sender:
 
     def __init__(self, ctx: typer.Context, path: Path, params: Mapping[str, Any]) -> None:
         self.stored: list[Item] = []
-        """The entries that `send` has stored, if it was given excludes."""
+        """The entries that `send` has stored, if it was given excludes; only the links unless it `lists_stored`."""
         self._ctx = ctx
         self._client = node_client(ctx)
         self._top = resolve(path)
         self._params = {"name": pool_name(self._top.name), **params, "origin": text_of(str(self._top))}
 
-    def send(self, *, hidden: bool, link: bool, excludes: Excludes | None = None) -> AddedAnswer:
+    def send(
+        self, *, hidden: bool, link: bool, excludes: Excludes | None = None, lists_stored: bool = False
+    ) -> AddedAnswer:
         """Add the path. With `excludes` the answer lists what cannot be stored; without, that raises RalnodeError."""
         params = self._params | ({"link": True} if link else {})
         offsets = _no_offsets if link else self._offsets
         found = survey(self._top, offsets, hidden=hidden, selection=self._selection(excludes))
-        selection = self._selection(excludes)
+        selection = self._selection(excludes, keeps_sent=lists_stored)
         with self._client.lender() as lender, Meter(self._ctx, pool_name(self._top.name), found.content_bytes) as meter:
             body = pack(
                 self._top,
@@ -72,9 +74,9 @@ class Sender:
         }
         return self._client.post("/v1/add-offsets", self._params | more, body)
 
-    def _selection(self, excludes: Excludes | None) -> Selection | None:
+    def _selection(self, excludes: Excludes | None, *, keeps_sent: bool = False) -> Selection | None:
         destination = f"{self._params.get('to', '')}/{self._params['name']}/".lstrip("/")
-        return None if excludes is None else Selection(excludes, len(os.fsencode(destination)))
+        return None if excludes is None else Selection(excludes, len(os.fsencode(destination)), keeps_sent=keeps_sent)
 
 
 def _no_offsets(items: Sequence[Item]) -> Sequence[int]:

@@ -190,7 +190,7 @@ class _LocalAdd:
         sender = Sender(self.ctx, path, self.params)
         if self.move:
             check_movable(path)
-        answer = sender.send(hidden=self.hidden, link=self.link, excludes=self.excludes)
+        answer = sender.send(hidden=self.hidden, link=self.link, excludes=self.excludes, lists_stored=self.move)
         _tell_left_out(answer.left_out)
         try:
             if self.move:

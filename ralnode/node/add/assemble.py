@@ -50,8 +50,6 @@ class Output:
     runs: list[LinkedRun] = field(default_factory=list)
     checkpoints: list[Checkpoint] = field(default_factory=list)
     made: list[Made] = field(default_factory=list)
-    known: list[Item] = field(default_factory=list)
-    """Files that were finished by an earlier add."""
     file_count: int = 0
     content_bytes: int = 0
     reused_bytes: int = 0
@@ -114,7 +112,6 @@ class Assembly:
             output.made.append(Made(item, same=part.same))
         elif part.known is not None:
             output.reused_bytes += part.content_bytes
-            output.known.append(item)
             output.file_count += 1
             output.made.append(Made(item, part.known))
         elif part.is_last and len(part.leaves) == 1 and self._file is None and not part.is_resumed:

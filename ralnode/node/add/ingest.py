@@ -13,14 +13,14 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias, TypeVar
 
 from ralnode.api import LocalError, UsageError
-from ralnode.api.limits import COPIES_MAX, NAME_BYTES_MAX
+from ralnode.api.limits import COPIES_MAX, KIB, NAME_BYTES_MAX
 from ralnode.dag.errors import MissingBlockError
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.node.add.assemble import CHECKPOINT_BYTES, Assembly, LinkedRun, Output
@@ -31,8 +31,10 @@ from ralnode.node.add.model import FILE, Added, AddOptions, Item, Made, Progress
 from ralnode.node.add.pipeline import in_order
 from ralnode.node.add.resume import Checkpoints
 from ralnode.node.add.sources import Hash, Jobs, item_of, local_jobs, proven_jobs, uploaded_jobs
+from ralnode.node.add.spooled import WHOLE_ENTRIES_MAX, SpooledFiles
 from ralnode.node.add.tree import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan
 from ralnode.node.blocks.listing import all_held, all_keys
+from ralnode.node.write.spool import Spool
 from ralnode.node.write.transaction import WriteOptions, WritePath, WriteSize, WriteTransaction
 
 T = TypeVar("T")
@@ -43,6 +45,8 @@ _THREADS: Final = 2
 """SHA-256 and reads of the disk leave the interpreter to others; two keep a disk and a core busy."""
 _JOBS_AHEAD: Final = 6
 """Hashed and not yet part of the DAG; with what is being written about 44 MiB of content."""
+_NOTED_BYTES_MIN: Final = 16 * KIB
+"""In a spooled add. To note a smaller file costs as much as to read it again."""
 
 
 def _silent(_progress: object) -> None:
@@ -63,12 +67,22 @@ class _Add:
     """Durable, not noted yet."""
     runs: list[LinkedRun] = field(default_factory=list)
     """Hashed, not linked yet."""
-    made: list[Made] = field(default_factory=list)
+    made: list[Made] | SpooledFiles = field(default_factory=list)
     failed: dict[Item, LocalError] = field(default_factory=dict)
+    spool: Spool | None = None
+    is_stale: bool = False
+    """A block has gone that an earlier add had left."""
+
+    async def parts(self) -> AsyncIterator[list[Made]]:
+        """Yield the entries that have not failed, as many at a time as fit in memory."""
+        if isinstance(self.made, SpooledFiles):
+            for part in self.made.parts:
+                yield await asyncio.to_thread(self.made.files_of, part)
+        else:
+            yield [made for made in self.made if made.item not in self.failed] if self.failed else self.made
 
     def count(self, output: Output, transaction: WriteTransaction) -> None:
         """Record output that has become durable. What may leave this machine gets no checkpoint."""
-        self.made += output.made
         if self.options.link or not transaction.is_spilling:
             self.stored.append(output)
         self.reused_bytes += output.reused_bytes
@@ -127,21 +141,27 @@ class Ingest:
         announced: Totals,
         options: AddOptions,
         report: Report = _silent,
+        *,
+        spool_folder: Path | None = None,
     ) -> Added:
         """Adds what a client uploads: depth-first, a single entry with an empty path for a file by itself. `announced`
-        is made with `uploaded_totals`.
+        is made with `uploaded_totals`. If that is many entries, they are kept in `spool_folder` instead of memory.
 
         By reference (`options.link`) the entries name files on this machine, and each has been lent as a proof that the client
         may read it. Raises UsageError, StorageFullError before anything is stored, LocalError."""
         _check(options)
-        add = self._begin(replace(options, name=name), announced, report)
+        spool = None
+        if spool_folder is not None and announced.entry_count > WHOLE_ENTRIES_MAX:
+            spool = await asyncio.to_thread(Spool, spool_folder)
+        add = self._begin(replace(options, name=name), announced, report, spool)
         make = partial(proven_jobs, failed=add.failed) if options.link else uploaded_jobs
         try:
             added = await self._run(add, make(entries, options.profile, add.checkpoints, self._hashing(add)))
         finally:
             self._before_last = None
         if added is None:
-            await add.checkpoints.forget_used()
+            async for files in add.parts():
+                await add.checkpoints.published(files)
             raise LocalError(
                 f"cannot add {name}: the part that was uploaded earlier is gone. Upload it again from the start."
             )
@@ -165,16 +185,20 @@ class Ingest:
 
     # --- one add, step by step --------------------------------------------------------------------------------------
 
-    def _begin(self, options: AddOptions, totals: Totals, report: Report) -> _Add:
+    def _begin(self, options: AddOptions, totals: Totals, report: Report, spool: Spool | None = None) -> _Add:
+        bytes_min = 0 if spool is None or options.link else _NOTED_BYTES_MIN
         checkpoints = Checkpoints(
             self._storage,
             options.profile,
             self._before(options),
             link=options.link,
-            bytes_min=0 if options.notes_small_files else CHECKPOINT_BYTES,
+            bytes_min=bytes_min if options.notes_small_files else CHECKPOINT_BYTES,
             rereads=options.rereads,
         )
-        return _Add(options, totals, checkpoints, report, Progress())
+        add = _Add(options, totals, checkpoints, report, Progress(), spool=spool)
+        if spool is not None:
+            add.made = SpooledFiles(spool, add.failed)
+        return add
 
     def _before(self, options: AddOptions) -> EarlierAdds | None:
         """A client asks about the files of one folder again and again, 256 at a time."""
@@ -197,7 +221,12 @@ class Ingest:
         needed_bytes = totals.linked_bytes if is_linked else max(0, totals.stored_bytes - totals.here_bytes)
         size = WriteSize(totals.content_bytes, needed_bytes, present_bytes)
         options = WriteOptions(
-            reserves=True, is_resumable=True, can_link=not is_linked, notes=add.notes, beside=partial(self._link, add)
+            reserves=True,
+            is_resumable=True,
+            can_link=not is_linked,
+            notes=add.notes,
+            beside=partial(self._link, add),
+            spool=add.spool,
         )
         async with await self._writes.begin(add.options.place, size, options) as transaction:
             await self._store(add, jobs, transaction)
@@ -225,11 +254,29 @@ class Ingest:
 
     async def _write(self, add: _Add, transaction: WriteTransaction, output: Output) -> None:
         """Move the blocks out of `output`, so that they take no memory once the store has written them."""
+        await self._remember(add, output)
         blocks, output.blocks = output.blocks, []
         add.runs += output.runs
         await transaction.put(blocks, then=partial(add.count, output, transaction))
         if output.runs and output.checkpoints:  # 64 MiB of content, and hardly a block that would fill a group
             await transaction.flush(waits=False)
+
+    async def _remember(self, add: _Add, output: Output) -> None:
+        """Move the finished entries from `output` to the add, but for those that are still to be noted."""
+        files = [made if made.built is None or made.dag else await self._with_dag(add, made) for made in output.made]
+        output.made = [made for made in output.made if add.checkpoints.is_noted(made.item)]
+        if isinstance(add.made, list):
+            add.made += files
+        elif files:
+            await self._in_thread(partial(add.made.extend, files))
+
+    async def _with_dag(self, add: _Add, made: Made) -> Made:
+        """List the blocks of a file that an earlier add has finished."""
+        assert made.built is not None
+        with suppress(MissingBlockError):
+            made = replace(made, dag=await self._writes.index.walk(made.built.cid))
+        add.is_stale |= made.dag is None or made.dag.content_bytes != made.item.stamp.size_bytes
+        return made
 
     async def _link(self, add: _Add) -> None:
         runs, add.runs = add.runs, []
@@ -239,25 +286,32 @@ class Ingest:
 
     async def _whole(self, add: _Add, transaction: WriteTransaction) -> Added | None:
         """None when a block has gone that an earlier add had left."""
-        files: list[Made] = []
-        for made in add.made:
-            if add.failed and made.item in add.failed:
-                continue
-            if made.built is not None and made.dag is None:  # finished by an earlier add
-                try:
-                    made = replace(made, dag=await self._writes.index.walk(made.built.cid))
-                except MissingBlockError:
-                    return None
-                if made.dag is None or made.dag.content_bytes != made.item.stamp.size_bytes:
-                    return None
-            files.append(made)
-        options, dags = add.options, [made.dag for made in files if made.dag is not None]
-        if transaction.is_spilling and not options.link:  # the commit checks that peers have what has left
-            await add.checkpoints.forget([made.item for made in files if made.dag is not None])
-        elif not await all_held(self._storage, await asyncio.to_thread(all_keys, dags)):
+        options, made = add.options, add.made
+        if isinstance(made, SpooledFiles):
+            await self._in_thread(partial(made.extend, [], is_last=True))
+            if add.failed:
+                await self._in_thread(made.recount)
+        if add.is_stale or not await self._is_held(add, transaction):
             return None
-        await add.checkpoints.published()
-        return Added(files, options.place, add.reused_bytes, options.link, transaction, add.failed)
+        added = Added(made, options.place, add.reused_bytes, options.link, transaction, add.failed)
+        if isinstance(made, SpooledFiles):
+            return replace(added, forget_notes=add.checkpoints.published)
+        (files,) = [each async for each in add.parts()]
+        await add.checkpoints.published(files)
+        return replace(added, files=files)
+
+    async def _is_held(self, add: _Add, transaction: WriteTransaction) -> bool:
+        """Tell whether all blocks are still there, as far as that is not left to the commit."""
+        has_left = transaction.is_spilling and not add.options.link  # the commit checks that peers have what has left
+        if add.spool is not None and not add.reused_bytes and not has_left:  # all was staged by this add
+            return True
+        async for files in add.parts():
+            dags = [made.dag for made in files if made.dag is not None]
+            if has_left:
+                await add.checkpoints.forget([made.item for made in files if made.dag is not None])
+            elif not await all_held(self._storage, await asyncio.to_thread(all_keys, dags)):
+                return False
+        return True
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
@@ -267,7 +321,7 @@ def uploaded_totals(content_bytes: int, entry_count: int, profile: Profile = V1_
     """What an upload comes to. `content_bytes` of all files; of these `here_bytes` are known from `resume_offsets`."""
     stored = profile.stored_bytes(content_bytes) + entry_count * (ENTRY_BYTES + profile.stored_bytes(0))
     linked = entry_count * (ENTRY_BYTES + LEAF_BYTES) + LEAF_BYTES * (content_bytes // profile.chunk_bytes)
-    return Totals(content_bytes, stored, linked, here_bytes)
+    return Totals(content_bytes, stored, linked, here_bytes, entry_count)
 
 
 def _asked_item(file: UploadFile) -> Item:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from threading import Lock
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
@@ -18,6 +18,7 @@ if TYPE_CHECKING:  # the command line imports this module, and must start quickl
     from ralnode.dag.build import Built
     from ralnode.dag.walk import Dag
     from ralnode.names.rows import Content
+    from ralnode.node.add.earlier import EarlierAdds
     from ralnode.node.write.transaction import WriteTransaction
 
 FILE = "file"
@@ -231,6 +232,22 @@ class Made:
     """Instead: it has not changed since it was added last."""
 
 
+class Sums(NamedTuple):
+    """Of the entries of an add; folders are no files."""
+
+    file_count: int = 0
+    size_bytes: int = 0
+    leaf_count: int = 0
+
+    def plus(self, files: Sequence[Made]) -> Sums:
+        leaves = (made.same.leaf_count if made.same else len(made.dag.leaves) if made.dag else 0 for made in files)
+        return Sums(
+            self.file_count + sum(made.item.kind != DIRECTORY for made in files),
+            self.size_bytes + sum(made.item.stamp.size_bytes for made in files),
+            self.leaf_count + sum(leaves),
+        )
+
+
 @dataclass(frozen=True, slots=True)
 class Added:
     """All blocks are in the store, staged or in the user's file; publishing makes copies of them."""
@@ -244,13 +261,19 @@ class Added:
     """Holds the blocks until they are published."""
     failed: Mapping[Item, LocalError] = field(default_factory=dict)
     """Files that could not be read whole, and are not among `files`."""
+    earlier: EarlierAdds | None = None
+    """Tells other files from new versions, and indexes what is published."""
+    forget_notes: Callable[[Sequence[Made]], Awaitable[None]] | None = None
+    """For each part of a spooled add, once that is published."""
+
+    @property
+    def sums(self) -> Sums:
+        return getattr(self.files, "sums", None) or Sums().plus(self.files)
 
     @property
     def size_bytes(self) -> int:
-        return sum(made.item.stamp.size_bytes for made in self.files)
+        return self.sums.size_bytes
 
     @property
     def leaf_count(self) -> int:
-        return sum(
-            made.same.leaf_count if made.same else len(made.dag.leaves) if made.dag else 0 for made in self.files
-        )
+        return self.sums.leaf_count

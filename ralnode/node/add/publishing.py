@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
-from ralnode.api import RefusedError, Root
+from ralnode.api import Keys, RalnodeError, RefusedError, Root, StorageError
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
 from ralnode.dag.node import FsNode
 from ralnode.dag.walk import Dag
-from ralnode.names.adding import NewFile, Outcome, add
+from ralnode.names.adding import NewFile, Outcome, Place, add
+from ralnode.names.adding_parts import LargeAdd
 from ralnode.names.modes import inherit_mode, with_folder_mode
 from ralnode.names.rows import Content, Kind, encode_facts
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, Item, Made, Stamp
+from ralnode.node.add.spooled import Part, SpooledFiles
 from ralnode.node.write.commit import content_of
-from ralnode.node.write.transaction import WritePath
+from ralnode.node.write.transaction import WritePath, WriteTransaction
 
 
 def added_by_root(root: Root, dag: Dag, options: AddOptions, top: FsNode | None = None) -> Added:
@@ -60,14 +65,19 @@ def new_file(made: Made, path: str) -> NewFile:
 async def publish(
     writes: WritePath, adds: Sequence[Added], prepare: Callable[[Added], Awaitable[None]]
 ) -> list[Outcome]:
-    """Commit adds that share a transaction, all or none, after `prepare` has made their places ready.
+    """Commit adds that share a transaction after `prepare` has made their places ready: all or none, but a spooled one in parts.
 
     Raises RefusedError when something else has one of the names, and what `WriteTransaction.commit` raises.
     """
     async with adds[0].transaction or await writes.begin(adds[0].place) as transaction:
         for added in adds:
             await prepare(added)
-        named = [(await asyncio.to_thread(new_files, added.files), added.place) for added in adds]
+        if isinstance(files := adds[0].files, SpooledFiles) and len(files) > 1:
+            large = _InParts(writes, adds[0], files, transaction)
+        else:
+            large, named = None, [await asyncio.to_thread(_named, added) for added in adds]
+    if large is not None:
+        return [await large.publish()]
     dags = [(made.built.cid, made.dag) for added in adds for made in added.files if made.built and made.dag]
     contents = ((f"{place.path}/{file.path}".rstrip("/"), file.content) for files, place in named for file in files)
 
@@ -80,7 +90,80 @@ async def publish(
             _set_folder_modes(batch, outcome.path, added.files)
         return outcomes
 
-    return await transaction.commit(dags, contents, write)
+    outcomes = await transaction.commit(dags, contents, write)
+    for added, outcome in zip(adds, outcomes, strict=True):
+        if added.earlier is not None:
+            await asyncio.to_thread(added.earlier.record, added.files, added.place, outcome)
+    return outcomes
+
+
+def _named(added: Added) -> tuple[list[NewFile], Place]:
+    if added.earlier is None:
+        return new_files(added.files), added.place
+    added.earlier.compare(added)
+    return new_files(added.files), replace(added.place, newcomers=added.earlier.newcomers(added.files))
+
+
+class _InParts:
+    """Publishes a spooled add; see `LargeAdd`."""
+
+    def __init__(self, writes: WritePath, added: Added, files: SpooledFiles, transaction: WriteTransaction) -> None:
+        self._writes = writes
+        self._added = added
+        self._files = files
+        self._transaction = transaction
+        self._names = LargeAdd(added.place, has_files=files.sums.file_count > 0)
+        self._published_count = 0
+
+    async def publish(self) -> Outcome:
+        files, names = self._files, self._writes.names
+        try:
+            async with self._transaction.committing():
+                await self._check()
+                for parts in files.stretches():
+                    keeping = self._writes.committer.keeping(await asyncio.to_thread(files.sorted_keys, parts))
+                    async with keeping as not_kept:
+                        for part in parts:
+                            await self._write(part, not_kept)
+                await asyncio.to_thread(self._names.end_parts)
+                while not await names.change(self._names.settle):
+                    pass
+        except RalnodeError as error:
+            if self._published_count:
+                done = f"{self._published_count:,} of {files.sums.file_count:,} files were added before that"
+                error.args = (re.sub(r"\.? Nothing was \w+", "", str(error)).rstrip(".") + f". {done}",)
+            raise
+        return self._names.outcome
+
+    async def _check(self) -> None:
+        if await self._writes.names.look(self._names.look):
+            for part in self._files.parts:
+                files = await asyncio.to_thread(new_files, await asyncio.to_thread(self._files.files_of, part))
+                check = partial(self._names.check, files=files, is_last=part is self._files.parts[-1])
+                await self._writes.names.change(check)
+        if self._added.earlier is not None:
+            await asyncio.to_thread(self._added.earlier.compare, self._added)
+
+    async def _write(self, part: Part, not_kept: Keys) -> None:
+        added, earlier = self._added, self._added.earlier
+        made = await asyncio.to_thread(self._files.files_of, part)
+        files = await asyncio.to_thread(new_files, made)
+        newcomers = await asyncio.to_thread(earlier.newcomers, made) if earlier else {}
+
+        def write(batch: WriteBatch) -> Outcome:
+            outcome = self._names.write(batch, files, newcomers)
+            _set_folder_modes(batch, outcome.path, made)
+            return outcome
+
+        dags = [(each.built.cid, each.dag) for each in made if each.built and each.dag]
+        contents = ((f"{added.place.path}/{file.path}".rstrip("/"), file.content) for file in files)
+        outcome = await self._transaction.commit_part(dags, contents, write, not_kept)
+        self._published_count += sum(each.item.kind != DIRECTORY for each in made)
+        if earlier is not None:
+            await asyncio.to_thread(earlier.record, made, added.place, outcome, is_last=part is self._files.parts[-1])
+        if added.forget_notes is not None:
+            with suppress(StorageError):  # a note that stays is checked before it is used
+                await added.forget_notes(made)
 
 
 def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list[NewFile]:

@@ -26,7 +26,7 @@ from ralnode.dag.build import Built, Leaf
 from ralnode.dag.profile import Profile
 from ralnode.node.add.assemble import Checkpoint, Output, leaves_per_checkpoint
 from ralnode.node.add.earlier import EarlierAdds
-from ralnode.node.add.model import Item, Stamp
+from ralnode.node.add.model import Item, Made, Stamp
 
 FILE_PREFIX: Final = b"ingest/file/"
 HEAD_PREFIX: Final = b"ingest/head/"
@@ -58,6 +58,8 @@ class Checkpoints:
         rereads: bool = False,
     ) -> None:
         """Files below `bytes_min` get no checkpoint. If it `rereads`, checkpoints are written but not used."""
+        self._small: set[bytes] = set()
+        """Notes that another add has left of files below `bytes_min`."""
         self._rereads = rereads
         self._bytes_min = bytes_min
         self.before = before
@@ -65,20 +67,22 @@ class Checkpoints:
         self._profile = profile
         self._link = link
         self._kind = f"{'link' if link else 'keep'} {profile.tag} ".encode()
-        self._folder = b""
+        self._folder: str | None = None
         self._known: dict[bytes, bytes] = {}
-        self._noted: set[bytes] = set()
-        """Finished files of this add, whose notes go when all of it is published; linked ones keep theirs."""
 
     async def finished(self, item: Item) -> Built | None:
         """What this very file became, if it was added to the end."""
-        if self._rereads or not self._is_noted(item):
+        if self._rereads or not item.origin:
             return None
-        name = self._file_name(item.origin)
-        folder = name[: len(FILE_PREFIX) + _HASH_BYTES]
-        if folder != self._folder:
-            self._folder, self._known = folder, await self._storage.load_state(folder)
-        found = decode_finished(self._known.get(name, b""))
+        if (folder := item.origin.rpartition("/")[0]) != self._folder:
+            prefix = self._file_name(item.origin)[: len(FILE_PREFIX) + _HASH_BYTES]
+            self._folder, self._known = folder, await self._storage.load_state(prefix)
+        name = self._file_name(item.origin) if self._known else b""
+        if name not in self._known:
+            return None
+        if not self.is_noted(item):
+            self._small.add(name)
+        found = decode_finished(self._known[name])
         return found.built if found is not None and found.stamp == item.stamp else None
 
     async def leaves(self, item: Item) -> list[Leaf]:
@@ -108,7 +112,7 @@ class Checkpoints:
 
     async def notes(self, outputs: Sequence[Output]) -> dict[bytes, bytes | None]:
         """Documents to save, now that all of this is durable."""
-        if not any(output.finished or output.checkpoints or output.known for output in outputs):
+        if not any(output.finished or output.checkpoints for output in outputs):
             return {}
         documents = await asyncio.to_thread(self._documents, outputs)
         for output in outputs:
@@ -116,17 +120,15 @@ class Checkpoints:
                 documents |= await self._parts_to_drop(item)
         return documents
 
-    async def published(self) -> None:
-        """All of the add is whole now. Notes of linked files stay, so that adding them again is cheap."""
-        names = list(self._noted)
-        for start in range(0, len(names), _DOCUMENTS_MAX):
-            await self._storage.save_state(dict.fromkeys(names[start : start + _DOCUMENTS_MAX]))
-        self._noted.clear()
-
-    async def forget_used(self) -> None:
-        """Nothing that was noted about the files of this add holds any more."""
-        await self.published()
-        self._folder, self._known = b"", {}
+    async def published(self, files: Sequence[Made]) -> None:
+        """Drop the notes of files that are whole now. Those of linked files stay, so that adding them again is cheap."""
+        if self._link:
+            return
+        items = [made.item for made in files if made.built is not None and self.is_noted(made.item)]
+        while items or self._small:
+            some, items = items[:_DOCUMENTS_MAX], items[_DOCUMENTS_MAX:]
+            names, self._small = [*(self._file_name(item.origin) for item in some), *self._small], set()
+            await self._storage.save_state(dict.fromkeys(names))
 
     async def forget(self, items: Iterable[Item]) -> None:
         """These files have to be read again."""
@@ -138,7 +140,7 @@ class Checkpoints:
                 await self._storage.save_state(documents)
                 documents.clear()
         await self._storage.save_state(documents)
-        self._folder, self._known = b"", {}
+        self._folder, self._known = None, {}
 
     def _documents(self, outputs: Sequence[Output]) -> dict[bytes, bytes | None]:
         documents: dict[bytes, bytes | None] = {}
@@ -148,14 +150,11 @@ class Checkpoints:
                 if id(checkpoint.item) not in whole:
                     self._add_checkpoint(checkpoint, documents)
             for item, built in output.finished:
-                if self._is_noted(item):
+                if self.is_noted(item):
                     documents[self._file_name(item.origin)] = dagcbor.encode([_VERSION, *item.stamp, *built])
-            if not self._link:
-                items = [item for item, _ in output.finished] + output.known
-                self._noted.update(self._file_name(item.origin) for item in items if self._is_noted(item))
         return documents
 
-    def _is_noted(self, item: Item) -> bool:
+    def is_noted(self, item: Item) -> bool:
         return bool(item.origin) and item.stamp.size_bytes >= self._bytes_min
 
     def _add_checkpoint(self, checkpoint: Checkpoint, documents: dict[bytes, bytes | None]) -> None:

@@ -31,6 +31,7 @@ class Totals:
     """Likewise when the content stays where it is."""
     here_bytes: int = 0
     """Of the content, stored already by an earlier, interrupted add."""
+    entry_count: int = 0
 
 
 ENTRY_BYTES: Final = 512
@@ -78,7 +79,9 @@ class Selection:
     prefix_bytes: int | None = None
     """The length of the destination, with its slash. None if the limits of the pool's paths do not apply."""
     left_out: list[SkippedFile] = field(default_factory=list)
+    keeps_sent: bool = False
     sent: list[Item] = field(default_factory=list)
+    """Only the links, unless it `keeps_sent`."""
 
 
 def scan(top: Path, *, hidden: bool, selection: Selection | None = None) -> Iterator[Item]:

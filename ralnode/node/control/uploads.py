@@ -18,7 +18,6 @@ from ralnode.dag.profile import V1_2025, choose
 from ralnode.names.adding import Outcome, machine_mark
 from ralnode.node.add import Added, AddOptions, Progress, UploadEntry, UploadFile
 from ralnode.node.add.car_in import CarImport
-from ralnode.node.add.earlier import EarlierAdds
 from ralnode.node.add.ingest import uploaded_totals
 from ralnode.node.add.model import DIRECTORY, Report
 from ralnode.node.add.tree import brief_reason
@@ -120,19 +119,18 @@ class Uploads:
 
         entries = self._not_ours(stream.entries()) if asked.link else stream.entries()
 
-        earlier = self._node.ingest.earlier(options)
+        ingest, earlier = self._node.ingest, self._node.ingest.earlier(options)
 
         async def work(report: Report) -> list[Added]:
-            added = await self._node.ingest.add_tree(name, entries, announced, options, report)
+            added = await ingest.add_tree(name, entries, announced, options, report, spool_folder=self._node.data.path)
             assert added.transaction is not None
             async with added.transaction:
                 if added.failed and not (stream.accepts_partial and added.files):
                     raise next(iter(added.failed.values()))
                 left_out = frozenset(stream.left_out).union(item.pool_path for item in added.failed)
-                added = replace(added, place=replace(added.place, left_out=left_out))
-                return [await asyncio.to_thread(earlier.mark_newcomers, added) if earlier else added]
+                return [replace(added, place=replace(added.place, left_out=left_out), earlier=earlier)]
 
-        await self._tell(answer, work, earlier)
+        await self._tell(answer, work)
 
     async def _not_ours(self, entries: AsyncIterator[UploadEntry]) -> AsyncIterator[UploadEntry]:
         """Raises UsageError for a file of the node's own data folder: keys, and segments that change."""
@@ -180,9 +178,7 @@ class Uploads:
         await answer.begin(JSON)
         await answer.end(json.dumps({"stored" if asked.confirm else "offsets": found}).encode())
 
-    async def _tell(
-        self, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]], earlier: EarlierAdds | None = None
-    ) -> None:
+    async def _tell(self, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]]) -> None:
         """Runs the work; a line of progress now and then, at last one per source, or one with the error."""
         self._node.check_clock()  # not only when all of it has been stored
         latest = Progress()
@@ -192,7 +188,7 @@ class Uploads:
             latest = progress
 
         await answer.begin(NDJSON)
-        await self._follow(answer, asyncio.ensure_future(work(report)), lambda: latest, earlier)
+        await self._follow(answer, asyncio.ensure_future(work(report)), lambda: latest)
         await answer.end()
 
     async def _follow(
@@ -200,7 +196,6 @@ class Uploads:
         answer: Answer,
         job: asyncio.Future[list[Added]],
         progress: Callable[[], Progress],
-        earlier: EarlierAdds | None,
     ) -> None:
         try:
             told: Progress | None = None
@@ -211,8 +206,6 @@ class Uploads:
                 await asyncio.wait([job], timeout=PROGRESS_SECONDS)
             adds = job.result()
             for added, outcome in zip(adds, await self._node.publish_all(adds), strict=True):
-                if earlier is not None:
-                    await asyncio.to_thread(earlier.record, added, outcome)
                 await answer.line({"result": describe_added(self._answer_of(added, outcome))})
         except RalnodeError as error:
             await answer.line(error_table(error))
@@ -231,7 +224,7 @@ class Uploads:
         return AddedAnswer(
             path=outcome.path,
             size_bytes=added.size_bytes,
-            file_count=sum(made.item.kind != DIRECTORY for made in added.files),
+            file_count=added.sums.file_count,
             leaf_count=added.leaf_count,
             copies=added.transaction.destination.policy.copies,
             is_folder=is_folder,

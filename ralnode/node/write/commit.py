@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from typing import TypeAlias, TypeVar
 
 import numpy as np
 
 from ralnode.api import Keys, Root, Storage, UnavailableError
-from ralnode.core.blocktable import ABSENT
+from ralnode.core.blocktable import ABSENT, NO_KEYS
 from ralnode.core.engine import Engine
+from ralnode.core.events import Listed
 from ralnode.core.keysets import distinct
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
+from ralnode.dag.keys import KeyList
 from ralnode.dag.walk import Dag
 from ralnode.names.rows import Content, Kind
 from ralnode.names.writing import WriteBatch
@@ -38,20 +42,30 @@ class Committer:
         self._engine = engine
         self._copies = copies
 
-    async def commit(self, path: str, dags: Dags, change: Callable[[WriteBatch], T]) -> T:
-        """Make copies of the stored blocks of these DAGs, then apply the change that names them.
+    @asynccontextmanager
+    async def keeping(self, keys: KeyList) -> AsyncIterator[Keys]:
+        """Make copies of stored blocks, and protect them meanwhile. Yield the short keys of those absent or only linked."""
+        async with self._guard.protecting(await aside(len(keys), lambda: distinct(keys.short_keys()))):
+            yield await keep_all(self._storage, keys)
+
+    async def commit(self, path: str, dags: Dags, change: Callable[[WriteBatch], T], not_kept: Keys | None = None) -> T:
+        """Make copies of the stored blocks of these DAGs, then apply the change that names them. A caller that is `keeping`
+        them already passes what that has yielded.
 
         Raises what `change` raises, and UnavailableError if a block is neither here nor on a peer.
         """
-        count = count_of([dag for _, dag in dags])
-        keys = await aside(count, lambda: all_keys([dag for _, dag in dags]))
-        short = await aside(count, lambda: distinct(keys.short_keys()))
-        async with self._guard.protecting(short):
-            not_kept = await keep_all(self._storage, keys)
+        async with AsyncExitStack() as stack:
+            if not_kept is None:
+                each = [dag for _, dag in dags]
+                not_kept = await stack.enter_async_context(
+                    self.keeping(await aside(count_of(each), lambda: all_keys(each)))
+                )
             blocks = await list_files(self._storage, dags)
-            absent = [listed.leaves.keys[listed.held == ABSENT] for listed in blocks if listed.leaves is not None]
-            lacking = distinct(np.concatenate(absent)) if absent else np.empty(0, np.uint64)
-            lacks_interior = len(not_kept) and np.isin(np.concatenate([b.interior for b in blocks]), not_kept).any()
+            absent = await aside(len(blocks), partial(_absent, blocks))
+            lacking = distinct(absent)
+            lacks_interior = (
+                len(not_kept) and np.isin(np.concatenate([NO_KEYS, *(b.interior for b in blocks)]), not_kept).any()
+            )
             if lacks_interior or (len(lacking) and not await self._copies.are_elsewhere(lacking)):
                 raise UnavailableError(
                     f"blocks of {path} have gone while it was added. Nothing was published. Add it again"
@@ -70,6 +84,16 @@ class Committer:
             with self._guard.removing(unused):
                 going = [key for key in found if cids.short_key(key) in chosen]
                 await self._storage.release(going, staged_only=not are_files_known)
+
+
+def _absent(blocks: Sequence[Listed]) -> Keys:
+    """Return the leaves that are not in the store."""
+    known = [(listed.leaves.keys, listed.held) for listed in blocks if listed.leaves is not None]
+    if not known:
+        return NO_KEYS
+    keys, states = (np.concatenate(column) for column in zip(*known, strict=True))
+    absent: Keys = keys[states == ABSENT]
+    return absent
 
 
 def content_of(built: Built, dag: Dag) -> Content:

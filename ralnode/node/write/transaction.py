@@ -46,7 +46,9 @@ from ralnode.node.write.copy_check import CopyCheck
 from ralnode.node.write.destination import Destination, Destinations
 from ralnode.node.write.group_commit import GroupCommit, NeedsTransactionError
 from ralnode.node.write.spill import Spiller, leaves_among
+from ralnode.node.write.spool import Record, Spool
 from ralnode.node.write.sync import SyncCommitter
+from ralnode.node.write.uncommitted import UncommittedBlocks
 
 T = TypeVar("T")
 UNCOMMITTED_SECONDS: Final = 86_400.0
@@ -57,6 +59,8 @@ _RESERVED_GROUP_BYTES: Final = 8 * MIB
 _GROUP_BYTES: Final = 2 * MIB
 """Stored at a time otherwise: no more than what a full machine keeps free for exchanges."""
 _BUFFER_BYTES: Final = 32 * MIB
+_SPOOLED_KEYS: Final = 1 << 17
+"""Moved to the spool at a time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +84,8 @@ class WriteOptions:
     """After an interruption, keep the blocks for another attempt until their room is needed."""
     can_link: bool = False
     """The content is in local files, so a refusal may suggest `add --link`."""
+    spool: Spool | None = None
+    """Where to keep the keys of the blocks when they are many. `has` and `close` then know only the last of them."""
     notes: Notes | None = None
     beside: Callable[[], Awaitable[None]] | None = None
     budget: Budget | None = None
@@ -102,6 +108,8 @@ class WriteTransaction:
         self._reservation: Reservation | None = None
         self._writer: GroupWriter | None = None
         self._keys = array("Q")
+        self._spooled: list[Record] = []
+        self._spooled_counts: UncommittedBlocks | None = None
         self._put_bytes = 0
         self._limit_bytes = 0
         if options.is_resumable:
@@ -165,6 +173,8 @@ class WriteTransaction:
     async def put(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
         """Store verified blocks, one call at a time. `then` is called once they and all before them are durable."""
         self._track(cids.short_keys([block.key for block in blocks]))
+        if self._options.spool is not None and len(self._keys) >= _SPOOLED_KEYS:
+            await self._spool_keys(self._options.spool)
         leaves = leaves_among(blocks) if self._reservation is None else []
         self._put_bytes += sum(leaf.stored_bytes for leaf in leaves)
         self._claim.content_bytes = max(self._claim.content_bytes, self._put_bytes)
@@ -209,7 +219,23 @@ class WriteTransaction:
 
     def _track(self, keys: Keys) -> None:
         self._writes.committer.uncommitted.add(keys)
-        self._keys.extend(keys.tolist())
+        self._keys.frombytes(keys.tobytes())
+
+    async def _spool_keys(self, spool: Spool) -> None:
+        keys, counts = np.array(self._keys, np.uint64), self._spooled_counts or UncommittedBlocks()
+        record = await asyncio.to_thread(lambda: spool.append(np.sort(keys).tobytes()))
+        if len(self._keys):  # else it was closed meanwhile
+            counts.add(keys)
+            self._spooled.append(record)
+            self._keys, self._spooled_counts = array("Q"), counts
+
+    async def _close_and_list(self) -> AsyncIterator[Keys]:
+        """End the transaction, and yield the keys of all of its blocks."""
+        spooled, spool = self._spooled, self._options.spool
+        yield self.close()
+        for record in spooled:
+            assert spool is not None
+            yield np.frombuffer(await asyncio.to_thread(spool.read, record), np.uint64)
 
     def _open_writer(self) -> GroupWriter:
         options, is_reserved = self._options, self._reservation is not None
@@ -237,7 +263,11 @@ class WriteTransaction:
             await self._reservation.release()
         await self._writes.spiller.deactivate(self._spill)
         if error is not None and may_resume:
-            self._writes.admission.interrupted[self.destination.path] = time.monotonic(), self.close()
+            keys = array("Q")
+            with suppress(RalnodeError):  # staged blocks go by themselves after a day
+                async for some in self._close_and_list():
+                    keys.frombytes(some.tobytes())
+            self._writes.admission.interrupted[self.destination.path] = time.monotonic(), np.frombuffer(keys, np.uint64)
         elif error is not None:
             await self.abort()
 
@@ -248,34 +278,53 @@ class WriteTransaction:
 
         Raises what `change` raises, StorageFullError and UnavailableError; then the transaction is aborted.
         """
-        writes, destination = self._writes, self.destination
+        async with self.committing():
+            return await self.commit_part(dags, files, change)
+
+    @asynccontextmanager
+    async def committing(self) -> AsyncIterator[None]:
+        """End the transaction after some calls of `commit_part`. An exception aborts what these have not published."""
+        self.expires_at = float("inf")
         try:
-            if destination.needs_all_copies:
-                await writes.admission.check_copies(destination, await self._unpooled_bytes(dags))
-            if destination.has_sync:
-                wanted = await writes.destinations.under_sync(destination, files)
-                result = await writes.sync.commit(destination, dags, wanted, change)
-            else:
-                result = await writes.committer.commit(destination.path, dags, change)
+            yield
         except Exception:  # not when cancelled: then the change may still be applied
             await self.abort()
             raise
         finally:
             self.close()
         with suppress(RalnodeError):  # the write is done, and repair will ask for the room again
-            await writes.admission.make_room_for_copies(destination.path)
-        return result
+            await self._writes.admission.make_room_for_copies(self.destination.path)
+
+    async def commit_part(
+        self,
+        dags: Dags,
+        files: Iterable[tuple[str, Content]],
+        change: Callable[[WriteBatch], T],
+        not_kept: Keys | None = None,
+    ) -> T:
+        """As `commit`, within `committing`. For `not_kept` see `Committer.commit`."""
+        writes, destination = self._writes, self.destination
+        if destination.needs_all_copies:
+            await writes.admission.check_copies(destination, await self._unpooled_bytes(dags))
+        if destination.has_sync:
+            wanted = await writes.destinations.under_sync(destination, files)
+            return await writes.sync.commit(destination, dags, wanted, change)
+        return await writes.committer.commit(destination.path, dags, change, not_kept)
 
     async def abort(self) -> None:
         """End the transaction, and free at once the blocks that nothing else needs. Idempotent."""
         with suppress(RalnodeError):  # staged blocks go by themselves after a day
-            await self._writes.committer.discard(self.close())
+            async for keys in self._close_and_list():
+                await self._writes.committer.discard(keys)
         self._writes.admission.note_aborted(self._claim)
 
     def close(self) -> Keys:
         """End the transaction and leave its blocks as they are, since a file has them. Return them. Idempotent."""
         keys, self._keys = np.array(self._keys, np.uint64), array("Q")
         self._writes.committer.uncommitted.remove(keys)
+        if self._spooled_counts is not None:
+            self._writes.committer.uncommitted.remove_all(self._spooled_counts)
+        self._spooled, self._spooled_counts = [], None
         self._writes.spiller.close(self._spill)
         self._writes.open.pop(self.id, None)
         return keys
@@ -311,7 +360,7 @@ class WritePath:
         destinations: Destinations,
     ) -> None:
         self.storage = storage
-        self._names = names
+        self.names = names
         self.index = index
         self.engine = engine
         self.finder = finder
@@ -382,7 +431,7 @@ class WritePath:
             self.sync.check_machines(path, destination.policy.copies)
         yield
         if destination.has_sync:
-            files = await self._names.look(lambda names: [(row.path, row.content) for _, row in names.below(path)])
+            files = await self.names.look(lambda names: [(row.path, row.content) for _, row in names.below(path)])
             destination = await self.destinations.resolve(Place(path))  # a move brings settings along
             await self.sync.confirm(path, await self.destinations.under_sync(destination, files))
 

@@ -28,6 +28,10 @@ class UncommittedBlocks:
         """Undo `add` for these blocks."""
         np.subtract.at(self._counts, keys % _SLOTS, 1)
 
+    def remove_all(self, other: UncommittedBlocks) -> None:
+        """Undo `add` for all blocks that another filter has counted too."""
+        self._counts -= other._counts
+
     def are_needed(self, keys: Keys) -> Flags:
         needed: Flags = self._counts[keys % _SLOTS] > 0
         return needed
