@@ -59,6 +59,7 @@ ROW_FIELDS: Final = (
 UNREADABLE: Final = -1
 """Stands for the checksum of values that no record can have."""
 _ROW_NUMBERS: Final = struct.Struct(">15q")
+_EMPTY_HASH: Final = blake2b(digest_size=6)
 _MISMATCH: Final = "a record does not match its checksum"
 
 
@@ -69,18 +70,29 @@ def checksum(*values: Any) -> int:
 
 def row_checksum(writer: Any, values: Sequence[Any]) -> int:
     """Return the checksum of a row, from its writer's whole name and its `ROW_FIELDS`."""
-    number, parent, name, kind, root, *sizes, facts, born, ended, until, beside = values
+    return _checksum_of_fields(writer, *values)
+
+
+def _checksum_of_fields(
+    writer: Any, number: Any, parent: Any, name: Any, kind: Any, root: Any, size: Any, dag: Any, leaves: Any,
+    leaf_bytes: Any, interiors: Any, interior_bytes: Any, facts: Any, born: Any, ended: Any, until: Any, beside: Any,
+) -> int:  # fmt: skip
     try:
         numbers = _ROW_NUMBERS.pack(
-            number, kind, *sizes, born, ended, until, beside, len(parent), len(root), len(facts)
-        )
-        return _hashed(b"".join((numbers, writer, root, facts, parent.encode(), name.encode())))
+            number, kind, size, dag, leaves, leaf_bytes, interiors, interior_bytes, born, ended, until, beside,
+            len(parent), len(root), len(facts),
+        )  # fmt: skip
+        hashed = _EMPTY_HASH.copy()
+        hashed.update(b"".join((numbers, writer, root, facts, parent.encode(), name.encode())))
+        return int.from_bytes(hashed.digest())
     except (struct.error, TypeError, AttributeError):
         return UNREADABLE
 
 
 def _hashed(data: bytes) -> int:
-    return int.from_bytes(blake2b(data, digest_size=6).digest())
+    hashed = _EMPTY_HASH.copy()
+    hashed.update(data)
+    return int.from_bytes(hashed.digest())
 
 
 def _row_checksum(alias: str) -> str:
@@ -103,7 +115,9 @@ def _stored(alias: str) -> str:
 
 STORED: Final = _stored("r")
 """The checksum that was stored with `rows r`."""
-INTACT: Final = f"require({_row_checksum('r')} IS {STORED})"
+COMPUTED: Final = _row_checksum("r")
+"""The checksum that the fields of `rows r` have."""
+INTACT: Final = f"require({COMPUTED} IS {STORED})"
 """A condition that raises an error for a damaged row, for queries that read only some columns of `rows r`."""
 TABLES: Final = f"""
 CREATE TABLE sums(part INTEGER, id, number INTEGER, sum INTEGER NOT NULL, local, PRIMARY KEY(part, id, number)) WITHOUT ROWID;
@@ -117,7 +131,7 @@ CREATE TRIGGER writer_goes AFTER DELETE ON writers BEGIN UPDATE digests SET dige
 def add_functions(db: sqlite3.Connection) -> None:
     """Give a connection the SQL functions that this module's statements use."""
     db.create_function("checksum", -1, checksum, deterministic=True)
-    db.create_function("row_checksum", -1, lambda writer, *values: row_checksum(writer, values), deterministic=True)
+    db.create_function("row_checksum", -1, _checksum_of_fields, deterministic=True)
     db.create_function("require", 1, _require)
 
 
@@ -145,6 +159,8 @@ def keep_current(db: sqlite3.Connection) -> None:
     columns = ("writer", "number", "entry", *ROW_FIELDS[1:], "shown")
     refuse = f"SELECT RAISE(FAIL, '{_MISMATCH}') WHERE"
     check = f"{refuse} {_row_checksum('old')} IS NOT {_stored('old')};"
+    renew = f"{check} UPDATE sums SET sum = {_row_checksum('new')}, local = {_local('new')}"
+    same_key = "new.writer = old.writer AND new.number = old.number"
     ours = f"UPDATE digests SET digest = digest - 1 WHERE part = {_FOREIGN};"
     triggers = {
         "AFTER INSERT ON main.sums": _xor("new.part", "new.sum"),
@@ -154,9 +170,9 @@ def keep_current(db: sqlite3.Connection) -> None:
         "BEFORE DELETE ON main.writers": ours,
         "INSTEAD OF INSERT ON new_rows": f"INSERT INTO rows VALUES({', '.join(f'new.{each}' for each in columns)}); "
         f"INSERT INTO sums VALUES({ROWS}, new.writer, new.number, new.sum, {_local('new')});",
-        "AFTER UPDATE ON main.rows": f"{check} UPDATE sums SET sum = {_row_checksum('new')}, local = {_local('new')} "
-        f"WHERE {_row_place('old')}; UPDATE sums SET id = new.writer, number = new.number "
-        f"WHERE (new.writer != old.writer OR new.number != old.number) AND {_row_place('old')};",
+        f"AFTER UPDATE ON main.rows WHEN {same_key}": f"{renew} WHERE {_row_place('old')};",
+        f"AFTER UPDATE OF writer, number ON main.rows WHEN NOT ({same_key})": f"{renew}, id = new.writer, "
+        f"number = new.number WHERE {_row_place('old')};",
         "AFTER DELETE ON main.rows": f"{check} DELETE FROM sums WHERE {_row_place('old')};",
     }
     for part in PARTS:

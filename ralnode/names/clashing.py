@@ -20,14 +20,21 @@ OR EXISTS (SELECT 1 FROM rows x WHERE x.shown IS NOT NULL AND x.parent >= t.path
 
 def resolve(table: Table, paths: Iterable[str]) -> set[Root]:
     """Brings what people see up to date at these paths, where rows have come or gone by merging. Returns as `resolve_one`."""
+    note_paths(table, paths)
+    return resolve_noted(table)
+
+
+def note_paths(table: Table, paths: Iterable[str]) -> None:
+    """Add paths to those that `resolve_noted` will look at in this transaction."""
+    groups = [split(path) for path in paths]
+    parents = {parent for parent, _ in groups if parent}
+    groups += {split(folder) for parent in parents for folder in (*folders_above(parent), parent)}
+    table.db.executemany("INSERT OR IGNORE INTO touched VALUES(?, ?)", groups)
+
+
+def resolve_noted(table: Table) -> set[Root]:
+    """Do `resolve` for the paths given to `note_paths`."""
     db = table.db
-    groups = {split(path) for path in paths}
-    groups |= {split(folder) for path in paths for folder in folders_above(path)}
-    db.execute(
-        "CREATE TEMP TABLE IF NOT EXISTS touched(parent TEXT, name TEXT, PRIMARY KEY(parent, name)) WITHOUT ROWID"
-    )
-    db.execute("DELETE FROM touched")
-    db.executemany("INSERT INTO touched VALUES(?, ?)", groups)
     several = (
         "SELECT t.parent, t.name FROM touched t CROSS JOIN rows r ON r.parent = t.parent AND r.name = t.name AND r.ended = :never "
         "GROUP BY t.parent, t.name HAVING count(*) > 1 OR max(r.beside) OR max(r.shown IS NOT r.name)"
@@ -36,6 +43,7 @@ def resolve(table: Table, paths: Iterable[str]) -> set[Root]:
     clashing |= set(db.execute(_FILE_AND_FOLDER, {"never": NEVER}))
     taken = "SELECT r.parent, r.name FROM touched t CROSS JOIN rows r ON r.parent = t.parent AND r.shown = t.name AND r.name != t.name"
     clashing |= {(parent, name) for parent, name in db.execute(taken)}
+    db.execute("DELETE FROM touched")
     found = set[Root]()
     for parent, name in sorted(clashing):
         found |= resolve_one(table, joined(parent, name))

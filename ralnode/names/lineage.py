@@ -1,17 +1,20 @@
-"""Finds the other rows that hold the same file, which a removal has to take along. Changes nothing."""
+"""Finds the other rows that hold the same file, which a removal has to take along. Changes no row."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
 from ralnode.names.rows import (
     NEVER,
-    Id,
     Row,
     folders_above,
     split,
 )
 from ralnode.names.table import Table
+
+CHOSEN: Final = "(r.writer, r.number) IN (SELECT writer, number FROM chosen)"
+_CHOOSE: Final = "INSERT OR IGNORE INTO chosen SELECT r.writer, r.number, r.root, r.born"
 
 
 def twins_of(table: Table, row: Row) -> list[Row]:
@@ -21,24 +24,34 @@ def twins_of(table: Table, row: Row) -> list[Row]:
     ]
 
 
-def rows_before_moves(table: Table, rows: Sequence[Row]) -> list[Row]:
-    """Return the rows that these had before they were moved: there the old name has ended and the new one begun in one change."""
-    found: dict[Id, Row] = {row.id: row for row in rows}
-    waiting = [row for row in rows if row.content.root]
-    while waiting:
-        row = waiting.pop()
-        for former in table.rows(
-            "r.root = :root AND r.root != x'' AND r.ended = :born", root=row.content.root, born=row.born
-        ):
-            if former.id not in found:
-                found[former.id] = former
-                waiting.append(former)
-    return list(found.values())[len(rows) :]
+def choose(table: Table, rows: Sequence[Row], where: str, values: Mapping[str, Any]) -> bool:
+    """Begin the temporary table `chosen` with these rows and those that meet a condition. Tell whether there are any."""
+    table.db.execute("DELETE FROM chosen")
+    _add(table, rows)
+    return bool(table.db.execute(f"{_CHOOSE}, 0 FROM rows r WHERE {where}", values).rowcount or rows)
 
 
-def expanded_folders(table: Table, path: str, births: set[int]) -> list[Row]:
-    """Return the folders above a path that came by their CID, from when they became rows: its content is in them, too."""
+def choose_expanded_folders(table: Table, path: str) -> None:
+    """Add the folders above a path that came by their CID, from when they became chosen rows: its content is in them, too."""
     above = map(split, folders_above(path))
-    where = "r.parent = :parent AND r.name = :name AND r.kind = 4 AND r.ended < :never"
-    rows = (row for parent, name in above for row in table.rows(where, parent=parent, name=name, never=NEVER))
-    return [row for row in rows if row.ended in births]
+    where = f"r.parent = :parent AND r.name = :name AND r.kind = 4 AND r.ended < {NEVER} AND r.ended IN (SELECT born FROM chosen)"
+    _add(table, [row for parent, name in above for row in table.rows(where, parent=parent, name=name)])
+
+
+def choose_rows_before_moves(table: Table) -> None:
+    """Add the rows that the chosen had before they were moved: there the old name has ended and the new one begun in one change."""
+    latest = "FROM chosen WHERE step = :step AND root != x''"
+    query = (
+        f"{_CHOOSE}, :step + 1 FROM (SELECT DISTINCT root {latest}) t CROSS JOIN rows r ON r.root = t.root "
+        f"WHERE r.root != x'' AND r.ended < {NEVER} AND (+r.root, +r.ended) IN (SELECT root, born {latest})"
+    )
+    step = 0
+    while table.db.execute(query, {"step": step}).rowcount:
+        step += 1
+
+
+def _add(table: Table, rows: Sequence[Row]) -> None:
+    table.db.executemany(
+        "INSERT OR IGNORE INTO chosen VALUES(?, ?, ?, ?, 0)",
+        [(table.number_of(row.id.writer), row.id.number, row.content.root, row.born) for row in rows],
+    )

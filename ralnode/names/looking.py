@@ -5,18 +5,15 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from heapq import merge
 from itertools import islice
-from typing import Final
 
 from ralnode.core.files import HIDDEN
-from ralnode.names.folders import IMPLIED, is_implied, is_vacant
+from ralnode.names.deleted import TOGETHER_MS, Deleted, list_deleted, trash_bytes
+from ralnode.names.folders import IMPLIED, is_implied
 from ralnode.names.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, is_within, joined, shown, split
-from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table
-
-_TOGETHER_MS: Final = 60_000
-_SUBTREE: Final = f"r.parent >= :path AND r.parent < :path || '0' AND {BELOW}"
-"""`BELOW` as one range of an index, so that rows come in its order."""
+from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, SUBTREE, Table
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,18 +42,6 @@ class Version:
     machine: str
     other: str = ""
     is_mode_change: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Deleted:
-    """A file or a whole folder that can be brought back."""
-
-    path: str
-    is_folder: bool
-    file_count: int
-    size_bytes: int
-    deleted_ms: int
-    until_ms: int
 
 
 class ReadTransaction:
@@ -164,7 +149,7 @@ class ReadTransaction:
 
         LIKE knows the case of ASCII letters only, so all other names are candidates. Wildcards in the word just add more.
         """
-        rows = f"FROM rows r INDEXED BY by_shown WHERE r.shown IS NOT NULL AND {_SUBTREE if folder else EVERYWHERE}"
+        rows = f"FROM rows r INDEXED BY by_shown WHERE r.shown IS NOT NULL AND {SUBTREE if folder else EVERYWHERE}"
         may_match = "r.shown LIKE :pattern OR length(r.shown) != length(CAST(r.shown AS BLOB))"
         values = {"path": folder, "pattern": f"%{word[:100]}%" if word.isascii() else ""}
         ask = self.table.db.execute
@@ -221,16 +206,17 @@ class ReadTransaction:
     def _gone(self, where: str, **values: str) -> Iterator[Row]:
         """Rows that have ended, of paths where nothing is now, the latest first; not of what was moved away: there the old name has ended and the
         new one begun in one change."""
-        found = self.table.db.execute(
-            f"SELECT {COLUMNS}, r.root != x'' AND EXISTS (SELECT 1 FROM rows m WHERE m.root = r.root AND m.root != x'' AND m.born = r.ended) "
-            f"FROM rows r WHERE r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND ({where}) ORDER BY r.ended DESC, r.born DESC",
-            values,
-        )
+
+        @lru_cache(maxsize=1024)  # equal files ask the same
+        def was_moved(root: bytes, ended: int) -> bool:
+            query = "SELECT 1 FROM rows WHERE root = ? AND root != x'' AND born = ?"
+            return self.table.db.execute(query, (root, ended)).fetchone() is not None
+
         is_out: dict[str, bool] = {}
-        for *columns, was_moved in found:
-            row = self.table.row(columns)
+        ended = f"r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND ({where}) ORDER BY r.ended DESC, r.born DESC"
+        for row in self.table.rows(ended, **values):
             if row.path not in is_out:
-                is_out[row.path] = bool(was_moved) or self.stat(row.path) is not None
+                is_out[row.path] = was_moved(row.content.root, row.ended) or self.stat(row.path) is not None
             if not is_out[row.path]:
                 yield row
 
@@ -282,34 +268,12 @@ class ReadTransaction:
         return next((each.path for each in found if each.path != row.path), "")
 
     def deleted(self, folder: str, limit: int) -> list[Deleted]:
-        """What was in this folder at any depth and is not now, the latest first; a folder that has gone wholly is one. What was moved is
-        not among it: in one change the old name has ended and the new one begun."""
-        found: dict[str, list[Row]] = {}
-        is_there: dict[str, bool] = {}
-        for row in self._gone(BELOW if folder else EVERYWHERE, path=folder):
-            if row.path.startswith(HIDDEN):
-                continue
-            for path in (*folders_above(row.path), row.path):
-                if len(path) > len(folder) and path not in is_there:
-                    is_there[path] = not is_vacant(self.table, path, self.table.shown_at(path))
-                if not is_there.get(path, True):
-                    found.setdefault(path, []).append(row)
-                    break
-        gone: list[Deleted] = []
-        for path, rows in found.items():
-            there = _together(rows)
-            is_folder = any(row.path != path for row in there)
-            size_bytes, until = sum(row.content.size_bytes for row in there), min(row.kept_until for row in there)
-            gone.append(Deleted(path, is_folder, len(there), size_bytes, rows[0].ended, until))
-        return sorted(gone, key=lambda each: each.deleted_ms, reverse=True)[:limit]
+        """See `list_deleted`."""
+        return list_deleted(self.table, folder, limit)
 
     def trash_bytes(self) -> int:
         """What is kept for old versions and deleted files alone."""
-        (found,) = self.table.db.execute(
-            "SELECT coalesce(sum(size), 0) FROM (SELECT root, max(size) AS size FROM rows WHERE root != x'' GROUP BY root HAVING min(ended) < ? "
-            "AND max(ended) < ?)", (NEVER, NEVER),
-        ).fetchone()  # fmt: skip
-        return int(found)
+        return trash_bytes(self.table)
 
 
 def _is_mode_change(earlier: Row, row: Row) -> bool:
@@ -330,7 +294,7 @@ def _together(rows: Sequence[Row]) -> list[Row]:
     found: dict[str, Row] = {}
     last = rows[0].ended
     for row in rows:
-        if row.ended < last - _TOGETHER_MS:
+        if row.ended < last - TOGETHER_MS:
             break
         last = row.ended
         found.setdefault(row.path, row)

@@ -1,35 +1,41 @@
 """What nodes tell each other of the table, and how it is taken in.
 
-`news_for` is everything that another node lacks, in one piece, and `merge` takes it in as one transaction: so whoever knows a change
+`frames_for` is everything that another node lacks, from one snapshot, and `merge` takes it in as one transaction: so whoever knows a change
 knows all that its writer had seen. The result is the same in every order and however often it is done.
 """
 
 from __future__ import annotations
 
+import re
+from collections import UserDict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice, pairwise
 from typing import Any, Final, TypeVar
 
+import cbor2
+
 from ralnode.api import PeerError
-from ralnode.api.limits import AUTHORS_MAX, CLOCK_AHEAD_MS_MAX, LEAVES_PER_SOURCE_MAX
+from ralnode.api.limits import AUTHORS_MAX, CLOCK_AHEAD_MS_MAX, KIB, LEAVES_PER_SOURCE_MAX, MIB
 from ralnode.core import dagcbor, fields
 from ralnode.core.files import HIDDEN
 from ralnode.dag.cid import is_hash
 from ralnode.dag.dagcbor import decode_plain
 from ralnode.names.checking import check_part, count_rows, numbers_held
 from ralnode.names.checksums import ENTRIES, META, WRITERS, DamagedError, digest_of
-from ralnode.names.clashing import resolve
+from ralnode.names.clashing import note_paths, resolve_noted
 from ralnode.names.keys import KEYS
-from ralnode.names.lacking import RowSet
+from ralnode.names.lacking import RowSet, gaps
 from ralnode.names.policy import POLICIES, path_in
-from ralnode.names.reviving import Revival
+from ralnode.names.reviving import ADDED, Revival
 from ralnode.names.row_writer import BLANK
 from ralnode.names.rows import (
     AHEAD_MS_MAX,
     DAY_MS,
     FACTS_BYTES_MAX,
+    KINDS,
     NEVER,
     STALE_MS,
     WRITER_BYTES,
@@ -45,6 +51,7 @@ from ralnode.names.rows import (
     join,
     joined,
 )
+from ralnode.names.spool import Spool
 from ralnode.names.table import COLUMNS, Table
 from ralnode.names.writing import WriteBatch
 
@@ -54,6 +61,9 @@ _PORTION: Final = 500
 """Rows that are encoded, and read, at once."""
 _ELEMENTS_MAX: Final = 4_000_000
 """In one portion, or in the head, which says of each writer which rows are left."""
+_USUAL_PORTION_BYTES: Final = 256 * KIB
+_FRAME_BYTES_MAX: Final = 256 * MIB
+"""Of a portion or the head, which are read whole: as much as 636bb0d takes of all together."""
 _WITH_CHANGES: Final = f"SELECT {COLUMNS}, (SELECT group_concat(writer || ' ' || number, ' ') FROM changes WHERE row_writer = r.writer AND row_number = r.number) "
 _BORN: Final = f"{_WITH_CHANGES} FROM rows r WHERE r.writer = ? AND r.number > ?"
 _SINCE: Final = "FROM changes c CROSS JOIN rows r ON r.writer = c.row_writer AND r.number = c.row_number WHERE c.writer = ? AND c.number > ?"
@@ -65,12 +75,24 @@ _OPTIONS: Final = (
     f"SELECT name, copies, priority, origin, said, writer, number, require({ENTRIES.checksum('e')} IS {ENTRIES.stored('e')}) "
     "FROM entries e WHERE writer = ? AND number > ?"
 )
+_JOIN: Final = (
+    "UPDATE rows SET born = j.born, ended = j.ended, until = j.until, beside = j.beside, "
+    f"shown = iif(j.ended = {NEVER}, shown, NULL){{more}} FROM joined j "
+    "WHERE rows.writer = +j.writer AND rows.number = +j.number AND j.is_erased = ?"
+)
+_PLAIN_FACTS: Final = re.compile(rb"\x81\x1b\0\0[^\0].{5}", re.DOTALL)
+"""Only a time of change, as most files have."""
 _ROOT_BYTES_MAX: Final = 128
 _CHANGES_MAX: Final = 10_000
 
 
 def news_for(table: Table, seen: Mapping[Writer, int]) -> bytes:
-    """All that a node lacks which has seen this much: a head, then the rows in portions, so that neither side holds more than the bytes.
+    """Return all of `frames_for` in one piece."""
+    return b"".join(frames_for(table, seen))
+
+
+def frames_for(table: Table, seen: Mapping[Writer, int]) -> Iterator[bytes]:
+    """Yield all that a node lacks which has seen this much: a head, then the rows in portions.
 
     All of it is compared with its checksums. Raises DamagedError, and sqlite3.Error.
     """
@@ -91,11 +113,10 @@ def news_for(table: Table, seen: Mapping[Writer, int]) -> bytes:
     if seen and any(gone > since[number] for number, _, _, _, gone in writers):
         held = numbers_held(db, places)
     head = [VERSION, table.value("expired"), latest, [list(writer[1:]) for writer in writers], entries, held]
-    found = bytearray(_framed([*head, digest_of(db)]))
+    yield _framed([*head, digest_of(db)])
     last = {number: each for number, _, _, each, _ in writers}
     for portion in batched(_rows_since(table, news, since, partial(_told, table, places, last)), _PORTION):
-        found += _framed(portion)
-    return bytes(found)
+        yield _framed(portion)
 
 
 def _rows_since(
@@ -108,22 +129,20 @@ def _rows_since(
             count, last = count + (row[0] == each[0] and row[1] > last), row[1]
         if count != count_rows(table.db, *each):
             raise DamagedError("rows are missing")
-        for row in table.db.execute(_CHANGED, each):
-            found = told(row)
-            if row[1] <= since[row[0]]:  # else it is among those that were born since
-                yield found
+        for row in table.db.execute(_CHANGED, each) if any(since.values()) else ():
+            if row[0] not in since or type(row[1]) is not int or row[1] <= since[row[0]]:  # `told` refuses damage
+                yield told(row)  # the others are among those that were born since
 
 
 def _told(table: Table, places: Mapping[int, int], last: Mapping[int, int], row: Sequence[Any]) -> list[Any]:
     table.check_row(row)
-    *fixed, _, changes = row
-    words, named = changes.split() if changes else [], list[int]()
+    words, named = row[18].split() if row[18] else [], list[int]()
     for changer, number in zip(words[::2], words[1::2], strict=False):
         if (
             changer.isdecimal() and number.isdecimal() and int(number) <= last.get(int(changer), -1)
         ):  # else it is damage
             named += places[int(changer)], int(number)
-    return [places[fixed[0]], fixed[1], joined(fixed[2], fixed[3]), *fixed[4:], named]
+    return [places[row[0]], row[1], joined(row[2], row[3]), *row[4:17], named]
 
 
 def batched(values: Iterable[T], count: int) -> Iterator[list[T]]:
@@ -150,8 +169,8 @@ class News:
     entries: Sequence[tuple[str, int, int, str, int, int, int]]
     """(name, copies, priority, origin, said, place of the writer, number)"""
     held: Sequence[Sequence[tuple[int, int]]] | None
-    rows: Callable[[], Iterator[tuple[Row, list[tuple[int, int]]]]]
-    """With the changes, as (place of the writer, number). Raises PeerError."""
+    rows: Callable[..., Iterator[tuple[Row, list[tuple[int, int]]]]]
+    """With the changes, as (place of the writer, number). Given a text, it may skip rows without it. Raises PeerError."""
     digest: int | None = None
     """Of all the sender's rows. 636bb0d sends none."""
 
@@ -162,24 +181,40 @@ class News:
 
 
 def _rows_in(
-    portions: Sequence[memoryview], writers: Sequence[tuple[Writer, str, int, int]], latest: int
+    data: bytes | Spool, writers: Sequence[tuple[Writer, str, int, int]], latest: int, text: str = ""
 ) -> Iterator[tuple[Row, list[tuple[int, int]]]]:
-    for portion in portions:
-        try:
-            rows = fields.array(decode_plain(bytes(portion), 8, _ELEMENTS_MAX), "the rows", 1, _PORTION)
-            found = [read_row(each, writers) for each in rows]
-            if any(time > latest for row, _ in found for time in (row.born, row.ended) if time != NEVER):
-                raise ValueError("a row is later than it may be")
-        except ValueError as error:
-            raise _malformed(error) from error
-        yield from found
+    try:
+        for portion in islice(_portions(data), 1, None):
+            if text.encode() in portion:
+                found = [read_row(each, writers) for each in fields.array(_decoded(portion), "the rows", 1, _PORTION)]
+                if any(latest < row.born != NEVER or latest < row.ended != NEVER for row, _ in found):
+                    raise ValueError("a row is later than it may be")
+                yield from found
+    except ValueError as error:
+        raise _malformed(error) from error
 
 
-def read_news(data: bytes, now_ms: int) -> News:
+class _NoTags(UserDict[int, Any]):
+    """As the `semantic_decoders` of cbor2, it refuses every tag before anything is made of it."""
+
+    def __missing__(self, tag: int) -> Any:
+        raise ValueError("tags are not used here")
+
+
+def _decoded(portion: bytes) -> Any:
+    """Decode a portion of the usual size with cbor2, five times as fast; `read_row` checks each type. Raises ValueError."""
+    if len(portion) <= _USUAL_PORTION_BYTES:
+        with suppress(cbor2.CBORError):
+            found = cbor2.loads(portion, semantic_decoders=_NoTags(), max_depth=8)
+            if cbor2.dumps(found) == portion:
+                return found
+    return decode_plain(portion, 8, _ELEMENTS_MAX)
+
+
+def read_news(data: bytes | Spool, now_ms: int) -> News:
     """Raises PeerError: malformed, or dated so late that a clock must be wrong."""
     try:
-        head, *portions = _portions(data)
-        values = fields.array(decode_plain(bytes(head), 8, _ELEMENTS_MAX), "the news", 6)
+        values = fields.array(decode_plain(next(_portions(data)), 8, _ELEMENTS_MAX), "the news", 6)
         version, expired, latest, writers, entries, held = values[:6]
         if version != VERSION:
             raise ValueError("made by another version of ralnode")
@@ -191,7 +226,7 @@ def read_news(data: bytes, now_ms: int) -> News:
             known,
             [read_entry(each, len(known)) for each in fields.array(entries, "the entries")],
             None if runs is None else [_runs(each) for each in runs],
-            partial(_rows_in, portions, known, latest),
+            partial(_rows_in, data, known, latest),
             values[6] if len(values) > 6 and type(values[6]) is int else None,  # 636bb0d accepts anything here
         )
     except ValueError as error:
@@ -201,14 +236,16 @@ def read_news(data: bytes, now_ms: int) -> News:
     return news
 
 
-def _portions(data: bytes) -> Iterator[memoryview]:
+def _portions(data: bytes | Spool) -> Iterator[bytes]:
     """At least one. Raises ValueError."""
-    view, at = memoryview(data), 0
+    at = 0
     while not at or at < len(data):
-        size = int.from_bytes(view[at : at + 4], "big")
+        size = int.from_bytes(data[at : at + 4], "big")
         if not size or at + 4 + size > len(data):
             raise ValueError("the news are cut off")
-        yield view[at + 4 : at + 4 + size]
+        if size > _FRAME_BYTES_MAX:
+            raise ValueError("a part of the news is too long")
+        yield data[at + 4 : at + 4 + size]
         at += 4 + size
 
 
@@ -251,30 +288,21 @@ def read_row(value: Any, writers: Sequence[tuple[Writer, str, int, int]]) -> tup
     last = len(writers) - 1
     if kind not in (1, 2, 3, 4) or type(path) is not str:
         raise ValueError("a row of an unknown kind")
-    if root and not is_hash(fields.binary(root, "the root", _ROOT_BYTES_MAX)):
+    if fields.binary(root, "the root", _ROOT_BYTES_MAX) and not is_hash(root):
         raise ValueError("the root is the CID of no block")
-    facts = fields.binary(facts, "the facts", FACTS_BYTES_MAX)
-    decode_facts(facts)
-    content = Content(
-        Kind(kind),
-        fields.binary(root, "the root", _ROOT_BYTES_MAX),
-        fields.integer(size, "the size"),
-        fields.integer(dag, "the size"),
-        fields.integer(leaves, "the count of leaves", LEAVES_PER_SOURCE_MAX),
-        fields.integer(leaf_bytes, "the bytes of leaves"),
-        fields.integer(interiors, "the count of interior nodes", LEAVES_PER_SOURCE_MAX),
-        fields.integer(interior_bytes, "the bytes of interior nodes"),
-    )
-    row = Row(
-        Id(writers[fields.integer(writer, "a writer", last)][0], fields.integer(number, "a number", low=1)),
-        check_path(path),
-        content,
-        facts,
-        fields.integer(born, "a time"),
-        fields.integer(ended, "a time", NEVER),
-        fields.integer(until, "a time", NEVER),
-        bool(fields.integer(beside, "a flag", 1)),
-    )
+    if not _PLAIN_FACTS.fullmatch(fields.binary(facts, "the facts", FACTS_BYTES_MAX)):
+        decode_facts(facts)
+    for each in (writer, number, size, dag, leaves, leaf_bytes, interiors, interior_bytes, born, ended, until, beside):
+        if type(each) is not int or not 0 <= each <= fields.INT_MAX:
+            raise ValueError("a size, time or number of a row is not a number, or out of range")
+    if writer > last or not number or beside > 1 or ended > NEVER or until > NEVER:
+        raise ValueError("the writer, number, flag or end of a row is out of range")
+    if leaves > LEAVES_PER_SOURCE_MAX or interiors > LEAVES_PER_SOURCE_MAX:
+        raise ValueError(f"a file has more than {LEAVES_PER_SOURCE_MAX} blocks")
+    content = Content(KINDS[kind], root, size, dag, leaves, leaf_bytes, interiors, interior_bytes)
+    row = Row(Id(writers[writer][0], number), check_path(path), content, facts, born, ended, until, bool(beside))
+    if changes == []:
+        return row, changes
     pairs = fields.array(changes, "the changes", 0, 2 * _CHANGES_MAX)
     return row, [
         (fields.integer(changer, "a writer", last), fields.integer(change, "a number"))
@@ -308,6 +336,17 @@ def merge_whole(writing: WriteBatch, news: News, holes: RowSet | None) -> int:
     return merging.differing_count
 
 
+@dataclass(slots=True)
+class _Portion:
+    """What has been decided for some rows, and is written together."""
+
+    new: list[tuple[tuple[int, int], Row]] = field(default_factory=list)
+    joined: list[tuple[int, ...]] = field(default_factory=list)
+    """Records for the temporary table `joined`."""
+    changes: list[tuple[int, ...]] = field(default_factory=list)
+    paths: list[str] = field(default_factory=list)
+
+
 class _Merge:
     def __init__(self, writing: WriteBatch, news: News) -> None:
         self._writing = writing
@@ -323,15 +362,18 @@ class _Merge:
         self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in news.writers]
         self._lost: list[Row] = []
         """Live here until now."""
-        self._revival = Revival(writing, {writer: seen for writer, _, seen, _ in news.writers})
-        self._paths: set[str] = set()
+        self._revival = Revival(
+            writing, {writer: seen for writer, _, seen, _ in news.writers}, (row for row, _ in news.rows(ADDED))
+        )
+        self._portion = _Portion()
         self._policy_paths: set[str] = set()
 
     def run(self) -> None:
-        for row, changes in self._news.rows():
-            self._take(row, changes)
+        for portion in batched(self._news.rows(), _PORTION):
+            self._take_portion(portion)
         if (held := self._held()) is not None:
             self._let_go(held)
+        self._flush()
         self._take_options()
         writing = self._writing
         revived = self._revival.finish()
@@ -345,7 +387,7 @@ class _Merge:
         )
         writing.rows.expire(writing.rows.expired)
         self._table.set_value("clock", self._latest)
-        writing.touched.roots |= resolve(self._table, self._paths)
+        writing.touched.roots |= resolve_noted(self._table)
         if self._policy_paths:
             writing.policy_changed(self._policy_paths)
 
@@ -356,67 +398,78 @@ class _Merge:
         return row.number <= self._seen.get(row.writer, 0)
 
     def _note(self, row: Row) -> None:
-        self._paths.add(row.path)
+        self._portion.paths.append(row.path)
         if row.path.startswith(POLICIES):
             self._policy_paths.add(path_in(row.facts))
 
-    def _take(self, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
-        writing, table, writer = self._writing, self._table, self._table.number_of(theirs.id.writer)
-        is_known = self._is_known(theirs.id)
-        mine = table.by_id(theirs.id) if is_known else None
-        if mine is None and is_known:
+    def _take_portion(self, portion: Sequence[tuple[Row, Sequence[tuple[int, int]]]]) -> None:
+        known: dict[Writer, list[int]] = {}
+        for row, _ in portion:
+            if self._is_known(row.id):
+                known.setdefault(row.id.writer, []).append(row.id.number)
+        mine = {row.id: row for each in known.items() for row in self._table.by_numbers(*each)}
+        taken = set[Id]()
+        for row, changes in portion:
+            if row.id in taken:  # a row is sent once for each of its changes
+                self._flush()
+                self._take(self._table.by_id(row.id) if self._is_known(row.id) else None, row, changes)
+            else:
+                self._take(mine.get(row.id), row, changes)
+            taken.add(row.id)
+        self._flush()
+
+    def _take(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
+        if mine is None and self._is_known(theirs.id):
             return  # let go here
         self._revival.take(mine, theirs)
-        row = theirs if mine is None else join(mine, theirs)
-        key = (writer, row.id.number)
-        self._note(row)
+        key = self._writing.rows.key(theirs)
+        self._note(mine or theirs)
         if mine is None:
-            writing.rows.insert_copy(key, row)
-        elif row != mine:
+            self._portion.new.append((key, theirs))
+        elif (row := join(mine, theirs)) != mine:
             self._alter(key, mine, row)
-        table.db.executemany(
-            "INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)",
-            [(self._places[changer], number, *key) for changer, number in changes],
-        )
+        for changer, number in changes:
+            self._portion.changes.append((self._places[changer], number, *key))
 
     def _alter(self, key: tuple[int, int], mine: Row, row: Row) -> None:
         writing = self._writing
         is_out_of_sight = row.ended < self._now_ms - STALE_MS or row.until <= writing.rows.expired
         if mine.ended == NEVER and is_out_of_sight and mine.content.root == row.content.root and _is_file(mine):
             self._lost.append(mine)
-        if mine.content.root and not row.content.root:
-            self._table.db.execute(f"UPDATE rows SET {BLANK} WHERE writer = ? AND number = ?", key)
-            if not row.is_beside and not mine.path.startswith(HIDDEN):  # see `Row.is_beside`
-                writing.touched.erased.add(mine.content.root)
-        writing.touched.roots.update({mine.content.root} - {b""})
-        writing.touched.entries.add(self._table.entry(row.path.partition("/")[0]))
-        self._table.db.execute(
-            "UPDATE rows SET born = ?, ended = ?, until = ?, beside = ?, shown = iif(? = ?, shown, NULL) WHERE writer = ? AND number = ?",
-            (row.born, row.ended, row.until, int(row.is_beside), row.ended, NEVER, *key),
-        )
+        is_erased = bool(mine.content.root) and not row.content.root
+        if is_erased and not row.is_beside and not mine.path.startswith(HIDDEN):  # see `Row.is_beside`
+            writing.touched.erased.add(mine.content.root)
+        writing.rows.touch(row.path, mine.content.root)
+        self._portion.joined.append((*key, row.born, row.ended, row.until, int(row.is_beside), int(is_erased)))
+
+    def _flush(self) -> None:
+        """Write what `_take` has decided. Updates go in one statement, since SQLite journals each singly."""
+        portion, db = self._portion, self._table.db
+        self._portion = _Portion()
+        self._writing.rows.insert_copies(portion.new)
+        if portion.joined:
+            db.executemany("INSERT INTO joined VALUES(?, ?, ?, ?, ?, ?, ?)", portion.joined)
+            for is_erased in {each[-1] for each in portion.joined}:
+                db.execute(_JOIN.format(more=f", {BLANK}" if is_erased else ""), (is_erased,))
+            db.execute("DELETE FROM joined")
+        db.executemany("INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", portion.changes)
+        note_paths(self._table, portion.paths)
 
     def _let_go(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
         """Rows whose numbers the other has seen, and which it has not any more."""
-        db, writing = self._table.db, self._writing
+        rows = self._writing.rows
+        where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {_PORTION}"
         for place, (_, _, seen, _), runs in zip(self._places, self._news.writers, held, strict=True):
-            mine = [
-                number
-                for (number,) in db.execute(
-                    "SELECT number FROM rows WHERE writer = ? AND number <= ? ORDER BY number", (place, seen)
-                )
-            ]
-            gone = _outside(mine, runs)
-            for number in gone:
-                row = self._table.by_id(Id(self._table.writer_of(place), number))
-                if row is None:
-                    continue
-                self._note(row)
-                writing.touched.roots.update({row.content.root} - {b""})
-                writing.touched.entries.add(self._table.entry(row.path.partition("/")[0]))
-                self._revival.take_expired(row)
-                if row.ended == NEVER and _is_file(row):
-                    self._lost.append(row)
-            writing.rows.drop([(place, number) for number in gone])
+            for first, last in gaps((run for run in runs if run[0] <= seen), 1, min(seen, NEVER)):
+                while gone := list(self._table.rows(where, writer=place, first=first, last=last)):
+                    for row in gone:
+                        self._note(row)
+                        rows.touch(row.path, row.content.root)
+                        self._revival.take_expired(row)
+                        if row.ended == NEVER and _is_file(row):
+                            self._lost.append(row)
+                    rows.drop([(place, row.id.number) for row in gone])
+                    self._flush()
 
     def _take_options(self) -> None:
         """Take the later default options of each top-level name. Of two written at once, the larger copy count wins."""
@@ -450,22 +503,27 @@ class _WholeMerge(_Merge):
         super().__init__(writing, news)
         self.differing_count = 0
         self._holes = holes
-        self._numbers: dict[Writer, list[int]] = {}
+        self._runs: dict[Writer, list[tuple[int, int]]] = {}
+        """The numbers of the rows that were sent, as (first, last)."""
         self._refilled: set[Id] = set()
 
     def _is_known(self, row: Id) -> bool:
         return super()._is_known(row) and row not in self._refilled
 
-    def _take(self, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
-        self._numbers.setdefault(theirs.id.writer, []).append(theirs.id.number)
+    def _take(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
+        runs, number = self._runs.setdefault(theirs.id.writer, []), theirs.id.number
+        if runs and runs[-1][1] == number - 1:
+            runs[-1] = (runs[-1][0], number)
+        else:
+            runs.append((number, number))
         if super()._is_known(theirs.id):
-            mine = self._table.by_id(theirs.id)
             if mine is None:
                 if self._holes is not None and theirs.id in self._holes:
                     self._refilled.add(theirs.id)
             elif not is_same_version(mine, theirs):
                 self._part(mine, theirs)
-        super()._take(theirs, changes)
+                mine = None
+        super()._take(mine, theirs, changes)
 
     def _part(self, mine: Row, theirs: Row) -> None:
         """Give up a number that stands for two versions. A salvaged row yields; otherwise nobody knows which is right."""
@@ -483,7 +541,7 @@ class _WholeMerge(_Merge):
                 rows.insert_copy(rows.next_key(), row)
 
     def _held(self) -> Sequence[Sequence[tuple[int, int]]]:
-        return [Runs.unpack(Runs.pack(sorted(self._numbers.get(each[0], ())))) for each in self._news.writers]
+        return [self._runs.get(each[0], ()) for each in self._news.writers]
 
     def _let_go(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
         before = len(self._lost)
@@ -501,14 +559,3 @@ def is_same_version(one: Row, other: Row) -> bool:
 
 def _is_file(row: Row) -> bool:
     return bool(row.content.root) or row.content.kind is Kind.LINK
-
-
-def _outside(numbers: Iterable[int], runs: Sequence[tuple[int, int]]) -> list[int]:
-    """Both ascending."""
-    found, place = [], 0
-    for number in numbers:
-        while place < len(runs) and runs[place][1] < number:
-            place += 1
-        if place == len(runs) or number < runs[place][0]:
-            found.append(number)
-    return found

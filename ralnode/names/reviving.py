@@ -79,8 +79,12 @@ def note_added(batch: WriteBatch, path: str, unchanged: set[Id]) -> None:
 class Revival:
     """Collects what one merge does to rows, and then writes again those that an add still wants."""
 
-    def __init__(self, batch: WriteBatch, sender_seen: Mapping[Writer, int]) -> None:
-        """Call before the merge changes anything."""
+    def __init__(self, batch: WriteBatch, sender_seen: Mapping[Writer, int], coming: Iterable[Row]) -> None:
+        """Call before the merge changes anything. `coming`: rows of the sender, among them all its notes."""
+        query = "SELECT coalesce(max(born), 0) FROM rows WHERE entry = (SELECT id FROM entries WHERE name = ?)"
+        (here_ms,) = batch.table.db.execute(query, (ADDED,)).fetchone()
+        self._added_ms = max(here_ms, max((row.born for row in coming if row.path.startswith(ADDED)), default=0))
+        """Rows that ended later than the last add need not be remembered."""
         self._batch = batch
         self._sender_seen = sender_seen
         expired = batch.table.db.execute("SELECT writer, gone FROM writers WHERE gone > 0").fetchall()
@@ -94,7 +98,7 @@ class Revival:
         if mine is None:
             if self._is_sender_late and split(theirs.path)[0] == ADDED:
                 self._late_notes.append(theirs)
-        elif theirs.ended not in (NEVER, mine.ended):
+        elif theirs.ended not in (NEVER, mine.ended) and min(mine.ended, theirs.ended) <= self._added_ms:
             if mine.ended == NEVER:
                 self._ended.append((mine, theirs.ended))
             else:

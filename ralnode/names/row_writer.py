@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from ralnode.api import Root
 from ralnode.core.files import HIDDEN
-from ralnode.names.checksums import row_checksum
+from ralnode.names.checksums import COMPUTED, ROW_FIELDS, row_checksum
 from ralnode.names.rows import (
     HOLD_MS,
     NEVER,
@@ -24,6 +24,7 @@ from ralnode.names.rows import (
 from ralnode.names.table import BELOW, Table
 
 BLANK = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
+_FETCHED_AT_ONCE = 1000
 _INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
 """Any error rolls the whole transaction back. Without OR FAIL, SQLite journals ten pages a row to undo it singly."""
 
@@ -59,16 +60,23 @@ class RowWriter:
         self._number = self._before
         self.changed: set[tuple[int, int]] = set()
         """Rows that have ended, or were marked."""
+        self._has_changed_many = False
+        """There are more of them in the temporary table `changed`."""
         self.said: set[int] = set()
         """Entries whose options are new."""
         self._entries: dict[str, int] = {}
 
     def finish(self) -> None:
         last = max(self._number, self._before + 1)
-        if not (self.changed or self.said or self._number > self._before):
+        if not (self.changed or self._has_changed_many or self.said or self._number > self._before):
             return
         db = self.table.db
-        db.executemany("INSERT INTO changes VALUES(?, ?, ?, ?)", [(self._me, last, *row) for row in self.changed])
+        if self._has_changed_many:
+            db.execute("INSERT OR FAIL INTO changes SELECT ?, ?, writer, number FROM changed", (self._me, last))
+            db.execute("DELETE FROM changed")
+        db.executemany(
+            "INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", [(self._me, last, *row) for row in self.changed]
+        )
         db.executemany(
             "UPDATE entries SET said = max(?, min(said, 1 << 62) + 1), writer = ?, number = ? WHERE id = ?",
             [(self.clock, self._me, last, entry) for entry in self.said],
@@ -87,8 +95,16 @@ class RowWriter:
 
     def insert_copy(self, key: tuple[int, int], row: Row) -> None:
         """Insert a row that was written elsewhere or before. The caller resolves clashes at its path."""
-        times = (row.born, row.ended, row.until, int(row.is_beside))
-        self.insert(key, row.path, row.content, row.facts, times, split(row.path)[1] if row.ended == NEVER else None)
+        self.insert_copies([(key, row)])
+
+    def insert_copies(self, rows: Sequence[tuple[tuple[int, int], Row]]) -> None:
+        """Do `insert_copy` for each."""
+        records = []
+        for key, row in rows:
+            times = (row.born, row.ended, row.until, int(row.is_beside))
+            shown = split(row.path)[1] if row.ended == NEVER else None
+            records.append(self._record(key, row.path, row.content, row.facts, times, shown))
+        self.table.db.executemany(_INSERT, records)
 
     def insert(
         self,
@@ -99,15 +115,67 @@ class RowWriter:
         times: tuple[int, int, int, int],
         shown: str | None,
     ) -> None:
+        self.table.db.execute(_INSERT, self._record(row, path, content, facts, times, shown))
+
+    def _record(
+        self,
+        row: tuple[int, int],
+        path: str,
+        content: Content,
+        facts: bytes,
+        times: tuple[int, int, int, int],
+        shown: str | None,
+    ) -> tuple[Any, ...]:
+        """Return the values for `_INSERT`, and account for the row."""
         parent, name = split(path)
         values: tuple[Any, ...] = (
             row[1], parent, name, int(content.kind), content.root, content.size_bytes, content.dag_bytes,
             content.leaf_count, content.leaf_bytes, content.interior_count, content.interior_bytes, facts, *times,
         )  # fmt: skip
         checksum = row_checksum(self.table.writer_of(row[0]), values)
-        self.table.db.execute(_INSERT, (*row, self.touch(path, content.root), *values[1:], shown, checksum))
         for folder in self.table.usage_bounds:
             self.table.usage_bounds[folder] += content.size_bytes if is_within(path, folder) else 0
+        return (*row, self.touch(path, content.root), *values[1:], shown, checksum)
+
+    def insert_moved(self, old: str, new: str) -> None:
+        """Write the rows listed in the temporary table `moving` again, below `new`. This change has ended them."""
+        db = self.table.db
+        fields = (
+            ":me AS writer, :number + m.place AS number, :new || substr(o.parent, length(:old) + 1) AS parent, "
+            "m.shown AS name, kind, root, size, dag, leaves, leaf_bytes, interiors, interior_bytes, facts, "
+            f":clock AS born, {NEVER} AS ended, {NEVER} AS until, 0 AS beside"
+        )
+        db.execute(
+            f"INSERT OR FAIL INTO new_rows SELECT writer, number, :entry, {', '.join(ROW_FIELDS[1:])}, name, {COMPUTED} "
+            f"FROM (SELECT {fields} FROM moving m CROSS JOIN rows o ON o.writer = m.writer AND o.number = m.number) r",
+            {"me": self._me, "number": self._number, "entry": self.touch(new, b""), "clock": self.clock}
+            | {"old": old, "new": new},
+        )
+        self._number += db.execute("SELECT coalesce(max(place), 0) FROM moving").fetchone()[0]
+        self.table.usage_bounds.clear()
+
+    def update_where(
+        self, where: str, values: Mapping[str, Any], assignments: str, also: set[Root] | None = None
+    ) -> int:
+        """Change all `rows r` that meet a condition, and return how many. Their contents are added to `also`."""
+        count = self.touch_where(where, values, also)
+        if count:
+            db, self._has_changed_many = self.table.db, True
+            db.execute(f"INSERT OR IGNORE INTO changed SELECT r.writer, r.number FROM rows r WHERE {where}", values)
+            db.execute(f"UPDATE rows AS r SET {assignments} WHERE {where}", values)
+        return count
+
+    def touch_where(self, where: str, values: Mapping[str, Any], also: set[Root] | None = None) -> int:
+        """Mark the contents and entries of all `rows r` that meet a condition, and return how many rows do."""
+        count, found = 0, self.table.db.execute(f"SELECT r.root, r.entry FROM rows r WHERE {where}", values)
+        while some := found.fetchmany(_FETCHED_AT_ONCE):
+            count += len(some)
+            roots = [root for root, _ in some if root]
+            self.touched.roots.update(roots)
+            self.touched.entries.update(entry for _, entry in some)
+            if also is not None:
+                also.update(roots)
+        return count
 
     def update(self, rows: Sequence[Row], assignments: str) -> None:
         keys = [self.key(row) for row in rows]
@@ -144,22 +212,21 @@ class RowWriter:
         self.expired = max(until, self.expired)
         self.table.set_value("expired", self.expired)
         db = self.table.db
-        found = db.execute(
-            f"SELECT writer, number, root, entry FROM rows WHERE until < {NEVER} AND until <= ?", (self.expired,)
-        ).fetchall()
+        due, values = f"r.until < {NEVER} AND r.until <= :expired", {"expired": self.expired}
         self._forget_folders()
-        for writer, number, root, entry in found:
-            for changer, change in db.execute(
-                "SELECT writer, number FROM changes WHERE row_writer = ? AND row_number = ?", (writer, number)
-            ):
-                db.execute("UPDATE writers SET gone = max(gone, ?) WHERE id = ?", (change, changer))
-            self.touched.roots.add(root)
-            self.touched.entries.add(entry)
-        self.touched.roots.discard(b"")
-        self.drop([each[:2] for each in found])
+        if not self.touch_where(due, values):
+            return
+        entries = db.execute(f"SELECT DISTINCT +entry FROM rows r WHERE {due}", values).fetchall()
+        theirs = f"FROM rows r CROSS JOIN changes c ON c.row_writer = r.writer AND c.row_number = r.number WHERE {due}"
+        last = db.execute(f"SELECT max(c.number), c.writer {theirs} GROUP BY c.writer", values).fetchall()
+        db.executemany("UPDATE writers SET gone = max(gone, ?) WHERE id = ?", last)
+        db.execute(
+            f"DELETE FROM changes WHERE (writer, number, row_writer, row_number) IN (SELECT c.* {theirs})", values
+        )
+        db.execute(f"DELETE FROM rows AS r WHERE {due}", values)
         db.executemany(
             "DELETE FROM entries WHERE id = ? AND (said = 0 OR name GLOB ?) AND NOT EXISTS (SELECT 1 FROM rows WHERE entry = entries.id)",
-            [(entry, f"{HIDDEN}*") for entry in {each[3] for each in found}],
+            [(entry, f"{HIDDEN}*") for (entry,) in entries],
         )
 
     def _forget_folders(self) -> None:

@@ -8,7 +8,7 @@ number was let go there on purpose, and one whose number it has not seen is news
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, TypeAlias
@@ -49,6 +49,9 @@ class Kind(IntEnum):
     """A folder that may be empty; see folders.py."""
     DAG = 4
     """A folder that came by its CID."""
+
+
+KINDS: Final = {int(kind): kind for kind in Kind}
 
 
 class Id(NamedTuple):
@@ -165,13 +168,15 @@ class Row:
 
 def join(one: Row, other: Row) -> Row:
     """The earlier end counts: with the later one the result would hang on whether merging or expiring came first."""
-    return replace(
-        one,
-        content=min(one.content, other.content, key=_fullness),
-        born=min(one.born, other.born),
-        ended=min(one.ended, other.ended),
-        until=min(one.until, other.until),
-        is_beside=one.is_beside or other.is_beside,
+    return Row(
+        one.id,
+        one.path,
+        min(one.content, other.content, key=_fullness),
+        one.facts,
+        min(one.born, other.born),
+        min(one.ended, other.ended),
+        min(one.until, other.until),
+        one.is_beside or other.is_beside,
     )
 
 

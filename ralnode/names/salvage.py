@@ -194,7 +194,9 @@ class _Remains:
             writers=[*writers, (me, machine, 1, 0)],
             entries=[(*each[:5], places[writer], each[6]) for each, writer in entries if writer],
             held=None,
-            rows=lambda: ((row, changed if row.ended != NEVER or row.is_beside else []) for row in self.rows.values()),
+            rows=lambda _text="": (
+                (row, changed if row.ended != NEVER or row.is_beside else []) for row in self.rows.values()
+            ),
         )
         table.number_of(me, machine)
         merge(WriteBatch(table, me, 0), news)

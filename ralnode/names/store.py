@@ -23,10 +23,11 @@ from ralnode.names.checking import damage_in
 from ralnode.names.checksums import DamagedError, digest_of
 from ralnode.names.keys import KEYS, keys_in
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.merging import merge, merge_whole, news_for, read_news
+from ralnode.names.merging import frames_for, merge, merge_whole, read_news
 from ralnode.names.policy import Policies
 from ralnode.names.row_writer import Touched
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer, entry_of, joined, node_of
+from ralnode.names.spool import Spool
 from ralnode.names.table import FILE, Table
 from ralnode.names.witness import Witness
 from ralnode.names.writing import DEFAULT_RULES, WriteBatch
@@ -140,7 +141,7 @@ class Names:
             writing.rows.finish()
             return result, self._changed(writing.touched)
 
-    def merge(self, data: bytes, now_ms: int, asked: Mapping[Writer, int] | None = None) -> NamesChanged:
+    def merge(self, data: bytes | Spool, now_ms: int, asked: Mapping[Writer, int] | None = None) -> NamesChanged:
         """Takes in what another node has said. Raises PeerError, and nothing was changed.
 
         `asked`: the counters that it was given. If they were empty, its news also mend this table.
@@ -149,7 +150,10 @@ class Names:
         with self._transaction():
             if asked and lacking.beyond(asked, self.table.seen()):
                 raise PeerError("the names were asked for before this table was repaired; they will be asked for again")
-            self._look_for_lost_numbers({writer: seen for writer, _, seen, _ in news.writers})
+            theirs = {writer: seen for writer, _, seen, _ in news.writers}
+            self._look_for_lost_numbers(theirs)
+            if asked and lacking.beyond(theirs, asked) and not lacking.beyond(theirs, self.table.seen()):
+                news = replace(news, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
             writing = self._writing(now_ms)
             if asked is None or asked:
                 merge(writing, news)
@@ -203,7 +207,7 @@ class Names:
         """Return `seen`, or nothing while the table has holes, which only all of a peer's rows can fill."""
         return {} if lacking.has_holes(self.table) else self.table.seen()
 
-    def agrees_with(self, data: bytes) -> bool | None:
+    def agrees_with(self, data: bytes | Spool) -> bool | None:
         """Tell whether the sender of these merged news has the same rows. None: one side has seen more than the other."""
         news = read_news(data, NEVER)
         if news.digest is None:
@@ -217,7 +221,9 @@ class Names:
     def news_for(self, seen: Mapping[Writer, int]) -> bytes:
         """What a node lacks that has seen this much."""
         self.compare(seen)
-        return self.tell(seen, self.table)
+        frames: list[bytes] = []
+        self.tell(seen, self.table, frames.append)
+        return b"".join(frames)
 
     def compare(self, seen: Mapping[Writer, int]) -> NamesChanged | None:
         """To be done before `tell`. Returns the change if holes had to be closed, since the asker has nothing to fill them."""
@@ -230,14 +236,15 @@ class Names:
             writing.rows.finish()
             return self._changed(writing.touched)
 
-    def tell(self, seen: Mapping[Writer, int], table: Table) -> bytes:
-        """As `news_for`. `table`: a second connection, beside which this one goes on writing."""
+    def tell(self, seen: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
+        """Hand `news_for` to `write` bit by bit. `table`: a second connection, beside which this one goes on writing."""
         table.db.execute("BEGIN")
         try:
             if lacking.has_holes(table):
                 raise PeerError("its list of files is being repaired from the other machines")
             self._told = max(self._told, table.seen().get(self._me, 0))
-            return news_for(table, seen)
+            for frame in frames_for(table, seen):
+                write(frame)
         finally:
             table.db.execute("ROLLBACK")
 

@@ -13,7 +13,7 @@ from ralnode.api.migrations import migrate
 from ralnode.names import checksums
 from ralnode.names.checking import check_all, check_side_tables, check_structure, check_version, damage_in
 from ralnode.names.checksums import STORED, DamagedError, row_checksum
-from ralnode.names.rows import NEVER, Content, Id, Kind, Row, Writer, joined, split
+from ralnode.names.rows import KINDS, NEVER, Content, Id, Kind, Row, Writer, joined, split
 from ralnode.names.schema import SCHEMA as SCHEMA
 
 FILE: Final = "names.db"
@@ -28,6 +28,16 @@ COLUMNS: Final = (
 BELOW: Final = "(r.parent = :path OR (r.parent > :path || '/' AND r.parent < :path || '0'))"
 """Rows below a folder; "0" comes after "/"."""
 EVERYWHERE: Final = "(:path = :path)"
+SUBTREE: Final = f"r.parent >= :path AND r.parent < :path || '0' AND {BELOW}"
+"""`BELOW` as one range of an index, so that rows come in its order."""
+_SCRATCH: Final = (
+    "changed(writer INTEGER, number INTEGER, PRIMARY KEY(writer, number)) WITHOUT ROWID",
+    "chosen(writer INTEGER, number INTEGER, root BLOB, born INTEGER, step INTEGER, PRIMARY KEY(writer, number)) WITHOUT ROWID",
+    "moving(place INTEGER PRIMARY KEY, writer INTEGER, number INTEGER, shown TEXT)",
+    "joined(writer INTEGER, number INTEGER, born INTEGER, ended INTEGER, until INTEGER, beside INTEGER, is_erased INTEGER)",
+    "touched(parent TEXT, name TEXT, PRIMARY KEY(parent, name)) WITHOUT ROWID",
+)
+"""Temporary tables for the rows that one change works on. Beyond 2 MB SQLite keeps them in a file."""
 _SHOWN_AT: Final = f"SELECT {COLUMNS} FROM rows r WHERE r.parent = ? AND r.shown = ? LIMIT 1"
 _ANY_BELOW: Final = (
     "SELECT 1 FROM rows WHERE shown IS NOT NULL AND parent = :path UNION ALL "
@@ -98,6 +108,8 @@ class Table:
             check_structure(self.db)
             migrate(self.db, path, checksums.SCHEMA, report)
         checksums.keep_current(self.db)
+        for each in _SCRATCH:
+            self.db.execute(f"CREATE TEMP TABLE {each}")
 
     def close(self) -> None:
         self.db.close()
@@ -156,11 +168,8 @@ class Table:
     def row(self, found: Sequence[Any]) -> Row:
         """From COLUMNS. Raises DamagedError."""
         self.check_row(found)
-        writer, number, parent, name, kind, root, *sizes, facts, born, ended, until, beside, _ = found
-        content = Content(Kind(kind), root, *sizes)
-        return Row(
-            Id(self.writer_of(writer), number), joined(parent, name), content, facts, born, ended, until, bool(beside)
-        )
+        row_id, content = Id(self.writer_of(found[0]), found[1]), Content(KINDS[found[4]], *found[5:12])
+        return Row(row_id, joined(found[2], found[3]), content, *found[12:16], bool(found[16]))  # type: ignore[call-arg]
 
     def check_row(self, found: Sequence[Any]) -> None:
         """Raise DamagedError unless these COLUMNS match their checksum."""
@@ -179,6 +188,11 @@ class Table:
             ),
             None,
         )
+
+    def by_numbers(self, writer: Writer, numbers: Sequence[int]) -> Iterator[Row]:
+        """Yield those rows of a writer that are there; at most 500 numbers."""
+        query = f"SELECT {COLUMNS} FROM rows r WHERE r.writer = ? AND r.number IN ({','.join('?' * len(numbers))})"
+        return map(self.row, self.db.execute(query, (self.number_of(writer), *numbers)).fetchall())
 
     def live_at(self, path: str) -> list[Row]:
         """Rows of this very path that have not ended, whatever name they are shown under."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
@@ -10,9 +10,9 @@ from ralnode.api import BadNameError, NotFoundError, OccupiedError, RefusedError
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
 from ralnode.core.files import HIDDEN
-from ralnode.names import folders, policy, retention, spelling
+from ralnode.names import folders, lineage, moving, policy, retention, spelling
 from ralnode.names.clashing import resolve_one
-from ralnode.names.lineage import expanded_folders, rows_before_moves, twins_of
+from ralnode.names.lineage import CHOSEN, twins_of
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.modes import inherit_mode, keep_private, with_folder_mode
 from ralnode.names.policy import Policies
@@ -35,7 +35,7 @@ from ralnode.names.rows import (
     folders_above,
     split,
 )
-from ralnode.names.table import BELOW, Table, within
+from ralnode.names.table import BELOW, SUBTREE, Table, within
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +93,7 @@ class WriteBatch:
             self.unlink(path)
             before, count = None, self.table.live_count(path)
         replaces_new = before is not None and before.content.root in self.touched.roots
-        if is_separate and (replaces_new or content.root in self._ended_roots):
+        if is_separate and (replaces_new or self._has_ended(content.root)):
             # Content that ends under one name and begins under another at the same time counts as moved.
             self.rows.clock += 1
         is_plain = count == 0 if before is None else count == 1 and before.path == path
@@ -111,9 +111,12 @@ class WriteBatch:
             return None
         self._check_folders_above(path)
         self._admit(path, content)
-        if is_separate and content.root in self._ended_roots:
+        if is_separate and self._has_ended(content.root):
             self.rows.clock += 1
         return self.rows.insert_live(path, content, facts)
+
+    def _has_ended(self, root: Root) -> bool:
+        return root in self._ended_roots or root in self.touched.erased
 
     def mark_folder(self, path: str, *, is_marked: bool) -> None:
         """Set or clear the mark of a folder; see folders.py. Raises BadNameError, and OccupiedError for a file."""
@@ -210,13 +213,14 @@ class WriteBatch:
     def unlink(self, path: str) -> None:
         """End the rows at and below a path whose files live on, so holds stay. Raises NotFoundError."""
         found = self.table.shown_at(path)
-        below = list(self.table.rows(f"r.ended = :never AND {BELOW}", path=path, never=NEVER))
-        if found is None and not below:
+        if found is None and not self.table.has_below(path):
             raise NotFoundError(f"there is no file or folder {path!r}. Nothing was changed")
-        rows = [*(twins_of(self.table, found) if found else ()), *below]
+        twins = twins_of(self.table, found) if found else []
         held = {row.path for row in retention.held_within(self.table, path)}
-        self.end([row for row in rows if row.path in held], HOLD_MS)  # see `Hold.was_moved`
-        self.end([row for row in rows if row.path not in held])
+        below = (row for each in sorted(held - {path}) for row in self.table.live_at(each))
+        self.end([*(row for row in twins if row.path in held), *below], HOLD_MS)  # see `Hold.was_moved`
+        self.end([row for row in twins if row.path not in held])
+        self._end_below(path)
         self._emptied.update((path, *folders_above(path), *self.policies.within(path)))
         self._leave_beside([path, *folders_above(path)])
         self._folders.clear()
@@ -245,13 +249,22 @@ class WriteBatch:
         if new == old or new.startswith(old + "/"):
             raise RefusedError(f"{old} cannot be moved into itself. Nothing was changed")
         top = self.table.shown_at(old)
-        moved = [*([(new, top)] if top else []), *((new + path[len(old) :], row) for path, row in self.seen_below(old))]
-        if not moved:
+        has_below = moving.list_below(self.table, old)
+        if top is None and not has_below:
             raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
         self.take_options_along(old, new)
         self.unlink(old)  # what it holds stays held: the file is not deleted
-        for path, row in moved:
-            self.put(path, row.content, row.facts, keeps=True)
+        is_plain = has_below and moving.is_plain(self.table, self.policies, old, new)
+        if top is not None:
+            self.put(new, top.content, top.facts, keeps=True)
+        if is_plain:
+            path, row = next(moving.listed(self.table, old, new))
+            self._check_folders_above(path)
+            self._admit(path, row.content)  # what this does for one row holds for all
+            self.rows.insert_moved(old, new)
+        elif has_below:
+            for path, row in moving.listed(self.table, old, new):
+                self.put(path, row.content, row.facts, keeps=True)
         is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)
         for path, settings in self.policies.within(old).items():
             if self.table.exists(target := new + path[len(old) :]):
@@ -278,28 +291,24 @@ class WriteBatch:
         everybody hears of it. What others have written beside it stays. Raises NotFoundError."""
         parent, name = split(path)
         found = self.table.shown_at(path)
-        former = f"(r.parent = :parent AND r.name = :name AND r.ended < :never) OR {BELOW}"
-        rows = [
-            *(twins_of(self.table, found) if found else ()),
-            *self.table.rows(former, parent=parent, name=name, never=NEVER, path=path),
-        ]
-        if not rows:
+        twins = twins_of(self.table, found) if found else []
+        former = f"(r.parent = :parent AND r.name = :name AND r.ended < {NEVER}) OR {BELOW}"
+        if not lineage.choose(self.table, twins, former, {"parent": parent, "name": name, "path": path}):
             raise NotFoundError(f"there is no file or folder {path!r}, and none was deleted. Nothing was changed")
-        rows += expanded_folders(self.table, path, {row.born for row in rows})
-        rows += rows_before_moves(self.table, rows)
-        self.end([row for row in rows if row.ended == NEVER])
-        self._blank(rows)
+        lineage.choose_expanded_folders(self.table, path)
+        lineage.choose_rows_before_moves(self.table)
+        self.end(twins)
+        live_count = len(twins) + self._end_below(path, erases=True) + self._end_below(path)
+        self._blank(f"{CHOSEN} AND (+r.root != x'' OR +r.until BETWEEN {HOLD_MS} AND {NEVER - 1})", {})
         self._leave_beside([path, *folders_above(path)])
-        if any(row.ended == NEVER for row in rows):
+        if live_count:
             self._keep_folder(parent)
-        return [row.content.root for row in rows if row.content.root]
+        return [root for (root,) in self.table.db.execute("SELECT root FROM chosen WHERE root != x''")]
 
     def empty_trash(self, folder: str = "") -> int:
         """Erase all that has ended at or below a path, held or not. Returns how many versions of files."""
         where, values = within(folder)
-        rows = list(self.table.rows(f"{retention.ENDED} AND {where}", **values))
-        self._blank(rows)
-        return len(rows)
+        return self._blank(f"{retention.ENDED} AND {where}", values)
 
     def evict(self, rows: Sequence[Row], room_for: str = "") -> None:
         """Blank rows that retention.py lets go. Their blocks become cache: an undelete may be under way elsewhere."""
@@ -317,12 +326,13 @@ class WriteBatch:
         current = (self.table.by_id(row.id) for row in rows if row.is_held)
         self.rows.update([row for row in current if row and row.is_held], f"until = until - {HOLD_MS}")
 
-    def _blank(self, rows: Sequence[Row]) -> None:
-        full = [row for row in rows if row.content.root]
-        self.rows.update(full, BLANK)
-        self.release(rows)
-        self.touched.roots.update(row.content.root for row in full)
-        self.touched.erased.update(row.content.root for row in full if not row.path.startswith(HIDDEN))
+    def _blank(self, where: str, values: Mapping[str, str]) -> int:
+        """Erase the ended rows that meet a condition, release their holds, and return how many there were."""
+        assignments = f"{BLANK}, until = until - iif(until >= {HOLD_MS}, {HOLD_MS}, 0)"
+        is_hidden = f"substr(r.parent || r.name, 1, {len(HIDDEN)}) = :hidden"
+        values = {**values, "hidden": HIDDEN}
+        count = self.rows.update_where(f"{where} AND NOT {is_hidden}", values, assignments, self.touched.erased)
+        return count + self.rows.update_where(f"{where} AND {is_hidden}", values, assignments)
 
     def bring_back(self, rows: Sequence[tuple[str, Row]]) -> None:
         """Old versions become the newest."""
@@ -384,10 +394,7 @@ class WriteBatch:
         self.table.set_value(policy.REVISION, self.table.value(policy.REVISION) + 1)
         self.policies = Policies(self.table)
         for where, values in map(within, paths):
-            for root, entry in self.table.db.execute(f"SELECT r.root, r.entry FROM rows r WHERE {where}", values):
-                self.touched.roots.add(root)
-                self.touched.entries.add(entry)
-        self.touched.roots.discard(b"")
+            self.rows.touch_where(where, values)
 
     def set_options(self, name: str, copies: int, priority: int, origin: str) -> None:
         """Set the default options and the origin of a top-level name. Raises UsageError."""
@@ -457,6 +464,21 @@ class WriteBatch:
             ended,
         )
         self.rows.changed.update(map(self.rows.key, rows))
+
+    def _end_below(self, folder: str, *, erases: bool = False) -> int:
+        """End the live rows below a folder as `end` does, and return how many. `erases`: only files, and blank them."""
+        count, live = 0, f"{SUBTREE} AND +r.ended = {NEVER}" + (" AND +r.root != x''" if erases else "")
+        with_keep = (path for path, settings in self.policies.within(folder).items() if "keep_seconds" in settings)
+        for path in sorted({*with_keep, folder}, key=len, reverse=True):  # the nearest setting counts
+            until = max(self.clock + self._kept_ms(path), self.rows.expired + DAY_MS)
+            where, values = ("1", {}) if path == folder else within(path)
+            count += self.rows.update_where(
+                f"{live.replace(':path', ':folder')} AND {where}",
+                {**values, "folder": folder},
+                f"ended = {self.clock}, until = min(until, {until}), shown = NULL" + (f", {BLANK}" if erases else ""),
+                self.touched.erased if erases and not folder.startswith(HIDDEN) else self._ended_roots,
+            )
+        return count
 
     def _kept_ms(self, path: str) -> int:
         if path.startswith(HIDDEN):

@@ -345,11 +345,13 @@ def test_what_is_told_while_a_change_is_refused_stays_told(barn: Machine, tmp_pa
     with closing(attic.names), closing(Table(tmp_path / FILE, is_reader=True)) as second:
 
         def refused(_: object) -> None:
-            barn.names.merge(attic.names.tell(barn.names.seen(), second), attic.now)
+            frames: list[bytes] = []
+            attic.names.tell(barn.names.seen(), second, frames.append)
+            barn.names.merge(b"".join(frames), attic.now)
             raise RefusedError("no")
 
         attic.put("one")
-        attic.names.write([refused], attic.now)
+        assert isinstance(attic.names.write([refused], attic.now)[0][0], RefusedError)
         attic.do("delete", "one")
         meet(barn, attic)
         assert attic.tree() == {}

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar, cast
+from weakref import WeakSet
 
 from ralnode.api import Instant, PeerError, RalnodeError, UnavailableError, UsageError
 from ralnode.api.ballast import BALLAST_FILES, Ballast
@@ -22,6 +23,7 @@ from ralnode.names.checking import check_all, damage_in
 from ralnode.names.checksums import DamagedError
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.salvage import open_table
+from ralnode.names.spool import Spool
 from ralnode.names.store import Names
 from ralnode.names.table import FILE, Table
 from ralnode.names.writing import WriteBatch
@@ -64,6 +66,7 @@ class NamespaceDb:
         self._waiting: list[_Work] = []
         self._news = asyncio.Event()
         self._is_closed = False
+        self._spools = WeakSet[Spool]()
 
     def _open_readers(self) -> None:
         with ExitStack() as on_failure:
@@ -78,7 +81,9 @@ class NamespaceDb:
         self._telling.close()
 
     async def close(self) -> None:
-        """What was begun ends before."""
+        """What was begun ends before, but for news that are being sent or merged."""
+        for spool in list(self._spools):
+            spool.close()
         async with self._lock:
             self._is_closed = True
             for thread in (self._writer, self._reader, self._teller, self._checker):
@@ -121,7 +126,7 @@ class NamespaceDb:
         """Make a change that removes files, also on a full disk. `work` may run more than once."""
         return await self._ballast.retry_when_full(partial(self.change, work))
 
-    async def merge(self, data: bytes, asked: Mapping[bytes, int] | None = None) -> NamesChanged:
+    async def merge(self, data: bytes | Spool, asked: Mapping[bytes, int] | None = None) -> NamesChanged:
         """What another node has said; see `Names.merge`. Raises PeerError, nothing changed."""
         merge = partial(self._carry, partial(self._names.merge, data, self._clock().unix_ms, asked))
         # The news may be a removal that frees this disk. Other news must not use up all of the ballast.
@@ -202,16 +207,30 @@ class NamespaceDb:
         if not task.cancelled():
             task.exception()  # whoever waits has it
 
+    def new_spool(self) -> Spool:
+        """Return an empty spool on the disk of the table. The caller closes it, unless `close` comes first."""
+        self._spools.add(spool := Spool(self._folder))
+        return spool
+
     async def news_for(self, seen: Mapping[bytes, int]) -> bytes:
-        """What a node lacks that has seen this much. Changes go on meanwhile. Raises PeerError during a repair."""
+        """Return all of `write_news` in one piece."""
+        frames: list[bytes] = []
+        await self.write_news(seen, frames.append)
+        return await asyncio.to_thread(b"".join, frames)
+
+    async def write_news(self, seen: Mapping[bytes, int], write: Callable[[bytes], None]) -> None:
+        """Hand what a node lacks that has seen this much to `write`, in a thread. Changes go on meanwhile.
+
+        Raises PeerError during a repair, and what `write` raises.
+        """
         async with self._lock:
             if self.is_damaged.is_set():
                 raise PeerError("its list of files is damaged, and is being repaired")
             if changed := await self._changing(partial(self._names.compare, seen)):
                 self._tell(changed)
-        return await self._reading(self._teller, lambda: self._names.tell(seen, self._telling))
+        await self._reading(self._teller, lambda: self._names.tell(seen, self._telling, write))
 
-    async def agrees_with(self, data: bytes) -> bool | None:
+    async def agrees_with(self, data: bytes | Spool) -> bool | None:
         """See `Names.agrees_with`."""
         async with self._lock:
             return await self._in(self._writer, partial(self._names.agrees_with, data))

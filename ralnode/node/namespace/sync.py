@@ -1,4 +1,8 @@
-"""What nodes lack of each other's tables of names: asked for in pieces, through the exchange of state."""
+"""What nodes lack of each other's tables of names: asked for in pieces, through the exchange of state.
+
+Both sides keep the news in a spool. A request ends with `True` if the asker can wait, and an answer does if the news are
+not ready yet. 636bb0d sends neither, and ignores the first.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +11,8 @@ import itertools
 import struct
 import time
 from collections.abc import Callable, Mapping, Set
+from contextlib import closing
+from dataclasses import dataclass
 from typing import Final
 
 from ralnode.api import NodeId, Peer, PeerError, RalnodeError, Transport, limits
@@ -14,6 +20,7 @@ from ralnode.core import dagcbor, fields
 from ralnode.core.events import NamesPulled, PullNames
 from ralnode.core.features import TURNED_AWAY
 from ralnode.names.rows import WRITER_BYTES
+from ralnode.names.spool import Spool
 from ralnode.node.limits import SYNC_SECONDS_MAX
 from ralnode.node.loop.inbox import Inbox
 from ralnode.node.loop.tasks import Tasks
@@ -24,12 +31,13 @@ VERSION: Final = 1
 TYPE_NAMES: Final = 4
 """Beside the types of core/sync.py and core/questions.py."""
 PIECE_BYTES: Final = 4 * limits.MIB
-NEWS_BYTES_MAX: Final = 256 * limits.MIB
-"""Two million rows."""
-_TOO_LARGE: Final = (
-    "its list of files is too long to be sent: about 1.9 million files and old versions fit. "
-    "Empty the trash there (ralnode rm --trash), or remove files"
-)
+_ANSWER_SECONDS: Final = 5.0
+"""After so long an asker that can wait is told to ask again, well before any transport gives up."""
+_PAUSE_SECONDS: Final = 0.1
+_READY_SECONDS_MAX: Final = 3600.0
+"""For a peer to make its news ready. Five million rows take a few minutes, after those of other askers."""
+_ABANDONED_SECONDS: Final = 2 * SYNC_SECONDS_MAX
+"""News that nobody has asked for in this time are dropped."""
 _SPOOLS_MAX: Final = 8
 _WHOLE_SECONDS: Final = 600.0
 """Between two requests for all rows of a peer whose digest differs: it may be the one that has to give way."""
@@ -42,7 +50,7 @@ def is_request(body: bytes) -> bool:
 
 def encode_request(seen: Mapping[bytes, int], number: int = 0, offset: int = 0, version: int = VERSION) -> bytes:
     packed = b"".join(_SEEN.pack(*each) for each in sorted(seen.items()))
-    return dagcbor.encode([version, TYPE_NAMES, packed, number, offset])
+    return dagcbor.encode([version, TYPE_NAMES, packed, number, offset, True])
 
 
 def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
@@ -52,6 +60,20 @@ def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
     if len(packed) % _SEEN.size:
         raise ValueError("the numbers seen have a wrong length")
     return dict(_SEEN.iter_unpack(packed)), fields.integer(number, "the number"), fields.integer(offset, "the offset")
+
+
+def _can_wait(request: bytes) -> bool:
+    return any(each is True for each in dagcbor.decode(request)[5:6])
+
+
+@dataclass(slots=True)
+class _Offer:
+    """News for one asker, from when it asks until it has the last piece."""
+
+    number: int
+    spool: Spool
+    writing: asyncio.Task[None]
+    expiry: asyncio.TimerHandle | None = None
 
 
 class NamespaceSync:
@@ -71,8 +93,9 @@ class NamespaceSync:
         self._inbox = inbox
         self._tasks = tasks
         self._numbers = itertools.count(1)
-        self._spools: dict[NodeId, tuple[int, bytes]] = {}
-        """What is being sent, in more than one piece."""
+        self._offers: dict[NodeId, _Offer] = {}
+        self._first_pull = asyncio.Lock()
+        """A new node meets all peers at once, and needs the whole table from only one."""
         self._whole_at: dict[NodeId, float] = {}
         self._pull_count = 0
 
@@ -105,7 +128,7 @@ class NamespaceSync:
         assert peer.id is not None
         self._pull_count += 1
         try:
-            agrees = await self._merge_from(peer, await self._keeper.seen())
+            agrees = await self._merge_news(peer)
             if agrees is False:
                 if time.monotonic() < self._whole_at.get(peer.id, 0.0):
                     return False
@@ -115,33 +138,35 @@ class NamespaceSync:
         finally:
             self._pull_count -= 1
 
-    async def _merge_from(self, peer: Peer, seen: Mapping[bytes, int]) -> bool | None:
-        data = await self._news_of(peer, seen)
-        await self._keeper.merge(data, seen)
-        return await self._keeper.agrees_with(data)
+    async def _merge_news(self, peer: Peer) -> bool | None:
+        if not (seen := await self._keeper.seen()):
+            async with self._first_pull:
+                if not (seen := await self._keeper.seen()):
+                    return await self._merge_from(peer, seen)
+        return await self._merge_from(peer, seen)
 
-    async def _news_of(self, peer: Peer, seen: Mapping[bytes, int]) -> bytes:
-        number, data = 0, bytearray()
+    async def _merge_from(self, peer: Peer, seen: Mapping[bytes, int]) -> bool | None:
+        with closing(self._keeper.new_spool()) as spool:
+            await self._fetch(peer, seen, spool)
+            await self._keeper.merge(spool, seen)
+            return await self._keeper.agrees_with(spool)
+
+    async def _fetch(self, peer: Peer, seen: Mapping[bytes, int], spool: Spool) -> None:
+        number, deadline = 0, time.monotonic() + _READY_SECONDS_MAX
         while True:
             async with asyncio.timeout(SYNC_SECONDS_MAX):
-                _, _, body = await self._transport.sync(peer, encode_request(seen, number, len(data), self._version))
-            try:
-                version, kind, number, total, piece = fields.array(dagcbor.decode(body), "the answer", 5)[:5]
-                if (version, kind) != (VERSION, TYPE_NAMES):
-                    raise ValueError("that is no answer to a request for names")
-                if fields.integer(total, "the length") > NEWS_BYTES_MAX:
-                    raise PeerError(_TOO_LARGE)
-                left_bytes = total - len(data)
-                piece = fields.binary(piece, "the piece", PIECE_BYTES)
-                if len(piece) != min(PIECE_BYTES, left_bytes):  # so it ends, whoever sends it
-                    raise ValueError("a piece has a wrong length")
-                data += piece
-                number = fields.integer(number, "the number")
-            except ValueError as error:
-                raise PeerError(f"malformed answer to a request for names: {error}") from error
-            if len(data) == total:
-                return bytes(data)
-            seen = {}
+                request = encode_request({} if number else seen, number, len(spool), self._version)
+                _, _, body = await self._transport.sync(peer, request)
+            number, total, piece = _read_answer(body, len(spool))
+            if piece is None:
+                if time.monotonic() > deadline:
+                    raise PeerError("it does not get its list of files ready")
+                await asyncio.sleep(_PAUSE_SECONDS)
+                continue
+            await asyncio.to_thread(spool.append, piece)
+            if len(spool) == total:
+                return
+            del body, piece  # not to hold two pieces while the next comes
 
     async def answer(self, peer: NodeId, body: bytes) -> bytes:
         """Raises PeerError for a malformed request."""
@@ -149,20 +174,68 @@ class NamespaceSync:
             seen, number, offset = decode_request(body)
         except ValueError as error:
             raise PeerError(f"the request for names is malformed: {error}") from error
-        if not number:
-            number, data = next(self._numbers), await self._keeper.news_for(seen)
-            if len(data) > PIECE_BYTES:
-                self._spools[peer] = number, data
-                while len(self._spools) > _SPOOLS_MAX:
-                    del self._spools[next(iter(self._spools))]
-        else:
-            kept, data = self._spools.get(peer, (0, b""))
-            if kept != number:
+        offer = self._offers.get(peer) if number else self._offer(peer, seen)
+        if offer is None or number not in (0, offer.number):
+            raise PeerError("what this request goes on with is not here any more")
+        if offer.expiry is not None:
+            offer.expiry.cancel()
+        is_over = True
+        try:
+            await asyncio.wait([offer.writing], timeout=_ANSWER_SECONDS if _can_wait(body) else None)
+            if offer.writing.cancelled():
                 raise PeerError("what this request goes on with is not here any more")
-        if body[1] != self._version:  # checked last: a feature may have been activated while the news were read
-            self._spools.pop(peer, None)
-            raise PeerError(TURNED_AWAY if body[1] < self._version else "a feature of the pool is not active here yet")
-        piece = data[offset : offset + PIECE_BYTES]
-        if offset + len(piece) >= len(data):
-            self._spools.pop(peer, None)
-        return dagcbor.encode([VERSION, TYPE_NAMES, number, len(data), piece])
+            if is_ready := offer.writing.done():
+                offer.writing.result()
+            if body[1] != self._version:  # checked last: a feature may have been activated while the news were read
+                raise PeerError(
+                    TURNED_AWAY if body[1] < self._version else "a feature of the pool is not active here yet"
+                )
+            if not is_ready:
+                is_over = False
+                return dagcbor.encode([VERSION, TYPE_NAMES, offer.number, 0, b"", True])
+            piece = await asyncio.to_thread(offer.spool.__getitem__, slice(offset, offset + PIECE_BYTES))
+            is_over = offset + len(piece) >= len(offer.spool)
+            return dagcbor.encode([VERSION, TYPE_NAMES, offer.number, len(offer.spool), piece])
+        finally:
+            if is_over:
+                self._drop(peer, offer)
+            else:
+                offer.expiry = asyncio.get_running_loop().call_later(_ABANDONED_SECONDS, self._drop, peer, offer)
+
+    def _offer(self, peer: NodeId, seen: Mapping[bytes, int]) -> _Offer:
+        if (earlier := peer if peer in self._offers else self._first_to_drop()) is not None:
+            self._drop(earlier, self._offers[earlier])
+        spool = self._keeper.new_spool()
+        writing = asyncio.create_task(self._keeper.write_news(seen, spool.append))
+        self._offers[peer] = _Offer(next(self._numbers), spool, writing)
+        return self._offers[peer]
+
+    def _first_to_drop(self) -> NodeId | None:
+        """Return the earliest asker if too many spools are on the disk. Small news do not count: all peers ask for them at once."""
+        large = [peer for peer, offer in self._offers.items() if len(offer.spool) > PIECE_BYTES]
+        return large[0] if len(large) >= _SPOOLS_MAX else None
+
+    def _drop(self, peer: NodeId, offer: _Offer) -> None:
+        if self._offers.get(peer) is offer:
+            del self._offers[peer]
+        if offer.expiry is not None:
+            offer.expiry.cancel()
+        if not offer.writing.cancel() and not offer.writing.cancelled():
+            offer.writing.exception()  # the asker has it, or has gone
+        offer.spool.close()
+
+
+def _read_answer(body: bytes, offset: int) -> tuple[int, int, bytes | None]:
+    """Return the number and length of the news, and their piece at `offset`: None if they are not ready. Raises PeerError."""
+    try:
+        version, kind, number, total, piece, *more = fields.array(dagcbor.decode(body), "the answer", 5)
+        if (version, kind) != (VERSION, TYPE_NAMES):
+            raise ValueError("that is no answer to a request for names")
+        if more and more[0] is True and not offset:
+            return fields.integer(number, "the number", low=1), 0, None
+        left_bytes = fields.integer(total, "the length") - offset
+        if len(fields.binary(piece, "the piece", PIECE_BYTES)) != min(PIECE_BYTES, left_bytes):  # so it ends
+            raise ValueError("a piece has a wrong length")
+        return fields.integer(number, "the number"), total, piece
+    except ValueError as error:
+        raise PeerError(f"malformed answer to a request for names: {error}") from error

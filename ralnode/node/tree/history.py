@@ -10,7 +10,8 @@ from ralnode.api import Instant, RefusedError, UsageError
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
 from ralnode.dag import cid
-from ralnode.names import retention
+from ralnode.names import retention, totals
+from ralnode.names.checksums import digest_of
 from ralnode.names.looking import ReadTransaction, Version
 from ralnode.names.policy import Policies
 from ralnode.names.restoring import Restored, restore_as_of, restore_deleted
@@ -29,6 +30,8 @@ class History:
     def __init__(self, namespace: NamespaceAccess, now: Callable[[], Instant]) -> None:
         self._namespace = namespace
         self._now = now
+        self._listed: tuple[tuple[int, str, int], TrashAnswer] | None = None
+        """The last listing of the trash, with the digest of the rows, the folder and the limit that it is for."""
 
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
         path = await self._namespace.reader.resolve(path, with_trash=True)
@@ -46,6 +49,12 @@ class History:
         folder = await self._namespace.reader.resolve(folder, with_trash=True)
 
         def read(looking: ReadTransaction) -> TrashAnswer:
+            key = (digest_of(looking.table.db), folder, limit)
+            if self._listed is None or self._listed[0] != key:
+                self._listed = (key, add_up(looking))
+            return self._listed[1]
+
+        def add_up(looking: ReadTransaction) -> TrashAnswer:
             policies, lines, size_bytes = Policies(looking.table), [], looking.trash_bytes()
             for each in looking.deleted(folder, limit):
                 until_ms = _kept_until(policies, each.path, each.deleted_ms, each.until_ms)
@@ -61,15 +70,16 @@ class History:
         path = await self._namespace.reader.resolve(path, with_trash=for_good)
         _check_given(path)
         await self._namespace.expander.above(path, must_exist=True)
+        kept: tuple[int, ...] = (0,)
         if for_good:
-            rows = await self._namespace.look(partial(ReadTransaction.versions_below, path=path))
+            found = await self._namespace.look(lambda names: totals.version_totals(names.table, path))
         else:
-            rows = await self._namespace.below((await self._namespace.stat(path)).path)
+            await self._namespace.stat(path)
+            found, kept = await self._namespace.look(
+                lambda names: (totals.shown_totals(names.table, path), totals.keep_times(names.table, path))
+            )
         await self._namespace.remove(lambda writing: writing.erase(path) if for_good else writing.delete(path))
-        sizes = {row.content.root if for_good else row.id: row.content.size_bytes for row in rows}
-        paths = {row.path for row in rows if row.content.kind is not Kind.FOLDER}
-        kept = (0,) if for_good else await self._namespace.look(partial(keep_times, path=path, rows=rows))
-        return RemovedAnswer(path, len(paths), sum(sizes.values()), for_good, kept)
+        return RemovedAnswer(path, *found, for_good, kept)
 
     async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
         path, time_ms = await self._split_time(path)
@@ -126,7 +136,9 @@ class History:
             count = writing.empty_trash(path)
             return RemovedAnswer(path, count, before_bytes - looking.trash_bytes(), is_for_good=True, keep_seconds=(0,))
 
-        if not await self._namespace.look(lambda looking: looking.stat(path) or looking.versions_below(path)):
+        if not await self._namespace.look(
+            lambda names: names.stat(path) or totals.version_totals(names.table, path)[0]
+        ):
             raise await self._namespace.reader.unknown(path)
         return await self._namespace.remove(work)
 

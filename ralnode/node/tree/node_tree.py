@@ -30,7 +30,7 @@ from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
 from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
-from ralnode.names import folders
+from ralnode.names import folders, totals
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.modes import inherit_mode, keep_private
 from ralnode.names.rows import Content, Kind, decode_facts, encode_facts, joined, split
@@ -302,9 +302,13 @@ class NodeTree:
         def work(writing: WriteBatch) -> MovedAnswer:
             if not replaces and writing.table.exists(new):
                 raise RefusedError(f"{new} is there already. Nothing was changed. To replace it: ralnode mv --replace")
-            before = _copies_below(writing, old)
+            tails = {"", *(path[len(top) :] for top in (old, new) for path in writing.policies.within(top))}
+            before = _copies_at(writing, old, tails)
+            counts = totals.counts_by_nearest(writing.table, (old + tail for tail in tails), "r.root != x''")
             writing.move(old, new)
-            return MovedAnswer(old, new, _fewer_copies(new, before, _copies_below(writing, new)))
+            after = _copies_at(writing, new, tails)
+            fewer = [(counts[old + tail], before[tail], after[tail]) for tail in tails if after[tail] < before[tail]]
+            return MovedAnswer(old, new, _fewer_copies(new, [each for each in fewer if each[0]]))
 
         async with self._contents.syncing(new):
             return await self._namespace.change(work)
@@ -313,22 +317,21 @@ class NodeTree:
 # --- within a transaction ---------------------------------------------------------------------------------------------
 
 
-def _copies_below(writing: WriteBatch, path: str) -> dict[str, int]:
-    """Return the wanted copies of each file at or below a path, by the rest of its own path."""
-    policies = writing.policies
+def _copies_at(writing: WriteBatch, path: str, tails: set[str]) -> dict[str, int]:
+    """Return the wanted copies at a path with each of these endings."""
+    policies, top = writing.policies, writing.table.shown_at(path)
+    own = top.path if top else path  # files that stand beside each other share their settings
     inherited = policies.for_write(path, default_copies=0).copies
-    rows = ReadTransaction(writing.table).below(path)
-    return {each[len(path) :]: policies.at(row.path, inherited).copies for each, row in rows if row.content.root}
+    return {tail: policies.at(own + tail, inherited).copies for tail in tails}
 
 
-def _fewer_copies(path: str, before: dict[str, int], after: dict[str, int]) -> str:
-    """Word the warning for files that lost copies by moving to a path; empty if none did."""
-    fewer = [name for name, copies in after.items() if copies < before.get(name, 0)]
+def _fewer_copies(path: str, fewer: Sequence[tuple[int, int, int]]) -> str:
+    """Word the warning for files that lost copies by moving to a path, given as (how many, copies before, after)."""
     if not fewer:
         return ""
-    had, has = max(before[name] for name in fewer), min(after[name] for name in fewer)
+    count, had, has = sum(each[0] for each in fewer), max(each[1] for each in fewer), min(each[2] for each in fewer)
     return (
-        f"{len(fewer):,} {'file now gets' if len(fewer) == 1 else 'files now get'} {has} {'copy' if has == 1 else 'copies'} "
+        f"{count:,} {'file now gets' if count == 1 else 'files now get'} {has} {'copy' if has == 1 else 'copies'} "
         f"instead of {had}. To keep {had}: ralnode set --copies {had} {path_argument(path)}"
     )
 

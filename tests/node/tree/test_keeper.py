@@ -129,9 +129,9 @@ async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypa
     await attic.put("film")
     may_end, tell = threading.Event(), attic.names.tell
 
-    def slow(*arguments: Any) -> bytes:
+    def slow(*arguments: Any) -> None:
         assert may_end.wait(10)
-        return tell(*arguments)
+        tell(*arguments)
 
     monkeypatch.setattr(attic.names, "tell", slow)
     telling = asyncio.create_task(attic.keeper.news_for({}))

@@ -1,15 +1,20 @@
 """Nodes fetch what they lack of each other's tables, in pieces; what makes no sense is refused and ends."""
 
 import asyncio
+import errno
+import os
+import threading
 from collections.abc import AsyncIterator, Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
-from named_files import Machine, MakeMachine
+from named_files import Machine, MakeMachine, file
 
 from ralnode.api import Address, NodeId, Peer, PeerError
 from ralnode.core import dagcbor
 from ralnode.core.events import NamesPulled, PullNames
+from ralnode.names import spool
 from ralnode.node.loop.inbox import Inbox
 from ralnode.node.loop.tasks import Tasks
 from ralnode.node.namespace import sync as module
@@ -85,7 +90,6 @@ async def test_pieces_belong_to_one_answer_also_when_the_table_changes_meanwhile
     one.wire.answer = answer
     assert await one.pull() == ""
     assert len(await one.machine.paths()) == 51
-    two.pulling._spools.clear()
     with pytest.raises(PeerError, match="not here any more"):
         await two.pulling.answer(bytes(32), encode_request({}, 1, 1000))
 
@@ -113,11 +117,109 @@ async def test_answers_that_make_no_sense_are_refused_and_change_nothing(sides: 
     assert (await one.machine.paths(), one.wire.count) == ([], 1)
 
 
-async def test_a_list_that_is_too_long_is_refused_with_its_remedy(sides: tuple[Side, Side], monkeypatch) -> None:
+def open_spools(tmp_path: Path) -> list[str]:
+    """Return the files without a name that this process has open below a folder."""
+    targets = (os.path.realpath(each) for each in Path("/proc/self/fd").iterdir())
+    return [each for each in targets if each.startswith(str(tmp_path)) and each.endswith("(deleted)")]
+
+
+async def fill(side: Side, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give it news that go through files on both sides."""
+    monkeypatch.setattr(module, "PIECE_BYTES", 20_000)
+    monkeypatch.setattr(spool, "_BUFFER_BYTES", 30_000)
+    await side.machine.keeper.change(lambda batch: [batch.put(f"d/{each}", file(str(each))) for each in range(1200)])
+
+
+async def test_long_news_go_through_files_that_have_no_name(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
     one, two = sides
-    await two.machine.put("file")
-    monkeypatch.setattr(module, "NEWS_BYTES_MAX", 100)
-    assert "too long to be sent" in await one.pull() and await one.machine.paths() == []
+    await fill(two, monkeypatch)
+    before, counts = set(tmp_path.rglob("*")), []
+
+    async def answer(body: bytes) -> bytes:
+        counts.append(len(open_spools(tmp_path)))
+        assert set(tmp_path.rglob("*")) == before
+        return await two.pulling.answer(bytes(32), body)
+
+    one.wire.answer = answer
+    assert await one.pull() == ""
+    assert max(counts) == 2 and not open_spools(tmp_path)
+    assert await one.machine.paths() == await two.machine.paths()
+
+
+async def test_a_pull_that_breaks_off_leaves_nothing(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
+    one, two = sides
+    await fill(two, monkeypatch)
+
+    async def answer(body: bytes) -> bytes:
+        if one.wire.count == 4:
+            raise OSError("cut")
+        if one.wire.count == 3:
+            monkeypatch.setattr(module, "_ABANDONED_SECONDS", 0.01)
+        return await two.pulling.answer(bytes(32), body)
+
+    one.wire.answer = answer
+    assert await one.pull() == "cut" and await one.machine.paths() == []
+    async with asyncio.timeout(20):
+        while open_spools(tmp_path):
+            await asyncio.sleep(0.01)
+
+
+async def test_a_full_disk_still_sends_its_names(sides: tuple[Side, Side], monkeypatch) -> None:
+    one, two = sides
+    await fill(two, monkeypatch)
+
+    def refuse(*_arguments: Any) -> int:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(spool.os, "pwrite", refuse)
+    monkeypatch.setattr(spool, "_UNWRITTEN_BYTES_MAX", 40_000)
+    assert "No space left on device. Make room" in await one.pull()
+    monkeypatch.setattr(spool, "_UNWRITTEN_BYTES_MAX", 1_000_000)
+    assert await one.pull() == "" and len(await one.machine.paths()) == 1200
+
+
+async def test_news_may_take_longer_than_a_request(sides: tuple[Side, Side], monkeypatch) -> None:
+    one, two = sides
+    await two.machine.put("film")
+    may_end, tell = threading.Event(), two.machine.names.tell
+    monkeypatch.setattr(two.machine.names, "tell", lambda *arguments: may_end.wait(20) and tell(*arguments))
+    monkeypatch.setattr(module, "_ANSWER_SECONDS", 0.001)
+    of_636bb0d = asyncio.create_task(two.pulling.answer(b"o" * 32, dagcbor.encode([1, 4, b"", 0, 0])))
+
+    async def answer(body: bytes) -> bytes:
+        if one.wire.count == 3:
+            may_end.set()
+        return await two.pulling.answer(bytes(32), body)
+
+    one.wire.answer = answer
+    assert await one.pull() == "" and await one.machine.paths() == ["film"] and one.wire.count >= 3
+    *_, total, piece = dagcbor.decode(await of_636bb0d)
+    assert len(piece) == total > 0, "it cannot be told to ask again"
+
+
+async def test_a_member_that_is_never_ready_is_given_up(sides: tuple[Side, Side], monkeypatch) -> None:
+    one, _ = sides
+    monkeypatch.setattr(module, "_READY_SECONDS_MAX", 0.05)
+
+    async def later(_body: bytes) -> bytes:
+        return answered(1, 0, b"", True)
+
+    one.wire.answer = later
+    assert "does not get its list of files ready" in await one.pull()
+
+
+async def test_a_new_node_takes_the_whole_table_from_one_peer(sides: tuple[Side, Side]) -> None:
+    one, two = sides
+    await two.machine.put("film")
+    asked = []
+
+    async def answer(body: bytes) -> bytes:
+        asked.append(decode_request(body)[0])
+        return await two.pulling.answer(bytes(32), body)
+
+    one.wire.answer = answer
+    await asyncio.gather(one.pulling.pull(PEER), one.pulling.pull(Peer(b"3" * 32, (HERE,))))
+    assert asked.count({}) == 1 and asked[-1]
 
 
 async def test_a_member_that_sends_bytes_one_by_one_or_never_answers_is_given_up(

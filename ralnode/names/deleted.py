@@ -1,0 +1,97 @@
+"""Sums up the trash for its listing: one query over the rows that have ended, and no object for each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import groupby, islice
+from operator import itemgetter
+from typing import Final
+
+from ralnode.core.files import HIDDEN
+from ralnode.names.folders import is_vacant
+from ralnode.names.retention import ENDED, HAS_PRESENT_CONTENT
+from ralnode.names.rows import HOLD_MS, NEVER, folders_above, joined
+from ralnode.names.table import BELOW, EVERYWHERE, Table
+
+TOGETHER_MS: Final = 60_000
+"""File managers delete a folder file by file: whatever went within this time of the next counts as one."""
+_LAST_ROWS: Final = f"""
+WITH last AS (
+    SELECT parent, name, root, ended, size, until, iif(count(*) > 1, group_concat(ended), '') AS ends,
+        max(printf('%019d%019d', ended, born))
+    FROM rows r WHERE r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND {{where}} GROUP BY +parent, name)
+SELECT parent, name, ended, size, until - iif(until >= {HOLD_MS}, {HOLD_MS}, 0), ends FROM last
+WHERE NOT (root != x'' AND (root, ended) IN (
+    SELECT m.root, m.born FROM (SELECT DISTINCT root FROM last) t CROSS JOIN rows m ON m.root = t.root
+    WHERE m.root != x'' AND m.born >= (SELECT min(ended) FROM last)))
+"""
+"""Of each path the row that ended last, unless it was moved, with the times at which its versions ended."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deleted:
+    """A file or a whole folder that can be brought back."""
+
+    path: str
+    is_folder: bool
+    file_count: int
+    size_bytes: int
+    deleted_ms: int
+    until_ms: int
+
+
+@dataclass(slots=True)
+class _Sum:
+    """The files at or below one path that went at one time."""
+
+    example: str
+    file_count: int = 0
+    size_bytes: int = 0
+    until_ms: int = NEVER
+    is_below: bool = False
+
+
+def list_deleted(table: Table, folder: str, limit: int) -> list[Deleted]:
+    """List what was in a folder at any depth and is not now, the latest first; a folder that has gone wholly is one.
+
+    What was moved is not among it: in one change the old name has ended and the new one begun.
+    """
+    lines: dict[str, dict[int, _Sum]] = {}
+    found = table.db.execute(_LAST_ROWS.format(where=BELOW if folder else EVERYWHERE), {"path": folder})
+    for parent, rows in groupby(found, itemgetter(0)):
+        above = (each for each in (*folders_above(parent), parent) if len(each) > len(folder))
+        gone = next((each for each in above if is_vacant(table, each, table.shown_at(each))), "")
+        for _, name, ended, size_bytes, until_ms, ends in rows:
+            by_time = lines.setdefault(gone or joined(parent, name), {})
+            for time in (ended, *map(int, ends.split(","))) if ends else (ended,):
+                if time not in by_time:
+                    by_time[time] = _Sum(joined(parent, name))
+            total = by_time[ended]
+            total.file_count += 1
+            total.size_bytes += size_bytes
+            total.until_ms = min(total.until_ms, until_ms)
+            total.is_below |= bool(gone)
+    return list(islice(_latest_first(table, lines), limit))
+
+
+def _latest_first(table: Table, lines: dict[str, dict[int, _Sum]]) -> Iterator[Deleted]:
+    for path in sorted(lines, key=lambda path: max(lines[path]), reverse=True):
+        times, sums = sorted(lines[path], reverse=True), list[_Sum]()
+        for later, time in zip([times[0], *times], times, strict=False):
+            if time < later - TOGETHER_MS:
+                break
+            sums.append(lines[path][time])
+        is_folder = any(each.is_below for each in sums)
+        if not path.startswith(HIDDEN) and (is_folder or not table.exists(path)):
+            table.ever_at(sums[0].example)  # raises if the row that gives the line its name is damaged
+            counts = sum(each.file_count for each in sums), sum(each.size_bytes for each in sums)
+            yield Deleted(path, is_folder, *counts, times[0], min(each.until_ms for each in sums))
+
+
+def trash_bytes(table: Table) -> int:
+    """Return what is kept for old versions and deleted files alone."""
+    contents = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
+    return int(
+        table.db.execute(f"SELECT total(size) FROM ({contents}) r WHERE NOT {HAS_PRESENT_CONTENT}").fetchone()[0]
+    )
