@@ -31,6 +31,10 @@ FILE_NAME_BYTES_MAX: Final = 255
 NAME_BYTES_MAX: Final = 1024
 """A file system allows 255 B per component; a source may be named by a short path."""
 
+NAME_ROWS_MAX: Final = 5_000_000
+"""Files, old versions and former names in a pool; about 2 GB of `names.db` on every node. Beyond it a node refuses writes of
+its own, but still removes files and takes in what others have written."""
+
 AUTHORS_MAX: Final = 10_000
 
 COPIES_MAX: Final = 16

@@ -22,7 +22,8 @@ COPIES_LOST: Final = "copies lost"
 NAMES_DAMAGED: Final = "names damaged"
 NAMES_MISSING: Final = "names missing"
 NAMES_DIFFERED: Final = "names differed"
-RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST, NAMES_DAMAGED)
+NAMES_TOO_LARGE: Final = "names too large"
+RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST, NAMES_DAMAGED, NAMES_TOO_LARGE)
 """These matter only while their node is online: afterwards its copies are replaced like those of any other."""
 
 _ACCEPT: Final = "`ralnode verify --accept-loss` on that machine"
@@ -42,6 +43,7 @@ _WORDS: Final = {
     NAMES_STUCK: ("machine's changes cannot be taken in", "machines' changes cannot be taken in", "see the logs of both machines"),
     NAMES_DAMAGED: ("list of files is being repaired", "lists of files are being repaired", "keep that machine on until it is done"),
     NAMES_MISSING: ("list of files is incomplete", "lists of files are incomplete", f"switch on the other machines, or restore a backup; if the missing names are gone for good, run {_ACCEPT}"),
+    NAMES_TOO_LARGE: ("list of files does not fit the capacity", "lists of files do not fit the capacity", "share more of that machine's disk with `ralnode capacity`"),
     NAMES_DIFFERED: ("file differed from another machine's list", "files differed from another machine's list", f"bring back what you miss from `ralnode ls --deleted`, then run {_ACCEPT}"),
 }  # fmt: skip
 """For each kind: singular, plural and advice."""

@@ -31,15 +31,20 @@ def damage_in(error: BaseException) -> DamagedError | None:
 
 def check_all(db: sqlite3.Connection) -> None:
     """Read every page and record. Beside a writer, call it within a transaction."""
-    _check_schema(db, schema.TABLES + checksums.TABLES)
     check_structure(db)
-    for part in PARTS:
-        check_part(db, part)
+    check_parts(db)
     writers = dict(db.execute("SELECT id, writer FROM writers"))
     rows = db.execute(f"SELECT writer, {', '.join(ROW_FIELDS)}, {STORED} FROM rows r")
     _compare(db, ROWS, "rows", ((row_checksum(writers.get(row[0]), row[1:17]), row[17]) for row in rows))
     if db.execute(_TOTALS).fetchone():
         raise DamagedError("the totals of a folder are wrong")
+
+
+def check_parts(db: sqlite3.Connection) -> None:
+    """Check the schema and the small tables: all but the rows, at a cost that does not depend on them."""
+    _check_schema(db, schema.TABLES + checksums.TABLES)
+    for part in PARTS:
+        check_part(db, part)
 
 
 def check_structure(db: sqlite3.Connection) -> None:

@@ -16,17 +16,23 @@ from ralnode.names.table import BELOW, EVERYWHERE, Table
 
 TOGETHER_MS: Final = 60_000
 """File managers delete a folder file by file: whatever went within this time of the next counts as one."""
+_SHOWN: Final = "SELECT 1 FROM rows s WHERE s.shown IS NOT NULL AND"
 _LAST_ROWS: Final = f"""
 WITH last AS (
     SELECT parent, name, root, ended, size, until, iif(count(*) > 1, group_concat(ended), '') AS ends,
-        max(printf('%019d%019d', ended, born))
+        iif(parent = '', name, parent || '/' || name) AS path, max(printf('%019d%019d', ended, born))
     FROM rows r WHERE r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND {{where}} GROUP BY +parent, name)
 SELECT parent, name, ended, size, until - iif(until >= {HOLD_MS}, {HOLD_MS}, 0), ends FROM last
-WHERE NOT (root != x'' AND (root, ended) IN (
+WHERE CASE WHEN root != x'' AND (root, ended) IN (
     SELECT m.root, m.born FROM (SELECT DISTINCT root FROM last) t CROSS JOIN rows m ON m.root = t.root
-    WHERE m.root != x'' AND m.born >= (SELECT min(ended) FROM last)))
+    WHERE m.root != x'' AND m.born >= (SELECT min(ended) FROM last))
+THEN 0 ELSE NOT (
+    EXISTS ({_SHOWN} s.parent = last.parent AND s.shown = last.name) OR EXISTS ({_SHOWN} s.parent = path)
+    OR EXISTS ({_SHOWN} s.parent >= path || '/' AND s.parent < path || '0')) END
 """
-"""Of each path the row that ended last, unless it was moved, with the times at which its versions ended."""
+"""Of each path the row that ended last, unless it was moved or the path is in use, with the ends of its versions.
+
+With NOT in place of CASE, SQLite would search the whole list for a NULL each time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +89,7 @@ def _latest_first(table: Table, lines: dict[str, dict[int, _Sum]]) -> Iterator[D
                 break
             sums.append(lines[path][time])
         is_folder = any(each.is_below for each in sums)
-        if not path.startswith(HIDDEN) and (is_folder or not table.exists(path)):
+        if not path.startswith(HIDDEN):
             table.ever_at(sums[0].example)  # raises if the row that gives the line its name is damaged
             counts = sum(each.file_count for each in sums), sum(each.size_bytes for each in sums)
             yield Deleted(path, is_folder, *counts, times[0], min(each.until_ms for each in sums))

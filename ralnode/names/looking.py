@@ -8,12 +8,16 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from heapq import merge
 from itertools import islice
+from typing import Final
 
 from ralnode.core.files import HIDDEN
 from ralnode.names.deleted import TOGETHER_MS, Deleted, list_deleted, trash_bytes
 from ralnode.names.folders import IMPLIED, is_implied
 from ralnode.names.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, is_within, joined, shown, split
-from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, SUBTREE, Table
+from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table
+
+_SEARCHED_AT_ONCE: Final = 20_000
+"""Names: at most 5 MB."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,19 +149,25 @@ class ReadTransaction:
         return list(found.values())[:limit]
 
     def _candidates(self, folder: str, word: str) -> Generator[tuple[str, str], None, None]:
-        """Yield in order (folder, "") for each folder with something in it, and (folder, name) for what may have the word.
+        """Yield in order (folder, "") for each folder that has the word in its path, and (folder, name) for such names.
 
-        LIKE knows the case of ASCII letters only, so all other names are candidates. Wildcards in the word just add more.
+        The names of a folder are searched as one text, since SQLite knows the case of ASCII letters only.
         """
-        rows = f"FROM rows r INDEXED BY by_shown WHERE r.shown IS NOT NULL AND {SUBTREE if folder else EVERYWHERE}"
-        may_match = "r.shown LIKE :pattern OR length(r.shown) != length(CAST(r.shown AS BLOB))"
-        values = {"path": folder, "pattern": f"%{word[:100]}%" if word.isascii() else ""}
-        ask = self.table.db.execute
-        with (
-            closing(ask(f"SELECT DISTINCT r.parent, '' {rows} ORDER BY r.parent", values)) as folders,
-            closing(ask(f"SELECT r.parent, r.shown {rows} AND ({may_match}) ORDER BY 1, 2", values)) as names,
-        ):
-            yield from merge(folders, names)
+        rows = "FROM rows INDEXED BY by_shown WHERE shown IS NOT NULL AND (parent, shown) >= (?, ?)"
+        start, end = (folder, ""), f"{folder}0" if folder else b""  # "0" comes after "/", and bytes after all text
+        while start:
+            query = (
+                f"SELECT parent, shown {rows} AND parent < ? ORDER BY parent, shown LIMIT 1 OFFSET {_SEARCHED_AT_ONCE}"
+            )
+            following = self.table.db.execute(query, (*start, end)).fetchone()
+            query = f"SELECT parent, group_concat(shown, '/') {rows} AND (parent, shown) < (?, ?) GROUP BY parent"
+            for parent, names in self.table.db.execute(query, (*start, *(following or (end, "")))).fetchall():
+                if is_within(parent, folder):
+                    if word in parent.casefold():
+                        yield parent, ""
+                    if word in names.casefold():
+                        yield from ((parent, name) for name in sorted(names.split("/")) if word in name.casefold())
+            start = following
 
     # --- time -------------------------------------------------------------------------------------------------------
 

@@ -30,6 +30,7 @@ from ralnode.names.keys import KEYS
 from ralnode.names.lacking import RowSet, gaps
 from ralnode.names.policy import POLICIES, path_in
 from ralnode.names.reviving import ADDED, Revival
+from ralnode.names.room import Room
 from ralnode.names.row_writer import BLANK
 from ralnode.names.rows import (
     AHEAD_MS_MAX,
@@ -321,18 +322,18 @@ def _runs(value: Any) -> list[tuple[int, int]]:
 # --- taking it in -----------------------------------------------------------------------------------------------------
 
 
-def merge(writing: WriteBatch, news: News) -> None:
-    """All that either has, less what one of them has let go."""
-    _Merge(writing, news).run()
+def merge(writing: WriteBatch, news: News, room: Room | None = None) -> None:
+    """All that either has, less what one of them has let go. Raises NamesTooLargeError if new files exceed `room`."""
+    _Merge(writing, news).run(room)
 
 
-def merge_whole(writing: WriteBatch, news: News, holes: RowSet | None) -> int:
+def merge_whole(writing: WriteBatch, news: News, holes: RowSet | None, room: Room | None = None) -> int:
     """Merge news that hold every row of their sender. They fill `holes`, and settle what differs without a change.
 
     Returns how many files differed in that way.
     """
     merging = _WholeMerge(writing, news, holes)
-    merging.run()
+    merging.run(room)
     return merging.differing_count
 
 
@@ -368,9 +369,11 @@ class _Merge:
         self._portion = _Portion()
         self._policy_paths: set[str] = set()
 
-    def run(self) -> None:
+    def run(self, room: Room | None) -> None:
         for portion in batched(self._news.rows(), _PORTION):
             self._take_portion(portion)
+            if room and any(row.ended == NEVER and _is_file(row) and not self._is_known(row.id) for row, _ in portion):
+                room.check_capacity()
         if (held := self._held()) is not None:
             self._let_go(held)
         self._flush()

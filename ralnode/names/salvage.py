@@ -18,6 +18,7 @@ from typing import Any, Final
 from ralnode.api import LocalError
 from ralnode.api.database import database_error, database_uri
 from ralnode.api.files import sync_folder
+from ralnode.api.limits import MIB
 from ralnode.core.files import HIDDEN
 from ralnode.names import lacking
 from ralnode.names.checksums import ENTRIES, META, ROWS, WRITERS, DamagedError, Part, checksum, row_checksum
@@ -29,6 +30,10 @@ from ralnode.names.table import FILE, Table
 from ralnode.names.witness import Testimony, Witness
 from ralnode.names.writing import WriteBatch
 
+UNCHECKED_FILE: Final = f"{FILE}-unchecked"
+"""Left by a start that ended before its table was checked. Damage may be why, so the next start checks first."""
+_CHECKED_AT_ONCE_BYTES_MAX: Final = 16 * MIB
+"""40,000 rows, which take under a second."""
 _BUILDING: Final = f"{FILE}.new"
 _ENDINGS: Final = ("-wal", "-shm", "")
 _HEADER: Final = b"\x02\x02\x00\x40\x20\x20"
@@ -39,10 +44,13 @@ _WRITER, _ENTRY, _DIGEST = (True, 5), (True, 10), (True, 3)
 """The shapes of records, as pages.py names them. Pairs are those of `meta`, and of two indexes."""
 
 
-def open_table(folder: Path, writer: Writer, machine: str, say: Callable[[str, str], None]) -> Table:
+def open_table(
+    folder: Path, writer: Writer, machine: str, say: Callable[[str, str], None], *, may_defer: bool = False
+) -> Table:
     """Open and check a node's table, and salvage it if it is damaged. No connection to it may be open.
 
-    `writer` is an unused name of this node; `say` takes a level and a line for the log. Raises LocalError.
+    `writer` is an unused name of this node; `say` takes a level and a line for the log. With `may_defer` the rows of
+    a large table are left unchecked (`Table.is_checked`), and `UNCHECKED_FILE` is made. Raises LocalError.
     """
     path = folder / FILE
     try:
@@ -50,7 +58,12 @@ def open_table(folder: Path, writer: Writer, machine: str, say: Callable[[str, s
             (folder / _BUILDING).rename(path)
         try:
             _check_header(path)
-            return Table(path, report=lambda line: say("info", line))
+            defers_check = _may_defer(path) and may_defer
+            table = Table(path, defers_check=defers_check, report=lambda line: say("info", line))
+            if not table.is_checked:
+                with suppress(OSError):
+                    (folder / UNCHECKED_FILE).touch(0o600)
+            return table
         except DamagedError as error:
             saved = _rebuild(path, writer, machine)
             aside = _move_aside(path)
@@ -62,6 +75,17 @@ def open_table(folder: Path, writer: Writer, machine: str, say: Callable[[str, s
     except sqlite3.Error as error:
         raise database_error(f"cannot repair {path}", error) from error
     return Table(path)
+
+
+def _may_defer(path: Path) -> bool:
+    """Tell whether the table is large, and no earlier start has failed while it was unchecked."""
+    try:
+        path.with_name(UNCHECKED_FILE).unlink()
+    except FileNotFoundError:
+        return path.exists() and path.stat().st_size > _CHECKED_AT_ONCE_BYTES_MAX
+    except OSError:
+        pass
+    return False
 
 
 def _check_header(path: Path) -> None:

@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from ralnode.api import Entry, NodeId, PeerError, Root, Source
+from ralnode.api import Entry, NodeId, PeerError, Root, Source, limits
 from ralnode.api.database import database_error
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.core.events import NamesChanged
@@ -25,6 +25,7 @@ from ralnode.names.keys import KEYS, keys_in
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.merging import frames_for, merge, merge_whole, read_news
 from ralnode.names.policy import Policies
+from ralnode.names.room import Room, has_more_rows_than, too_many_rows
 from ralnode.names.row_writer import Touched
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer, entry_of, joined, node_of
 from ralnode.names.spool import Spool
@@ -49,6 +50,12 @@ class Names:
 
     def __init__(self, place: Path | str | Table, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> None:
         self.rules = DEFAULT_RULES
+        self.capacity_bytes: Callable[[], int] = lambda: 0
+        """What the node may use of its disk; 0 is no limit."""
+        self.size_bytes = 0
+        """Of the table, at the last commit."""
+        self.is_full = False
+        """Whether the table had reached `NAME_ROWS_MAX` at the last commit."""
         self.machine = machine
         self.node = me
         self._witness: Witness | None = None
@@ -119,9 +126,7 @@ class Names:
                 self.table.db.execute("SAVEPOINT work")
                 writing = self._writing(now_ms)
                 try:
-                    result = work(writing)
-                    writing.rows.finish()
-                    results.append(result)
+                    results.append(self._apply(work, writing))
                     touched.add(writing.touched)
                 except (sqlite3.Error, DamagedError):
                     raise
@@ -137,12 +142,21 @@ class Names:
         """One change. Raises what `work` raises; then nothing was changed."""
         with self._transaction():
             writing = self._writing(now_ms)
-            result = work(writing)
-            writing.rows.finish()
+            result = self._apply(work, writing)
             return result, self._changed(writing.touched)
 
+    def _apply(self, work: Callable[[WriteBatch], T], writing: WriteBatch) -> T:
+        room = Room(self.table, self.capacity_bytes())
+        result = work(writing)
+        writing.rows.finish()
+        if writing.has_added:
+            if has_more_rows_than(self.table, limits.NAME_ROWS_MAX):
+                raise too_many_rows()
+            room.check_capacity()
+        return result
+
     def merge(self, data: bytes | Spool, now_ms: int, asked: Mapping[Writer, int] | None = None) -> NamesChanged:
-        """Takes in what another node has said. Raises PeerError, and nothing was changed.
+        """Takes in what another node has said. Raises PeerError and NamesTooLargeError, and nothing was changed.
 
         `asked`: the counters that it was given. If they were empty, its news also mend this table.
         """
@@ -155,17 +169,23 @@ class Names:
             if asked and lacking.beyond(theirs, asked) and not lacking.beyond(theirs, self.table.seen()):
                 news = replace(news, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
             writing = self._writing(now_ms)
+            room = Room(self.table, self.capacity_bytes(), len(data))
             if asked is None or asked:
-                merge(writing, news)
+                merge(writing, news, room)
             else:
                 holes = lacking.RowSet.load(self.table, lacking.HOLES)
-                lacking.note_differing(writing, merge_whole(writing, news, holes))
+                lacking.note_differing(writing, merge_whole(writing, news, holes, room))
                 lacking.close_holes(writing, news.writers)
             lacking.end_returned(writing)
             writing.rows.finish()
             self._look_whether_found()
             lacking.look_whether_found(self.table)
             return self._changed(writing.touched)
+
+    def note_checked(self) -> NamesChanged:
+        """Record that `check_all` has passed, which lifts what `Table.is_checked` holds back."""
+        self.table.is_checked = True
+        return self._changed(Touched())
 
     def accept_loss(self, now_ms: int) -> NamesChanged:
         """Stop waiting for names that are gone. If they do come back, they are still no removal."""
@@ -238,6 +258,8 @@ class Names:
 
     def tell(self, seen: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
         """Hand `news_for` to `write` bit by bit. `table`: a second connection, beside which this one goes on writing."""
+        if not self.table.is_checked:
+            raise PeerError("its list of files is being checked")
         table.db.execute("BEGIN")
         try:
             if lacking.has_holes(table):
@@ -387,6 +409,8 @@ class Names:
         try:
             db.execute("BEGIN IMMEDIATE")
             yield
+            is_full = has_more_rows_than(self.table, limits.NAME_ROWS_MAX - 1)
+            size_bytes = self.table.size_bytes()
             db.execute("COMMIT")
         except BaseException as error:
             if db.in_transaction:
@@ -397,8 +421,10 @@ class Names:
             if isinstance(error, sqlite3.Error):
                 raise damage_in(error) or database_error("the table of names cannot be written", error) from error
             raise
+        self.is_full, self.size_bytes = is_full, size_bytes
         if self._witness is not None:
             self._witness.write(self.table)
+        self.table.trim_wal()
 
     def _look_for_lost_numbers(self, seen: Mapping[Writer, int]) -> None:
         """Others know numbers of this node that it has not used: its disk was set back to an earlier state. What it has written since its

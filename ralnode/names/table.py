@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -11,7 +12,7 @@ from ralnode.api import LocalError
 from ralnode.api.database import database_uri
 from ralnode.api.migrations import migrate
 from ralnode.names import checksums
-from ralnode.names.checking import check_all, check_side_tables, check_structure, check_version, damage_in
+from ralnode.names.checking import check_all, check_parts, check_side_tables, check_structure, check_version, damage_in
 from ralnode.names.checksums import STORED, DamagedError, row_checksum
 from ralnode.names.rows import KINDS, NEVER, Content, Id, Kind, Row, Writer, joined, split
 from ralnode.names.schema import SCHEMA as SCHEMA
@@ -19,7 +20,7 @@ from ralnode.names.schema import SCHEMA as SCHEMA
 FILE: Final = "names.db"
 MEMORY: Final = ":memory:"
 WAL_BYTES_KEPT: Final = 4200 * 1024
-"""A little more than SQLite fills before a checkpoint. What one large change has added goes with the next."""
+"""A little more than SQLite fills before a checkpoint."""
 COLUMNS: Final = (
     "r.writer, r.number, r.parent, r.name, r.kind, r.root, r.size, r.dag, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, "
     f"r.facts, r.born, r.ended, r.until, r.beside, {STORED}"
@@ -61,12 +62,22 @@ class Table:
     """One connection. Only one thread at a time uses it; a second one may read beside a first that writes."""
 
     def __init__(
-        self, place: Path | str, *, is_reader: bool = False, report: Callable[[str], None] = lambda _line: None
+        self,
+        place: Path | str,
+        *,
+        is_reader: bool = False,
+        defers_check: bool = False,
+        report: Callable[[str], None] = lambda _line: None,
     ) -> None:
         """Unless `is_reader`, check the whole file and upgrade it; `report` hears of that.
 
+        With `defers_check` the rows are left to the caller, if the checksums are current: see `is_checked`.
+
         Raises LocalError: the file cannot be opened, or is of a newer version; DamagedError.
         """
+        self.is_checked = True
+        """False until `check_all` has passed. Meanwhile the table must send no news and free no block."""
+        self._wal = None if str(place) == MEMORY else Path(f"{place}-wal")
         try:
             if not is_reader and str(place) != MEMORY:
                 Path(place).touch(0o600)  # others on this machine need not know what files there are
@@ -78,7 +89,8 @@ class Table:
         try:
             checksums.add_functions(self.db)
             if not is_reader:
-                self._prepare(Path(place), report)
+                self._prepare(Path(place), report, defers_check=defers_check)
+            self._page_bytes: int = self.db.execute("PRAGMA page_size").fetchone()[0]
             self.db.execute(f"PRAGMA cache_size = -{4096 if is_reader else 16384}")
         except (sqlite3.Error, UnicodeDecodeError) as error:
             self.db.close()
@@ -93,8 +105,10 @@ class Table:
         """For policy.py: a revision, and its settings by top-level name and path."""
         self.usage_bounds: dict[str, int] = {}
         """For folders with a quota: what they use at most, so that few writes have to add up their rows."""
+        self.counted: tuple[int, float] = (0, 0)
+        """For room.py: the rows when they were last counted, and the sum of `seen` then."""
 
-    def _prepare(self, path: Path, report: Callable[[str], None]) -> None:
+    def _prepare(self, path: Path, report: Callable[[str], None], *, defers_check: bool) -> None:
         self.db.execute("PRAGMA journal_mode = WAL")
         self.db.execute("PRAGMA synchronous = FULL")
         self.db.execute(f"PRAGMA journal_size_limit = {WAL_BYTES_KEPT}")
@@ -102,17 +116,35 @@ class Table:
         check_version(self.db)
         migrate(self.db, path, SCHEMA, report)
         check_side_tables(self.db)
-        if checksums.are_current(self.db):
-            check_all(self.db)
-        else:
+        if not checksums.are_current(self.db):
             check_structure(self.db)
             migrate(self.db, path, checksums.SCHEMA, report)
+        elif defers_check:
+            check_parts(self.db)
+            self.is_checked = False
+        else:
+            check_all(self.db)
         checksums.keep_current(self.db)
         for each in _SCRATCH:
             self.db.execute(f"CREATE TEMP TABLE {each}")
 
     def close(self) -> None:
         self.db.close()
+
+    def size_bytes(self) -> int:
+        """Return the size of the file, as it will be once this transaction has left the WAL."""
+        return int(self.db.execute("PRAGMA page_count").fetchone()[0]) * self._page_bytes
+
+    def trim_wal(self) -> None:
+        """After a commit, give back the space that a large change took. If somebody is reading, the next call does it."""
+        with suppress(OSError, sqlite3.Error):  # the change stands, and a failing disk is reported by the next
+            if self._wal is not None and self._wal.stat().st_size > WAL_BYTES_KEPT:
+                (waiting_ms,) = self.db.execute("PRAGMA busy_timeout").fetchone()
+                self.db.execute("PRAGMA busy_timeout = 0")
+                try:
+                    self.db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
+                finally:
+                    self.db.execute(f"PRAGMA busy_timeout = {waiting_ms}")
 
     # --- small values -----------------------------------------------------------------------------------------------
 
@@ -144,6 +176,7 @@ class Table:
         """Forget what was read in a transaction that is rolled back."""
         self.policy_cache = (-1, {})
         self.usage_bounds.clear()
+        self.counted = (0, 0)
         self._writers.clear()
         self._writer_of.clear()
 

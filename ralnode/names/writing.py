@@ -62,6 +62,8 @@ class WriteBatch:
         self._claimed: set[str] = set()
         """Top-level names that have their default options."""
         self._is_restoring = False
+        self.has_added = False
+        """Whether a user's write has made rows, which the limits of room.py apply to."""
         self._emptied: set[str] = set()
         """Paths that were there when this change began, and may be gone now."""
         self._folders: set[str] = set()
@@ -126,11 +128,13 @@ class WriteBatch:
             return
         if row is not None and row.content.kind is not Kind.FOLDER:
             raise OccupiedError(f"{path} is a file. Nothing was changed")
+        had_added = self.has_added
         self.put(
             path,
             Content(Kind.FOLDER),
             inherit_mode(folders.folder_facts(self.clock, is_marked=True) if is_marked else folders.IMPLIED, row),
         )
+        self.has_added = had_added or is_marked  # clearing the mark is how S3 removes a folder
 
     def set_folder_mode(self, path: str, mode: int | None) -> None:
         """Record the mode of a folder, without changing whether it is implied or marked. Raises what `put` raises."""
@@ -147,6 +151,7 @@ class WriteBatch:
     def _admit(self, path: str, content: Content) -> None:
         """Apply the policy of a path to a file that is about to be written there. Raises QuotaError."""
         self._check_spelling(path)
+        self.has_added |= not (self._is_restoring or path.startswith(HIDDEN))
         along = {} if self._is_restoring else self.policies.along(path)
         if along:
             self.evict(retention.room_in_quotas(self.table, self.policies, path, content, self.clock), room_for=path)

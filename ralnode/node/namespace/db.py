@@ -22,7 +22,8 @@ from ralnode.core.files import Files
 from ralnode.names.checking import check_all, damage_in
 from ralnode.names.checksums import DamagedError
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.salvage import open_table
+from ralnode.names.room import too_many_rows
+from ralnode.names.salvage import UNCHECKED_FILE, open_table
 from ralnode.names.spool import Spool
 from ralnode.names.store import Names
 from ralnode.names.table import FILE, Table
@@ -49,6 +50,10 @@ class NamespaceDb:
         """Grows whenever the table may have changed, before that is answered."""
         self.is_damaged = asyncio.Event()
         """Set from the first sign of damage until `repair`. No news are sent meanwhile."""
+        self.is_checked = asyncio.Event()
+        """Set once the whole table has been read since the start, or repaired. News wait for it."""
+        if names.table.is_checked:
+            self.is_checked.set()
         self._names = names
         self._folder = folder
         self._open_readers()
@@ -140,6 +145,42 @@ class NamespaceDb:
         """See `Names.accept_loss`."""
         await self._carry(partial(self._names.accept_loss, self._clock().unix_ms))
 
+    def limit_to(self, capacity_bytes: Callable[[], int]) -> None:
+        """Refuse new files with which the table would exceed this capacity. The function is called in a thread."""
+        self._names.capacity_bytes = capacity_bytes
+
+    @property
+    def capacity_bytes(self) -> int:
+        return self._names.capacity_bytes()
+
+    @property
+    def size_bytes(self) -> int:
+        return self._names.size_bytes
+
+    def check_room(self) -> None:
+        """Raise RefusedError if the table takes no more rows, so that a write is refused before its content is read."""
+        if self._names.is_full:
+            raise too_many_rows()
+
+    async def finish_check(self) -> None:
+        """Do the check that the start has put off, if it has. Raises LocalError."""
+        if self.is_checked.is_set():
+            return
+        try:
+            await self.check()
+            if not self.is_damaged.is_set():
+                await self._carry(self._names.note_checked)
+                self.is_checked.set()
+        except asyncio.CancelledError:
+            self._remove_marker()  # an ordinary stop
+            raise
+        self._remove_marker()
+
+    def _remove_marker(self) -> None:
+        if not self.is_damaged.is_set():
+            with suppress(OSError):
+                (self._folder / UNCHECKED_FILE).unlink()
+
     async def check(self) -> None:
         """Read the whole table from the file, beside changes, and set `is_damaged` if it is. Raises LocalError."""
 
@@ -176,6 +217,7 @@ class NamespaceDb:
             finally:
                 self._is_readable.set()
             self.is_damaged.clear()
+            self.is_checked.set()
             for line in lines or [("warning", "the table of names seemed damaged, but is good when read again")]:
                 say(*line)
             gone = {source.root for source in known.all()} - {source.root for source in found.sources}
@@ -223,6 +265,8 @@ class NamespaceDb:
 
         Raises PeerError during a repair, and what `write` raises.
         """
+        if not self.is_damaged.is_set():
+            await self.is_checked.wait()
         async with self._lock:
             if self.is_damaged.is_set():
                 raise PeerError("its list of files is damaged, and is being repaired")

@@ -9,7 +9,8 @@ from contextlib import suppress
 from typing import Final
 
 from ralnode.api import NodeId, RalnodeError
-from ralnode.api.problems import NAMES_DAMAGED, NAMES_DIFFERED, NAMES_MISSING, Problem
+from ralnode.api.problems import NAMES_DAMAGED, NAMES_DIFFERED, NAMES_MISSING, NAMES_TOO_LARGE, Problem
+from ralnode.api.quantities import format_size
 from ralnode.core.engine import Engine
 from ralnode.node.namespace.db import NamespaceDb
 from ralnode.node.namespace.folders import Folders
@@ -38,12 +39,16 @@ class NamesGuard:
         self._engine = engine
         self._say = say
         self._repairing = asyncio.Lock()
+        keeper.limit_to(lambda: engine.usage.capacity_bytes)
 
     def problems(self) -> Iterator[Problem]:
         files = self._engine.files
         if self._keeper.is_damaged.is_set():
             yield Problem(NAMES_DAMAGED, is_transient=True)
-        if files.is_lost:
+        needed_bytes = refusal.needed_bytes if (refusal := self._sync.too_large()) else self._keeper.size_bytes
+        if needed_bytes > self._keeper.capacity_bytes > 0:
+            yield Problem(NAMES_TOO_LARGE, text=f"it needs about {format_size(needed_bytes)}")
+        if files.is_lost and self._keeper.is_checked.is_set():
             yield Problem(NAMES_MISSING, text="names.db was damaged, lost or set back; no block is freed meanwhile")
         if files.differing_count:
             yield Problem(NAMES_DIFFERED, files.differing_count)
@@ -56,6 +61,7 @@ class NamesGuard:
         await self._keeper.check()
         was_damaged, differing_count = self._keeper.is_damaged.is_set(), self._engine.files.differing_count
         await self._repair()
+        await self._keeper.is_checked.wait()
         for node in self._engine.live():
             if node != self._engine.me.id:
                 await self._compare(node)
@@ -65,6 +71,7 @@ class NamesGuard:
 
     async def repair_when_damaged(self) -> None:
         """Never returns. Raises LocalError if the table cannot be repaired: the node cannot go on without it."""
+        await self._keeper.finish_check()
         while True:
             await self._keeper.is_damaged.wait()
             await self._repair()

@@ -19,6 +19,7 @@ from ralnode.api import NodeId, Peer, PeerError, RalnodeError, Transport, limits
 from ralnode.core import dagcbor, fields
 from ralnode.core.events import NamesPulled, PullNames
 from ralnode.core.features import TURNED_AWAY
+from ralnode.names.room import PEAK_PER_NEWS_BYTE, NamesTooLargeError
 from ralnode.names.rows import WRITER_BYTES
 from ralnode.names.spool import Spool
 from ralnode.node.limits import SYNC_SECONDS_MAX
@@ -40,7 +41,8 @@ _ABANDONED_SECONDS: Final = 2 * SYNC_SECONDS_MAX
 """News that nobody has asked for in this time are dropped."""
 _SPOOLS_MAX: Final = 8
 _WHOLE_SECONDS: Final = 600.0
-"""Between two requests for all rows of a peer whose digest differs: it may be the one that has to give way."""
+"""Between two requests for all rows of a peer whose digest differs: it may be the one that has to give way. And
+before names that did not fit are fetched again."""
 _SEEN: Final = struct.Struct(f">{WRITER_BYTES}sQ")
 
 
@@ -98,6 +100,14 @@ class NamespaceSync:
         """A new node meets all peers at once, and needs the whole table from only one."""
         self._whole_at: dict[NodeId, float] = {}
         self._pull_count = 0
+        self._too_large: tuple[NamesTooLargeError, float] | None = None
+        """Why the last merge was refused, and when to try again."""
+
+    def too_large(self) -> NamesTooLargeError | None:
+        """Return why the names of others were refused, unless the capacity has been raised since."""
+        if self._too_large and self._too_large[0].capacity_bytes >= self._keeper.capacity_bytes:
+            return self._too_large[0]
+        return None
 
     @property
     def is_busy(self) -> bool:
@@ -146,9 +156,16 @@ class NamespaceSync:
         return await self._merge_from(peer, seen)
 
     async def _merge_from(self, peer: Peer, seen: Mapping[bytes, int]) -> bool | None:
+        if (refusal := self.too_large()) and self._too_large and time.monotonic() < self._too_large[1]:
+            raise NamesTooLargeError(refusal.needed_bytes, refusal.capacity_bytes)
         with closing(self._keeper.new_spool()) as spool:
-            await self._fetch(peer, seen, spool)
-            await self._keeper.merge(spool, seen)
+            try:
+                await self._fetch(peer, seen, spool)
+                await self._keeper.merge(spool, seen)
+            except NamesTooLargeError as error:
+                self._too_large = (error.with_traceback(None), time.monotonic() + _WHOLE_SECONDS)
+                raise
+            self._too_large = None
             return await self._keeper.agrees_with(spool)
 
     async def _fetch(self, peer: Peer, seen: Mapping[bytes, int], spool: Spool) -> None:
@@ -158,6 +175,8 @@ class NamespaceSync:
                 request = encode_request({} if number else seen, number, len(spool), self._version)
                 _, _, body = await self._transport.sync(peer, request)
             number, total, piece = _read_answer(body, len(spool))
+            if 0 < (capacity_bytes := self._keeper.capacity_bytes) < total:
+                raise NamesTooLargeError(PEAK_PER_NEWS_BYTE * total, capacity_bytes)
             if piece is None:
                 if time.monotonic() > deadline:
                     raise PeerError("it does not get its list of files ready")

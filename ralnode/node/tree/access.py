@@ -35,6 +35,7 @@ class NamespaceAccess:
     ) -> None:
         self._keeper = keeper
         self.check_clock = check_clock
+        self.check_room = keeper.check_room
         self.reader = Reader(finder, engine, keeper, now)
         self.damaged = DamageIndex(keeper, engine, self.reader, now)
         self.expander = DagExpander(finder, keeper)

@@ -67,6 +67,7 @@ class ContentWriter:
     async def stage(
         self, source: AsyncIterator[bytes], path: str, size_bytes: int | None, earlier_bytes: int, *, is_part: bool
     ) -> Staged:
+        self._namespace.check_room()
         return await self._staging.stage(source, path, size_bytes, earlier_bytes, is_part=is_part)
 
     async def forget(self, staged: Staged) -> None:

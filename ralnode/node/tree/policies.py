@@ -94,7 +94,7 @@ class PathPolicies:
             raise NotFoundError(f"{await self._namespace.reader.unknown(path)}. To make this folder: --create")
         if not (change or makes_folder):
             return await self.describe(path)
-        await self.prepare(path, change)
+        await self._check_honoured(path, change)
         await self._namespace.prepare(path)
 
         def work(writing: WriteBatch) -> None:
@@ -108,6 +108,11 @@ class PathPolicies:
         return await self.describe(path)
 
     async def prepare(self, path: str, change: PolicyChange) -> None:
+        """Make sure that the pool can take a write with these settings. Raises RefusedError."""
+        self._namespace.check_room()
+        await self._check_honoured(path, change)
+
+    async def _check_honoured(self, path: str, change: PolicyChange) -> None:
         """Make sure that the pool can honour a change. Raises RefusedError that names the machines to upgrade."""
         check_policy_change(change)
         if not change:

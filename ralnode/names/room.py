@@ -1,0 +1,66 @@
+"""How large the table of names may grow: by the limit of rows, and by the capacity of its node.
+
+Only new files are refused. Removing needs room as well, but is the way back.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ralnode.api import RefusedError, limits
+from ralnode.api.quantities import format_size
+from ralnode.names.table import Table
+
+_STORE_BYTES: Final = 3_500_000
+"""What an empty block store takes of the capacity."""
+PEAK_PER_NEWS_BYTE: Final = 7
+"""A row that is sent as 140 bytes takes 420 in the table, and as much in the WAL until it is committed."""
+
+
+class NamesTooLargeError(RefusedError):
+    """The table of names would not fit the capacity of this node."""
+
+    def __init__(self, needed_bytes: int, capacity_bytes: int) -> None:
+        super().__init__(
+            f"the list of files needs about {format_size(needed_bytes)}, and this machine shares "
+            f"{format_size(capacity_bytes)}. Nothing was changed. Raise that with `ralnode capacity`"
+        )
+        self.needed_bytes = needed_bytes
+        self.capacity_bytes = capacity_bytes
+
+
+class Room:
+    """Measures one transaction, from when this is made. A capacity of 0 is none; `news_bytes` are being merged."""
+
+    def __init__(self, table: Table, capacity_bytes: int = 0, news_bytes: int = 0) -> None:
+        self._table = table
+        self._capacity_bytes = capacity_bytes
+        self._news_bytes = news_bytes
+        self._before_bytes = table.size_bytes() if capacity_bytes else 0
+
+    def check_capacity(self) -> None:
+        """Raise NamesTooLargeError if the table has grown beyond the capacity. New pages count twice: they are in the WAL too."""
+        if self._capacity_bytes and (grown_bytes := self._table.size_bytes() - self._before_bytes) > 0:
+            fixed_bytes = _STORE_BYTES + self._before_bytes
+            if (needed_bytes := fixed_bytes + 2 * grown_bytes + self._news_bytes) > self._capacity_bytes:
+                expected_bytes = fixed_bytes + PEAK_PER_NEWS_BYTE * self._news_bytes
+                raise NamesTooLargeError(max(needed_bytes, expected_bytes), self._capacity_bytes)
+
+
+def has_more_rows_than(table: Table, limit: int) -> bool:
+    """Tell it without counting where that can be done: each new row takes a number of its writer."""
+    (numbers,) = table.db.execute("SELECT total(seen) FROM writers").fetchone()
+    count, numbers_then = table.counted
+    if count + numbers - numbers_then <= limit:
+        return False
+    table.counted = (table.db.execute("SELECT count(*) FROM rows").fetchone()[0], numbers)
+    return table.counted[0] > limit
+
+
+def too_many_rows() -> RefusedError:
+    """Return the refusal of a write past `NAME_ROWS_MAX`."""
+    return RefusedError(
+        f"a pool holds at most {limits.NAME_ROWS_MAX:,} files, old versions and former names, and has no room for these. "
+        "Nothing was changed. Pack small files into archives, or remove files: they stop counting when their time in "
+        "the trash is over"
+    )

@@ -1,0 +1,89 @@
+"""Real nodes whose table of names meets its limits: the number of rows, and the capacity."""
+
+from pathlib import Path
+
+import pytest
+from home_nodes import Home, add, until
+from name_tables import content
+
+from ralnode.api import RefusedError, limits
+from ralnode.api.problems import NAMES_TOO_LARGE
+from ralnode.names import room, table
+from ralnode.node.node import Node
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Home:
+    return Home(tmp_path / "home")
+
+
+def files(node: Node, name: str) -> int:
+    return entry.file_count if (entry := node.engine.files.entries.get(name)) else 0
+
+
+def problems(node: Node) -> set[str]:
+    return {problem.kind for each in node.status().nodes for problem in each.problems}
+
+
+def beside(node: Node) -> dict[str, str]:
+    return {"node.known_peers": f"127.0.0.1:{node.transport.port}"}
+
+
+async def fill(node: Node, name: str, count: int) -> None:
+    await node.keeper.change(lambda batch: [batch.put(f"{name}/{n}", content(n)) for n in range(count)])
+
+
+async def test_past_the_limit_of_rows_only_own_writes_are_refused(home: Home, tmp_path: Path, monkeypatch) -> None:
+    (tmp_path / "note").write_text("note")
+
+    async def unread():
+        raise AssertionError("the upload was read")
+        yield b""
+
+    async with home.node("a") as a:
+        monkeypatch.setattr(limits, "NAME_ROWS_MAX", 20)
+        with pytest.raises(RefusedError, match="at most 20 files"):
+            await fill(a, "many", 21)
+        await fill(a, "many", 20)
+        monkeypatch.setattr(limits, "NAME_ROWS_MAX", 10)
+        for write in (
+            lambda: add(a, tmp_path / "note"),
+            lambda: a.tree.stage(unread(), path="upload"),
+            lambda: a.tree.make_folder("folder"),
+            lambda: a.tree.rename("many", "other"),
+        ):
+            with pytest.raises(RefusedError, match="at most 10 files"):
+                await write()
+    async with home.node("a") as a, home.node("b", **beside(a)) as b:
+        await until(lambda: files(b, "many") == 20)
+        await b.tree.remove("many/1")
+        await b.tree.remove("many/2", for_good=True)
+        await until(lambda: files(a, "many") == 18)
+
+
+async def test_a_node_too_small_for_the_names_says_so_until_it_is_larger(home: Home, monkeypatch) -> None:
+    monkeypatch.setattr(room, "_STORE_BYTES", 19_500_000)
+    async with home.node("a") as a:
+        await fill(a, "many", 2000)
+        async with home.node("b", "20 MB", **beside(a)) as b:
+            with pytest.raises(RefusedError, match="ralnode capacity"):
+                await fill(b, "own", 2000)
+            await until(lambda: NAMES_TOO_LARGE in problems(a) & problems(b))
+            assert "list of files does not fit the capacity (it needs about" in b.status().sentence
+            assert not files(b, "many")
+            await b.set_capacity(30_000_000)
+            await until(lambda: files(b, "many") == 2000 and NAMES_TOO_LARGE not in problems(b))
+
+
+async def test_the_wal_of_a_large_change_is_given_back_at_once(home: Home, monkeypatch) -> None:
+    monkeypatch.setattr(table, "WAL_BYTES_KEPT", 400_000)
+    async with home.node("a") as a:
+        await fill(a, "many", 2000)
+
+        async def is_trimmed() -> bool:  # a reader may have been in the way
+            await a.keeper.change(lambda _batch: None)
+            return (a.data.path / f"{table.FILE}-wal").stat().st_size <= 400_000
+
+        assert any([await is_trimmed() for _ in range(20)])
