@@ -7,7 +7,7 @@ moves no more than it must; when space is short, nothing gets a second copy befo
     scheme.py     a view, worked out            choosing.py  the rule by which a block finds its nodes
     phases.py     the order of copies           points.py    all blocks, or a sample of them
     nodes.py      nodes as arrays               lookup.py, sieve.py  from the terms to one node's blocks
-    explaining.py why a block is where it is
+    explaining.py why a block is where it is    rule.py      terms for a large pool, from its demand
 """
 
 from ralnode.api import Context, NoOptions, Planner, Provider, hookimpl

@@ -6,6 +6,7 @@ so on. So nothing gets a second copy before everything has one, and extra copies
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
@@ -38,9 +39,10 @@ class Phase(NamedTuple):
         return (kinds > self.tier * 256 + self.copy) & (kinds < (self.tier + 1) * 256)
 
 
-def kinds_of(blocks: Blocks, nodes: Nodes) -> Kinds:
+def kinds_of(blocks: Blocks, nodes: Nodes, priorities: Sequence[int] = ()) -> Kinds:
+    """`priorities`: all that the pool has, the highest first; by default those of these blocks."""
     tiers = np.zeros(256, dtype=np.uint16)
-    for tier, priority in enumerate(np.unique(blocks.priority)[::-1].tolist()):
+    for tier, priority in enumerate(priorities or np.unique(blocks.priority)[::-1].tolist()):
         tiers[priority] = min(tier, TIERS_MAX - 1) << 8  # a negative priority counts from the end
     kinds = np.minimum(blocks.copies, min(nodes.usable_count, COPIES_MAX)).astype(np.uint16)
     for start in range(0, len(blocks), BATCH_BLOCKS):

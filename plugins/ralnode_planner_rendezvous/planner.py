@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-import numpy as np
-
-from ralnode.api import Plan, View
+from ralnode.api import Demand, Plan, PlanNode, View
 from ralnode_planner_rendezvous.explaining import explanation
-from ralnode_planner_rendezvous.scheme import Scheme
+from ralnode_planner_rendezvous.rule import Rule
+from ralnode_planner_rendezvous.scheme import MANY_NODES, Scheme
 
 NAME: Final = "rendezvous"
 VERSION: Final = 2
@@ -29,10 +28,13 @@ class RendezvousPlanner:
     ranks_by_host = True
 
     def plan(self, view: View) -> Plan:
-        scheme = Scheme.of(view)
-        me = next((at for at, node in enumerate(view.nodes) if node.id == view.me), None)
-        mine = np.zeros(len(view.blocks), dtype=np.uint8) if me is None else scheme.ranks(me)
-        return Plan(mine, scheme.owners)
+        return Scheme.of(view).plan_for(view)
+
+    def rule_for(self, nodes: tuple[PlanNode, ...], demand: Demand) -> Rule | None:
+        """See `ScalingPlanner`. A subclass that plans otherwise has none, nor has a pool whose nodes look up their own blocks."""
+        if type(self).plan is not RendezvousPlanner.plan or len(nodes) >= MANY_NODES:
+            return None
+        return Rule.of(self.name, self.version, nodes, demand)
 
     def explain(self, view: View, block: int) -> Sequence[str]:
         return explanation(Scheme.of(view), view, block)

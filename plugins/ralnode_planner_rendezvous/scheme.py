@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 import numpy.typing as npt
 
-from ralnode.api import Blocks, View
+from ralnode.api import Blocks, Plan, View
 from ralnode.api.mixing import draws
 from ralnode.api.planning import BATCH_BLOCKS, lowest
 from ralnode_planner_rendezvous.choosing import NOBODY, Owners, Step, Terms, owners_of
@@ -50,6 +50,11 @@ class Scheme:
         elif (made._rooms_left() < 0).any():  # else no node refuses anything
             return cls(nodes, blocks, kinds, *solve(nodes, phases, chosen(blocks, kinds, slice(None), nodes.rooms)))
         return made
+
+    def plan_for(self, view: View) -> Plan:
+        """Return the answer for `view.me`."""
+        me = next((at for at, node in enumerate(view.nodes) if node.id == view.me), None)
+        return Plan(np.zeros(len(self.blocks), dtype=np.uint8) if me is None else self.ranks(me), self.owners)
 
     def ranks(self, me: int) -> npt.NDArray[np.uint8]:
         """`Plan.mine` of that node."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple, TypeAlias
@@ -243,6 +244,19 @@ class Blocks:
 
     def __len__(self) -> int:
         return len(self.keys)
+
+
+@dataclass(frozen=True, slots=True)
+class Demand:
+    """What the blocks of a pool ask for, summed up."""
+
+    block_count: int = 0
+    size_bytes: Mapping[tuple[int, int], int] = field(default_factory=dict)
+    """Of the distinct blocks, by copies and priority."""
+
+    def wanted_bytes(self, machine_count: int) -> int:
+        """Return what all copies take, as far as there are machines for them."""
+        return sum(min(copies, machine_count) * size_bytes for (copies, _), size_bytes in self.size_bytes.items())
 
 
 @dataclass(frozen=True, slots=True, eq=False)

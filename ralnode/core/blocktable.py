@@ -1,63 +1,37 @@
 """Every distinct block of the files that are known here, once: what plans are made from, and what this node has of it.
 
-Rows are sorted by short key. A file comes with the keys of its leaves as soon as its interior nodes are here; blocks that
-several files share are one row, with the most copies and the highest priority that one of them asks for. Pure.
+A file comes with the keys of its leaves as soon as its interior nodes are here; blocks that several files share are one row,
+with the most copies and the highest priority that one of them asks for. Files have no lists of their own: a row names one of
+its files, and further ones stand in `_shared`. Pure.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final, NamedTuple
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
 
 import numpy as np
-import numpy.typing as npt
 
-from ralnode.api import Blocks, Keys, Plan, Root, Source
-from ralnode.api.measures import wanted_bytes
-from ralnode.core.keysets import distinct, overlap, within
-from ralnode.core.packed_file import PackedFile
+from ralnode.api import Demand, Keys, Root, Source
+from ralnode.core.block_lists import BlockLists, Leaves
+from ralnode.core.keysets import NO_KEYS, Flags, distinct, extended, within
+from ralnode.core.packed import grown
+from ralnode.core.pairs import Pairs, Uses
+from ralnode.core.roots import NO_NUMBERS, Numbers, Roots, RootSet
+from ralnode.core.rows import ABSENT, CACHED, COPY, LINKED, UNPLACED, Indexes, Options, Rows, States, options_of
+from ralnode.core.shards import Shard, Shards
+from ralnode.core.snapshot import Placed, Snapshot
+from ralnode.core.totals import NO_TOTALS, Totals
 
-ABSENT: Final = 0
-CACHED: Final = 1
-LINKED: Final = 2
-COPY: Final = 3
-"""How this node has a block; see `ralnode.api.Held`."""
-
-UNRANKED: Final = 255
-"""The rank from planners that do not tell first copies from second ones."""
-
-NO_KEYS: Final = np.empty(0, np.uint64)
-_FEW: Final = 1024
-"""Places in a column that are cheaper to go through one by one."""
-_MIX: Final = np.uint64(0x9E3779B97F4A7C15)
-_SUM_MASK: Final = (1 << 63) - 1
-"""Sums are told in records, whose numbers have 63 bits."""
-
-States = npt.NDArray[np.uint8]
-Rows = npt.NDArray[np.int64]
-
-
-class Leaves(NamedTuple):
-    """The distinct blocks without links of one file or folder, ascending by key."""
-
-    keys: Keys
-    sizes: npt.NDArray[np.uint32]
-
-    @classmethod
-    def of(cls, keys: Keys, sizes: npt.NDArray[np.uint32]) -> Leaves:
-        """From lists in any order, with repeats. Takes a tenth of a second for a million."""
-        keys, first = np.unique(keys, return_index=True)
-        return cls(keys, np.maximum(sizes[first], 1).astype(np.uint32))
-
-
-class _News(NamedTuple):
-    """A file that is not in the rows yet."""
-
-    file: PackedFile
-    leaves: Leaves
-    held: States
-    is_certain: bool
+NOT_COPIES: Final = (ABSENT, CACHED, LINKED)
+UNUSED_KEYS_MAX: Final = 32_768
+"""About so many blocks of files that have gone are handed out at once."""
+SWEPT_MAX: Final = 64
+_REWRITE_COST: Final = 8
+"""One call of `sweep` looks through 64 shards, and changing one counts as so many: some 20 ms."""
 
 
 class Figures(NamedTuple):
@@ -71,469 +45,482 @@ class Figures(NamedTuple):
     """All copies here, planned or not."""
 
 
-class Totals(NamedTuple):
-    """Of a plan as it was made; see `Report.sums`."""
-
-    sums: tuple[int, ...]
-    """What it gives this node."""
-    whole_sums: tuple[int, ...]
-    """What the sums of all nodes come to when every block has all its copies, or one on every node."""
-    whole_bytes: int
-    """What all those copies take."""
-    is_crowded: bool = False
-    """Some blocks lack a copy because the planner gives them to several nodes of one machine."""
-
-
-NO_TOTALS: Final = Totals((), (), 0)
-
-
 class BlockTable:
-    """See the module. Arrays are replaced, never changed, but for `held` and `rank`: a planner may go on with older ones."""
+    """See the module. Rows that it hands out are read at once, and not changed."""
 
-    def __init__(self) -> None:
-        self._blocks = Blocks(
-            np.empty(0, np.uint64), np.empty(0, np.uint32), np.empty(0, np.uint8), np.empty(0, np.int8)
-        )
-        self._held: States = np.empty(0, np.uint8)
-        self._rank: States = np.empty(0, np.uint8)
-        self._owners: tuple[npt.NDArray[np.int16], ...] = ()
-        """For each copy the position of the node that has it by the plan, or -1."""
-        self._planned_row: npt.NDArray[np.int32] = np.empty(0, np.int32)
-        """Where each block stood when the last plan was begun, -1 for those that have come since."""
-        self._references: npt.NDArray[np.uint32] = np.empty(0, np.uint32)
-        self._file_of: npt.NDArray[np.uint32] = np.empty(0, np.uint32)
-        """The number of one of the files that a block is in."""
-        self._files: dict[Root, PackedFile] = {}
-        self._roots: list[Root] = []
-        """By number; empty for files that have gone."""
-        self._news: list[_News] = []
-        self._gone: list[PackedFile] = []
-        """Dropped, and still counted in the rows."""
-        self._unused: dict[bool, list[Keys]] = {}
-        """Of dropped files, by whether a user has erased them; others may have some of them."""
-        self._interior: Keys | None = None
-        self._files_sum = 0
-        self._planned = self._figured = self._blocks
-        self._figures: Figures | None = None
+    def __init__(self, roots: Roots | None = None) -> None:
+        self.roots = Roots() if roots is None else roots
+        self.listed = RootSet(self.roots)
+        """The files whose blocks are in the table."""
+        self.version = 0
+        """Grows with every change that a plan depends on."""
         self.totals = NO_TOTALS
         """Of the plan in force."""
+        self._shards = Shards()
+        self._shared, self._interior = Pairs(), Pairs()
+        self._copies, self._priority = np.zeros(1, np.uint8), np.zeros(1, np.int8)
+        self._is_erased = np.zeros(1, bool)
+        """These three by the number of a file."""
+        self._stale = RootSet(self.roots)
+        """Files that have gone or got other options, until `sweep` has been through all shards."""
+        self._stale_shared: Keys = NO_KEYS
+        """Their blocks whose rows may name another file."""
+        self._unused = {False: deque[Keys](), True: deque[Keys]()}
+        """Blocks of dropped files, by whether a user has erased them; others may have some of them."""
+        self._counts, self._bytes = Counter[tuple[int, int]](), Counter[tuple[int, int]]()
+        """Of the rows, by copies and priority."""
+        self._files_sum = 0
+        self._planned_version = 0
 
     def __len__(self) -> int:
-        return len(self.blocks)
-
-    # --- files ------------------------------------------------------------------------------------------------------
+        return self._shards.count
 
     def __contains__(self, root: Root) -> bool:
-        return root in self._files
-
-    def put(
-        self, source: Source, leaves: Leaves, held: States, interior: Keys = NO_KEYS, *, is_certain: bool = False
-    ) -> None:
-        """A file whose blocks are known now. `held`: what the store has of them, as of a moment ago: of blocks that were known
-        before, that counts only if it is certain."""
-        before = self._files.get(source.root)
-        if before is not None and before.options == _options(source):
-            rows, _ = self.rows(leaves.keys)
-            counts = self._held[rows] == ABSENT
-            self._held[rows] = np.where(counts | is_certain, held, self._held[rows])
-            self._figures = None
-            return
-        self.drop(source.root)
-        if self._news and self._news[-1].is_certain != is_certain:  # of the two kinds the later one counts
-            self._settle()
-        file = PackedFile.of(len(self._roots), leaves.keys, interior, *_options(source))
-        self._roots.append(source.root)
-        self._files[source.root] = file
-        self._files_sum += _digest(source.root, file)
-        if len(interior):
-            self._interior = None
-        self._news.append(_News(file, leaves, held, is_certain))
-
-    def change(self, source: Source) -> None:
-        """Other options for a file that is known."""
-        file = self._files[source.root]
-        rows, _ = self.rows(file.keys)
-        self.put(source, Leaves(self._blocks.keys[rows], self._blocks.sizes[rows]), self._held[rows], file.interior)
-
-    def drop(self, root: Root, *, is_erased: bool = False) -> None:
-        """Blocks that no other file has go with it; see `take_unused`."""
-        if root not in self._files:
-            return
-        if self._news and self._news[-1].is_certain:  # what they say of blocks that others share stays true
-            self._settle()
-        file = self._files.pop(root)
-        self._files_sum -= _digest(root, file)
-        self._interior = None
-        self._unused.setdefault(is_erased, []).extend((file.keys, file.interior))
-        if not self._news or file.number < self._news[0].file.number:  # it is in the rows
-            self._gone.append(file)
-
-    def take_unused(self, *, is_erased: bool) -> Keys:
-        """Of the files that were dropped so since it was asked last: the blocks that no file has now, interior nodes too. Ascending."""
-        unused = self._unused.pop(is_erased, None)
-        return self.of_no_file(distinct(np.concatenate(unused))) if unused else NO_KEYS
-
-    def of_no_file(self, keys: Keys) -> Keys:
-        """Those of these that no file has, neither as leaves nor as interior nodes. In their order."""
-        _, are_known = self.rows(keys)
-        keys = keys[~are_known]
-        return keys[~within(keys, self.interior)] if len(keys) else keys
-
-    @property
-    def interior(self) -> Keys:
-        """The interior nodes of all files, ascending."""
-        if self._interior is None:
-            packed = b"".join([file.packed_interior for file in self._files.values()])
-            self._interior = distinct(np.frombuffer(packed, np.uint64))
-        return self._interior
-
-    def leaves_of(self, root: Root) -> Keys:
-        return self._files[root].keys
-
-    def freed_by(self, roots: Sequence[Root], node_count: int) -> Rows:
-        """Return the bytes, of all copies, that each of these files frees if they are dropped in this order."""
-        keys = [self._files[root].keys if root in self._files else NO_KEYS for root in roots]
-        rows, _ = self.rows(np.concatenate([NO_KEYS, *keys]))
-        files = np.repeat(np.arange(len(roots)), [len(each) for each in keys])
-        rows, last, counts = np.unique(rows[::-1], return_index=True, return_counts=True)
-        sizes = self._blocks.sizes[rows].astype(np.int64) * np.minimum(self._blocks.copies[rows], min(node_count, 255))
-        return np.bincount(files[::-1][last], sizes * (counts == self._references[rows]), len(roots)).astype(np.int64)
-
-    def only_of(self, rows: Rows, is_chosen: Callable[[Root], bool]) -> npt.NDArray[np.bool_]:
-        """Tell for each of these blocks whether all files that have it are chosen ones."""
-        found = np.zeros(len(rows), bool)
-        if len(rows):
-            numbers, places = np.unique(self._file_of[rows], return_inverse=True)
-            found = np.array([is_chosen(self._roots[number]) for number in numbers.tolist()])[places]
-        if found.any():
-            others = [self.leaves_of(root) for root in self.all_files_with(rows[found]) if not is_chosen(root)]
-            found &= ~within(self._blocks.keys[rows], distinct(np.concatenate([NO_KEYS, *others])))
-        return found
-
-    def files_with(self, rows: Rows, limit: int) -> list[Root]:
-        """At most `limit` files that have some of these blocks; of a block that several share, one of them."""
-        numbers = np.flatnonzero(np.bincount(self._file_of[rows])) if len(rows) else rows
-        return [self._roots[number] for number in numbers[:limit].tolist()]
-
-    def all_files_with(self, rows: Rows) -> frozenset[Root]:
-        """Takes a tenth of a second where 10,000 files share blocks."""
-        found = set(self.files_with(rows, len(self._roots)))
-        shared = self._blocks.keys[rows[self._references[rows] > 1]]
-        if len(shared):
-            found |= {root for root, file in self._files.items() if root not in found and overlap(shared, file.keys)}
-        return frozenset(found)
+        return root in self.listed
 
     @property
     def files_sum(self) -> bytes:
         """Equal where the same files are known, to be kept in the same way."""
         return (self._files_sum % (1 << 128)).to_bytes(16, "big")
 
-    def _ask_the_others(self, rows: Rows) -> None:
-        """Some of the files that have these blocks are gone: now that counts which the others ask for."""
-        keys, before = self._blocks.keys[rows], self._blocks
-        copies, priority = before.copies.copy(), before.priority.copy()
-        copies[rows], priority[rows] = 0, -128
-        is_uniform = len({file.options for file in self._files.values()}) == 1
-        for file in reversed(self._files.values()):  # new versions share the most
-            own = file.keys
-            shared = rows[np.searchsorted(keys, own[within(own, keys)]) if len(own) < len(keys) else within(keys, own)]
-            if not len(shared):
-                continue
-            copies[shared] = np.maximum(copies[shared], file.options[0])
-            priority[shared] = np.maximum(priority[shared], file.options[1])
-            self._file_of[shared] = file.number
-            if is_uniform and copies[rows].all():
+    @property
+    def demand(self) -> Demand:
+        return Demand(len(self), {kind: self._bytes[kind] for kind, count in sorted(self._counts.items()) if count})
+
+    # --- files come -------------------------------------------------------------------------------------------------
+
+    def put(
+        self, source: Source, leaves: Leaves, held: States, interior: Keys = NO_KEYS, *, is_certain: bool = False
+    ) -> None:
+        """As `put_all`, for one file."""
+        numbers = np.array([self.roots.add(source.root)], np.uint32)
+        lists, options = (
+            BlockLists.of([(source.root, leaves, interior)]),
+            options_of([source.copies], [source.priority]),
+        )
+        self.put_all(numbers, lists, options, held, is_certain=is_certain)
+
+    def put_all(
+        self, numbers: Numbers, lists: BlockLists, options: Options, held: States, *, is_certain: bool = False
+    ) -> None:
+        """Take in files whose blocks are known now.
+
+        `held`: what the store had of each leaf a moment ago. Of blocks that were known before, that counts only if it is certain.
+        """
+        self.change(numbers, options)
+        are_new = ~self.listed.flags[numbers]
+        new, first = np.unique(numbers[are_new], return_index=True)
+        self._add_files(new, options.only(are_new).only(first))
+        interior = Uses(lists.interior, np.repeat(numbers, lists.interior_counts))
+        self._interior.add(interior.only(np.repeat(are_new, lists.interior_counts)))
+        if not len(lists.keys):
+            return
+        order = np.argsort(lists.keys, kind="stable")
+        keys, files = Uses(lists.keys, np.repeat(numbers, lists.leaf_counts)).only(order)
+        starts = np.flatnonzero(np.concatenate(([True], keys[1:] != keys[:-1])))
+        ends = np.append(starts[1:], len(keys))
+        held = held[order]
+        rows = Rows(
+            keys=keys[starts],
+            sizes=np.maximum.reduceat(lists.sizes[order], starts),
+            copies=np.maximum.reduceat(self._copies[files], starts),
+            priority=np.maximum.reduceat(self._priority[files], starts),
+            held=held[ends - 1] if is_certain else np.minimum.reduceat(held - 1, starts) + 1,  # the least but ABSENT
+            rank=np.zeros(len(starts), np.uint8),
+            files=files[starts],
+            owners=tuple(np.full(len(starts), UNPLACED, each.dtype) for each in self._shards.recent.rows.owners),
+        )
+        named = np.repeat(self._merge(rows, is_certain=is_certain), ends - starts)
+        self._shared.add(Uses(keys, files).only((files != named) & np.repeat(are_new, lists.leaf_counts)[order]))
+
+    def _add_files(self, numbers: Numbers, options: Options) -> None:
+        if not len(numbers):
+            return
+        self.listed.add(numbers)
+        self._copies, self._priority = grown(self._copies, len(self.roots)), grown(self._priority, len(self.roots))
+        self._is_erased = grown(self._is_erased, len(self.roots))
+        self._copies[numbers], self._priority[numbers] = options
+        self._files_sum += self._sum_of(numbers)
+        self.version += 1
+
+    def _merge(self, fresh: Rows, *, is_certain: bool) -> Numbers:
+        """Insert the rows, or add what they ask for to those that are there. Return the file that each row names then."""
+        named, are_new = fresh.files.copy(), np.ones(len(fresh), bool)
+        for shard, at, places in self._shards.locate(fresh.keys):
+            rows = shard.rows
+            named[places], are_new[places] = rows.files[at], False
+            rows.held[at] = np.where(is_certain | (rows.held[at] == ABSENT), fresh.held[places], rows.held[at])
+            self._shards.held_changed(shard)
+            copies = np.maximum(rows.copies[at], fresh.copies[places])
+            self._set_options(shard, at, Options(copies, np.maximum(rows.priority[at], fresh.priority[places])))
+        if are_new.any():
+            fresh = fresh if are_new.all() else fresh[are_new]
+            self._count(fresh, 1)
+            self._shards.insert(fresh)
+        return named
+
+    def _set_options(self, shard: Shard, at: Indexes, options: Options) -> None:
+        rows = shard.rows
+        differ = (rows.copies[at] != options.copies) | (rows.priority[at] != options.priority)
+        if not differ.any():
+            return
+        at, copies, priority = at[differ], rows.copies.copy(), rows.priority.copy()
+        copies[at], priority[at] = options.copies[differ], options.priority[differ]
+        first_owners = [each.copy() for each in rows.owners[:1]]
+        for each in first_owners:
+            each[at] = UNPLACED
+        self._count(rows[at], -1)
+        rows = replace(rows, copies=copies, priority=priority, owners=(*first_owners, *rows.owners[1:]))
+        self._count(rows[at], 1)
+        self._shards.replace(shard, rows)
+        self.version += 1
+
+    def _count(self, rows: Rows, sign: int) -> None:
+        kinds = rows.copies.astype(np.int32) * 256 + rows.priority + 128
+        for kind in distinct(kinds).tolist():
+            sizes, name = rows.sizes[kinds == kind], (kind >> 8, (kind & 255) - 128)
+            self._counts[name] += sign * len(sizes)
+            self._bytes[name] += sign * int(sizes.sum(dtype=np.int64))
+
+    def _sum_of(self, numbers: Numbers) -> int:
+        files = zip(
+            self._copies[numbers].tolist(), self._priority[numbers].tolist(), self.roots.at(numbers), strict=True
+        )
+        return sum(int.from_bytes(hashlib.blake2b(b"%d %d %b" % each, digest_size=16).digest()) for each in files)
+
+    # --- files change and go ----------------------------------------------------------------------------------------
+
+    def change(self, numbers: Numbers, options: Options) -> None:
+        """Give other options to those of these files that are in the table. The rows follow with `sweep`."""
+        if not (are_listed := self.listed.flags[numbers]).any():
+            return
+        numbers, first = np.unique(numbers[are_listed], return_index=True)
+        copies, priority = options.only(are_listed).only(first)
+        differ = (self._copies[numbers] != copies) | (self._priority[numbers] != priority)
+        if len(numbers := numbers[differ]):
+            self._files_sum -= self._sum_of(numbers)
+            self._copies[numbers], self._priority[numbers] = copies[differ], priority[differ]
+            self._files_sum += self._sum_of(numbers)
+            self._stale.add(numbers)
+            self._begin_sweep(self._shared.of_files(self._flags_of(numbers)).keys)
+
+    def drop(self, numbers: Numbers, *, is_erased: bool = False) -> None:
+        """Take files out. Blocks that no other file has go with `sweep`; see `take_unused`."""
+        if not len(numbers) or not len(numbers := distinct(numbers[self.listed.flags[numbers]])):
+            return
+        self._files_sum -= self._sum_of(numbers)
+        self._is_erased[numbers] = is_erased
+        self._stale.add(numbers)
+        self.listed.discard(numbers)
+        are_gone = self._flags_of(numbers)
+        shared = self._shared.remove(are_gone)
+        self._note_unused(Uses.joined([shared, self._interior.remove(are_gone)]))
+        self._begin_sweep(shared.keys)
+
+    @property
+    def is_swept(self) -> bool:
+        """Whether the rows are those of the files. Until then they may ask for too many or too few copies."""
+        return not len(self._stale)
+
+    def sweep(self) -> None:
+        """Go on bringing the rows up to date, for as long as the event loop can spare."""
+        work = 0
+        for shard in self._shards.main:
+            if shard.is_stale:
+                if work >= SWEPT_MAX:
+                    return
+                work += _REWRITE_COST if self._sweep(shard) else 1
+        self._shards.drop_empty()
+        self._stale.discard(self._stale.numbers())
+        self._stale_shared = NO_KEYS
+
+    @property
+    def is_tidy(self) -> bool:
+        return self._shards.is_tidy
+
+    def tidy(self) -> None:
+        """Go on making the next single file cheap, after many have come at once."""
+        self._shards.tidy()
+
+    def _begin_sweep(self, shared: Keys) -> None:
+        self.version += 1
+        self._stale_shared = extended(self._stale_shared, shared)
+        for shard in self._shards.main:
+            shard.is_stale = True
+        self._sweep(self._shards.recent)
+        if not self._shards.main:
+            self.sweep()
+
+    def _sweep(self, shard: Shard) -> bool:
+        """Return whether the shard had rows of stale files."""
+        rows, shard.is_stale = shard.rows, False
+        (at,) = (self._stale.flags.take(rows.files) | within(rows.keys, self._stale_shared)).nonzero()
+        if not len(at):
+            return False
+        named = Uses(rows.keys[at], rows.files[at])
+        are_listed = self.listed.flags[named.files]
+        self._note_unused(named.only(~are_listed))
+        places, others = self._shared.of_keys(named.keys)
+        heirs = named.files.copy()
+        heirs[places] = others
+        places, users = np.append(places, np.flatnonzero(are_listed)), np.append(others, named.files[are_listed])
+        are_left, options = (
+            np.zeros(len(at), bool),
+            Options(np.zeros(len(at), np.uint8), np.full(len(at), -128, np.int8)),
+        )
+        are_left[places] = True
+        np.maximum.at(options.copies, places, self._copies[users])
+        np.maximum.at(options.priority, places, self._priority[users])
+        self._set_options(shard, at[are_left], options.only(are_left))
+        if not are_listed.all():
+            files, stay = rows.files.copy(), np.ones(len(rows), bool)
+            files[at], stay[at] = np.where(are_listed, named.files, heirs), are_left
+            self._count(shard.rows[at[~are_left]], -1)
+            self._shards.replace(shard, replace(shard.rows, files=files)[stay])
+        return True
+
+    def _note_unused(self, uses: Uses) -> None:
+        are_erased = self._is_erased[uses.files]
+        for is_erased, queue in self._unused.items():
+            keys = uses.keys[are_erased == is_erased]
+            queue.extend(keys[start : start + UNUSED_KEYS_MAX] for start in range(0, len(keys), UNUSED_KEYS_MAX))
+
+    def has_unused(self, *, is_erased: bool) -> bool:
+        return bool(self._unused[is_erased])
+
+    def take_unused(self, *, is_erased: bool) -> Keys:
+        """Return some blocks of files that were dropped so, which no file has now; interior nodes too. Ascending."""
+        queue, parts, count = self._unused[is_erased], [NO_KEYS], 0
+        while queue and count < UNUSED_KEYS_MAX:
+            parts.append(queue.popleft())
+            count += len(parts[-1])
+        return self.of_no_file(distinct(np.concatenate(parts)))
+
+    # --- from files to blocks, and back -----------------------------------------------------------------------------
+
+    def leaves(self, numbers: Numbers) -> Uses:
+        """Return the leaves of those files that are in the table, by file and key. Looks through all rows: ask for many at once."""
+        if not len(numbers := numbers[self.listed.flags[numbers]]):
+            return Uses.joined([])
+        are_chosen, least = self._flags_of(numbers), int(numbers.min())
+        found = [self._shared.of_files(are_chosen)]
+        for shard in self._shards.all():
+            files = shard.rows.files
+            if shard.last_file is None:
+                shard.last_file = int(files.max(initial=0))
+            if shard.last_file >= least:
+                (at,) = (files == least if len(numbers) == 1 else are_chosen.take(files)).nonzero()
+                found.append(Uses(shard.rows.keys[at], files[at]))
+        return Uses.joined(found).distinct()
+
+    def leaves_by_root(self, roots: Iterable[Root]) -> dict[Root, Keys]:
+        """As `leaves`, with the ascending keys under each root."""
+        roots = list(roots)
+        numbers = self.roots.numbers_of(roots)
+        keys, files = self.leaves(numbers)
+        spans = zip(
+            roots, files.searchsorted(numbers).tolist(), files.searchsorted(numbers, "right").tolist(), strict=True
+        )
+        are_listed = self.listed.flags[numbers].tolist()
+        return {
+            root: keys[start:end] for (root, start, end), is_listed in zip(spans, are_listed, strict=True) if is_listed
+        }
+
+    def leaves_of(self, root: Root) -> Keys:
+        return self.leaves(self.roots.numbers_of([root])).keys
+
+    def users_of(self, rows: Rows) -> tuple[Indexes, Numbers]:
+        """Return all files that have these blocks: (indexes into `rows`, files), each pair once."""
+        places, others = self._shared.of_keys(rows.keys)
+        if len(places):
+            pairs = distinct((places << 32 | others)[others != rows.files[places]])
+            places, others = pairs >> 32, pairs.astype(np.uint32)
+        (named,) = self.listed.flags[rows.files].nonzero()
+        return np.append(named, places), np.append(rows.files[named], others)
+
+    def files_with(self, parts: Iterable[Rows]) -> Numbers:
+        """Return all files that have some of these blocks, ascending."""
+        found = np.zeros(len(self.roots), bool)
+        for rows in parts:
+            found[self.users_of(rows)[1]] = True
+        return np.flatnonzero(found).astype(np.uint32)
+
+    def some_incomplete_files(self, limit: int, left_out: Keys = NO_KEYS) -> Numbers:
+        """Return at most `limit` files with missing blocks other than those `left_out`; of a shared block, one of its files."""
+        found = NO_NUMBERS
+        for shard in self._having(is_planned=True, held=NOT_COPIES):
+            rows = shard.rows
+            if len(left_out):
+                files = distinct(rows.files[rows.are_missing & ~within(rows.keys, left_out)])
+            elif (known := shard.missing_files) is not None and known[0] >= limit:
+                files = known[1]
+            else:
+                files = distinct(rows.files[rows.are_missing])[:limit].copy()
+                shard.missing_files = (limit, files)
+            if len(found := distinct(np.append(found, files[:limit]))) >= limit:
                 break
-        self._blocks = Blocks(before.keys, before.sizes, copies, priority)
+        return found[:limit][self.listed.flags[found[:limit]]]
+
+    def only_of(self, rows: Rows, are_chosen: Callable[[Numbers], Flags]) -> Flags:
+        """Tell for each of these blocks whether all files that have it are chosen ones."""
+        found = np.ones(len(rows), bool)
+        if len(rows):
+            places, files = self.users_of(rows)
+            found[places[~are_chosen(files)]] = False
+        return found
+
+    def freed_by(self, roots: Sequence[Root], node_count: int) -> Indexes:
+        """Return the bytes, of all copies, that each of these files frees if they are dropped in this order."""
+        numbers = self.roots.numbers_of(roots)
+        turns = np.zeros(len(self.roots), np.int64)
+        turns[numbers] = np.arange(1, len(roots) + 1)
+        keys, files = self.leaves(numbers)
+        rows, _ = self.lookup(distinct(keys))
+        last = np.zeros(len(rows), np.int64)
+        np.maximum.at(last, rows.keys.searchsorted(keys), turns[files] - 1)
+        sizes = rows.sizes.astype(np.int64) * np.minimum(rows.copies, min(node_count, 255))
+        return np.bincount(last, sizes * self.only_of(rows, lambda each: turns[each] > 0), len(roots)).astype(np.int64)
+
+    def of_no_file(self, keys: Keys) -> Keys:
+        """Those of these that no file has, neither as leaves nor as interior nodes. In their order."""
+        keys = keys[~self.has(keys)]
+        return keys[~self._interior.has(keys)] if len(keys) else keys
+
+    def files_with_interior(self, keys: Keys) -> Numbers:
+        return self._interior.of_keys(keys)[1]
+
+    def interior_between(self, first: int, last: int) -> Uses:
+        return self._interior.between(first, last)
+
+    def _flags_of(self, numbers: Numbers) -> Flags:
+        flags = np.zeros(len(self.roots), bool)
+        flags[numbers] = True
+        return flags
 
     # --- rows -------------------------------------------------------------------------------------------------------
 
-    @property
-    def blocks(self) -> Blocks:
-        """For planners: as long as it is the same object, nothing has changed."""
-        self._settle()
-        return self._blocks
+    def lookup(self, keys: Keys) -> tuple[Rows, Flags]:
+        """Return the rows of those keys that are known, in their order, and which of the keys they are."""
+        found, parts, order = np.zeros(len(keys), bool), list[Rows](), list[Indexes]()
+        for shard, at, places in self._shards.locate(keys):
+            found[places] = True
+            parts.append(shard.rows[at])
+            order.append(places)
+        if not self._shards.main or not parts:
+            return parts[0] if parts else self._shards.recent.rows[:0], found
+        return Rows.joined(parts)[np.argsort(np.concatenate(order), kind="stable")], found
 
-    @property
-    def held(self) -> States:
-        self._settle()
-        return self._held
+    def lookup_in_parts(self, keys: Keys) -> Iterator[Rows]:
+        """Yield the rows of those of these ascending keys that are known, without having them all in memory."""
+        for start in range(0, len(keys), UNUSED_KEYS_MAX):
+            yield self.lookup(keys[start : start + UNUSED_KEYS_MAX])[0]
 
-    @property
-    def rank(self) -> States:
-        """What the plan in force gives this node; 0 for what it does not, or was not made for yet."""
-        self._settle()
-        return self._rank
-
-    def rows(self, keys: Keys) -> tuple[Rows, npt.NDArray[np.bool_]]:
-        """(rows of those that are known, which of the keys they are)."""
-        known = self.blocks.keys
-        if not len(known):
-            return np.empty(0, np.int64), np.zeros(len(keys), bool)
-        at = np.minimum(np.searchsorted(known, keys), len(known) - 1)
-        found = known[at] == keys
-        return at[found], found
+    def has(self, keys: Keys) -> Flags:
+        found = np.zeros(len(keys), bool)
+        for _, _, places in self._shards.locate(keys):
+            found[places] = True
+        return found
 
     def held_of(self, keys: Keys) -> States:
-        rows, found = self.rows(keys)
         states = np.zeros(len(keys), np.uint8)
-        states[found] = self._held[rows]
+        for shard, at, places in self._shards.locate(keys):
+            states[places] = shard.rows.held[at]
         return states
 
     def set_held(self, keys: Keys, state: int) -> None:
         """Blocks of no known file are passed over."""
-        rows, _ = self.rows(keys)
-        self._held[rows] = state
-        self._figures = None
+        for shard, at, _ in self._shards.locate(keys):
+            shard.rows.held[at] = state
+            self._shards.held_changed(shard)
 
-    def _settle(self) -> None:
-        """Takes in what has been put and dropped since; all at once, since each time costs as much as there are rows."""
-        if self._news:
-            self._settle_news()
-        if self._gone:
-            self._settle_gone()
+    def fill_held(self, keys: Keys, held: States) -> None:
+        """Take what the store had of these blocks a moment ago, for those that count as absent."""
+        for shard, at, places in self._shards.locate(keys):
+            shard.rows.held[at] = np.where(shard.rows.held[at] == ABSENT, held[places], shard.rows.held[at])
+            self._shards.held_changed(shard)
 
-    def _settle_gone(self) -> None:
-        gone, self._gone = self._gone, []
-        rows = np.searchsorted(self._blocks.keys, np.concatenate([file.keys for file in gone]))
-        np.subtract.at(self._references, rows, 1)
-        rows = np.flatnonzero(np.bincount(rows)) if len(rows) else rows
-        is_left = self._references[rows] > 0
-        if is_left.any():
-            self._ask_the_others(rows[is_left])
-        if not is_left.all():
-            self._take_out(rows[~is_left])
-        for file in gone:
-            self._roots[file.number] = b""
+    def parts(self) -> list[Rows]:
+        """Return all rows, in parts that are each ascending."""
+        return [shard.rows for shard in self._shards.all()]
 
-    def _settle_news(self) -> None:
-        news, self._news = self._news, []
-        news = [each for each in news if self._files.get(self._roots[each.file.number]) is each.file]
-        if not news:
-            return
-        if len(news) == 1:
-            (each,) = news
-            self._merge(_Fresh.of(each))
-            return
-        keys = np.concatenate([each.leaves.keys for each in news])
-        lengths = [len(each.leaves.keys) for each in news]
-        order = np.argsort(keys, kind="stable")
-        keys = keys[order]
-        first = np.flatnonzero(np.concatenate(([True], keys[1:] != keys[:-1]))) if len(keys) else np.empty(0, np.int64)
-        if not len(first):
-            return
+    def all_rows(self) -> Rows:
+        """Return all rows in one ascending piece. For small pools: of a large one that is a copy."""
+        return Rows.joined(self.parts()).ascending() if self._shards.main else self._shards.recent.rows
 
-        def spread(values: list[int], kind: Any) -> npt.NDArray[Any]:
-            return np.repeat(np.array(values, dtype=kind), lengths)[order]
+    def select(self, *, is_planned: bool | None = None, held: int, turn: float = 0.0) -> Iterator[Rows]:
+        """Yield in ascending parts the rows that are planned here or not, and held so.
 
-        held, is_certain = np.concatenate([each.held for each in news])[order], news[0].is_certain  # see `put`
-        if is_certain:
-            held = held[np.append(first[1:], len(keys)) - 1]  # the last one knows
-        else:
-            held = np.minimum.reduceat(held - 1, first) + 1  # the least but ABSENT
-        fresh = _Fresh(
-            keys=keys[first],
-            sizes=np.maximum.reduceat(np.concatenate([each.leaves.sizes for each in news])[order], first),
-            copies=np.maximum.reduceat(spread([each.file.options[0] for each in news], np.uint8), first),
-            priority=np.maximum.reduceat(spread([each.file.options[1] for each in news], np.int8), first),
-            references=np.diff(np.append(first, len(keys))).astype(np.uint32),
-            file_of=spread([each.file.number for each in news], np.uint32)[first],
-            held=held,
-            certain=np.full(len(first), is_certain),
-        )
-        self._merge(fresh)
+        `turn`, from 0 to 1, says where in the table to begin.
+        """
+        shards = self._having(is_planned=is_planned, held=[held])
+        start = int(turn * len(shards))
+        for shard in (*shards[start:], *shards[:start]):
+            chosen = shard.rows.held == held
+            if is_planned is not None:
+                chosen &= (shard.rows.rank > 0) == is_planned
+            yield shard.rows[np.flatnonzero(chosen)]
 
-    def _merge(self, fresh: _Fresh) -> None:
-        old = self._blocks
-        at = np.searchsorted(old.keys, fresh.keys)
-        known = np.zeros(len(at), bool)
-        inside = at < len(old.keys)
-        known[inside] = old.keys[at[inside]] == fresh.keys[inside]
-        rows, new, places = at[known], ~known, at[~known]
+    def to_fetch(self) -> Iterator[Rows]:
+        """As `select`, for rows that are planned and absent. Parts with a higher priority, then a lower rank, come first."""
+        shards = self._having(is_planned=True, held=[ABSENT])
+        for shard in shards:
+            if shard.urgency is None and len(shards) > 1:
+                rows = shard.rows
+                urgency = 256 * rows.priority.astype(np.int32) - rows.rank
+                shard.urgency = int(urgency[(rows.rank > 0) & (rows.held == ABSENT)].max())
+        for shard in sorted(shards, key=lambda each: -(each.urgency or 0)):
+            yield shard.rows[np.flatnonzero((shard.rows.rank > 0) & (shard.rows.held == ABSENT))]
 
-        copies, priority = old.copies.copy(), old.priority.copy()
-        copies[rows] = np.maximum(copies[rows], fresh.copies[known])
-        priority[rows] = np.maximum(priority[rows], fresh.priority[known])
-        self._references[rows] += fresh.references[known]
-        self._figures = None
-        counts = fresh.certain[known] | (self._held[rows] == ABSENT)
-        self._held[rows[counts]] = fresh.held[known][counts]
-        if not len(places):
-            self._blocks = Blocks(old.keys, old.sizes, copies, priority)
-            return
-        self._blocks = Blocks(
-            _put_in(old.keys, places, fresh.keys[new]),
-            _put_in(old.sizes, places, fresh.sizes[new]),
-            _put_in(copies, places, fresh.copies[new]),
-            _put_in(priority, places, fresh.priority[new]),
-        )
-        self._held = _put_in(self._held, places, fresh.held[new])
-        self._references = _put_in(self._references, places, fresh.references[new])
-        self._file_of = _put_in(self._file_of, places, fresh.file_of[new])
-        self._rank = _put_in(self._rank, places, np.zeros(len(places), np.uint8))
-        nobody = np.full(len(places), -1, np.int16)
-        self._owners = tuple(_put_in(owners, places, nobody) for owners in self._owners)
-        self._planned_row = _put_in(self._planned_row, places, np.full(len(places), -1, np.int32))
+    def _having(self, *, is_planned: bool | None, held: Collection[int]) -> list[Shard]:
+        self._shards.tally()
+        sides = (0, 1) if is_planned is None else (int(is_planned),)
+        cells = [4 * side + state for side in sides for state in held]
+        return [each for each in self._shards.all() if each.tally is not None and any(map(each.tally.item, cells))]
 
-    def _take_out(self, rows: Rows) -> None:
-        blocks = self._blocks
-        self._blocks = Blocks(
-            *(_without(each, rows) for each in (blocks.keys, blocks.sizes, blocks.copies, blocks.priority))
-        )
-        self._held, self._rank = _without(self._held, rows), _without(self._rank, rows)
-        self._references, self._file_of = _without(self._references, rows), _without(self._file_of, rows)
-        self._owners = tuple(_without(owners, rows) for owners in self._owners)
-        self._planned_row = _without(self._planned_row, rows)
+    def count(self, held: int) -> int:
+        """Count the blocks that are held so."""
+        return int(self._shards.tally()[0, :, held].sum())
+
+    def figures(self) -> Figures:
+        (_, counts), (other_sizes, sizes) = self._shards.tally().tolist()
+        return Figures(sum(counts), sum(sizes), sum(counts[:COPY]), sum(sizes[:COPY]), sizes[COPY] + other_sizes[COPY])
 
     # --- the plan in force ------------------------------------------------------------------------------------------
 
-    def begin_plan(self) -> Blocks:
-        """What to plan for now; `take_plan` is told the answer."""
-        self._settle()
-        self._planned_row = np.arange(len(self._blocks), dtype=np.int32)
-        return self._blocks
+    def snapshot(self) -> Snapshot:
+        """Return what to plan for now; `take_plan` is told the answer."""
+        return Snapshot(self.version, [(shard.rows, shard.totals) for shard in self._shards.all()], self.demand)
 
-    def take_plan(self, blocks: Blocks, plan: Plan, totals: Totals = NO_TOTALS) -> None:
-        """`blocks`: what `begin_plan` gave last. Files may have come and gone since."""
-        self._settle()
-        self.totals = totals
-        self._planned, self._figures, rows = blocks, None, self._planned_row
-        owners = () if plan.owners is None else tuple(plan.owners)
-        if blocks is self._blocks:
-            self._rank, self._owners = plan.mine.astype(np.uint8), owners
-        else:
-            self._rank = _given(plan.mine.astype(np.uint8), rows, 0)
-            self._owners = tuple(_given(each, rows, -1) for each in owners)
+    def take_plan(self, version: int, placed: Sequence[Placed], totals: Totals, *, is_whole: bool) -> None:
+        """Take over a plan for the snapshot with this version. Files may have come and gone since.
+
+        Unless it `is_whole`, it adds to the plan in force.
+        """
+        self.totals, self._planned_version = totals, version
+        left = {id(each.rows): each for each in placed}
+        for shard in self._shards.all():
+            if (each := left.pop(id(shard.rows), None)) is not None:
+                self._shards.replace(shard, replace(shard.rows, rank=each.rank, owners=each.owners), each.totals)
+            elif is_whole:
+                count = len(shard.rows)
+                owners = tuple(np.full(count, UNPLACED, column.dtype) for column in placed[0].owners)
+                self._shards.replace(shard, replace(shard.rows, rank=np.zeros(count, np.uint8), owners=owners))
+        for each in left.values():
+            for shard, at, places in self._shards.locate(each.rows.keys):
+                self._shards.replace(shard, _with_places(shard.rows, at, each, places))
 
     @property
     def is_planned(self) -> bool:
         """Whether the plan in force was made for these very blocks."""
-        return not self._news and self.blocks is self._planned
-
-    def owners(self, rows: Rows) -> npt.NDArray[np.int16]:
-        """Row c: positions of the nodes to which the plan gives copy c of these blocks, -1 for nobody. No rows when the planner
-        does not say."""
-        self._settle()
-        return np.array([owners[rows] for owners in self._owners], np.int16).reshape(len(self._owners), len(rows))
-
-    def missing(self) -> Rows:
-        """Planned here, and no copy here."""
-        return np.flatnonzero((self.rank > 0) & (self._held < COPY))
-
-    def surplus(self) -> Rows:
-        """Copies here that the plan gives to others."""
-        return np.flatnonzero((self.rank == 0) & (self._held == COPY))
-
-    def figures(self) -> Figures:
-        if self._figures is None or self.blocks is not self._figured:
-            self._figures, self._figured = self._reckon(), self._blocks
-        return self._figures
-
-    def _reckon(self) -> Figures:
-        planned, sizes = self.rank > 0, self._blocks.sizes
-        is_copy = self._held == COPY
-        lacking = planned & ~is_copy
-        return Figures(
-            int(planned.sum()),
-            _total(sizes, planned),
-            int(lacking.sum()),
-            _total(sizes, lacking),
-            _total(sizes, is_copy),
-        )
+        return self._planned_version == self.version and self.is_swept
 
 
-class _Fresh(NamedTuple):
-    """Blocks of new files, each once, ascending."""
-
-    keys: Keys
-    sizes: npt.NDArray[np.uint32]
-    copies: npt.NDArray[np.uint8]
-    priority: npt.NDArray[np.int8]
-    references: npt.NDArray[np.uint32]
-    file_of: npt.NDArray[np.uint32]
-    held: States
-    certain: npt.NDArray[np.bool_]
-
-    @classmethod
-    def of(cls, each: _News) -> _Fresh:
-        file, (copies, priority), count = each.file, each.file.options, len(each.leaves.keys)
-        return cls(
-            *each.leaves, np.full(count, copies, np.uint8), np.full(count, priority, np.int8),
-            np.ones(count, np.uint32), np.full(count, file.number, np.uint32), each.held, np.full(count, each.is_certain),
-        )  # fmt: skip
-
-
-def totals_of(blocks: Blocks, machine_count: int, plan: Plan) -> Totals:
-    """For whoever runs a planner, in the same thread: with millions of blocks this takes a while."""
-    keys, ranks = blocks.keys, plan.mine
-    most = int(ranks.max(initial=0))
-    if 0 < most < UNRANKED:  # copies beyond those asked for do not have to add up
-        ranks = ranks * (ranks <= blocks.copies)
-        most = int(ranks.max(initial=1))
-    sums = () if most == UNRANKED else tuple(_sum(keys[ranks == rank]) for rank in range(1, most + 1))
-    copies = np.minimum(blocks.copies, machine_count)
-    whole = tuple(_sum(keys[copies >= rank]) for rank in range(1, int(copies.max(initial=0)) + 1))
-    return Totals(sums, whole, wanted_bytes(blocks, machine_count))
-
-
-def add_sums(each: Iterable[Sequence[int]]) -> tuple[int, ...]:
-    """Rank by rank; nodes may tell of fewer ranks than others."""
-    total: list[int] = []
-    for sums in each:
-        total += [0] * (len(sums) - len(total))
-        for rank, value in enumerate(sums):
-            total[rank] = (total[rank] + value) & _SUM_MASK
-    return tuple(total)
-
-
-def _total(sizes: npt.NDArray[np.uint32], chosen: npt.NDArray[np.bool_]) -> int:
-    return int(sizes[chosen].sum(dtype=np.int64))
-
-
-def _sum(keys: Keys) -> int:
-    """Mixed, so that keys which differ in a few bits do not stand for each other."""
-    mixed = keys * _MIX
-    mixed ^= mixed >> np.uint64(32)
-    mixed *= _MIX
-    return int(mixed.sum(dtype=np.uint64)) & _SUM_MASK
-
-
-def _put_in(column: npt.NDArray[Any], places: Rows, values: npt.NDArray[Any]) -> npt.NDArray[Any]:
-    """As np.insert, but a few places cost no more than copying the column."""
-    if not len(column):
-        return values.copy()
-    if len(places) > _FEW:
-        return np.insert(column, places, values)
-    pieces, start = [], 0
-    for number, place in enumerate(places.tolist()):
-        pieces += [column[start:place], values[number : number + 1]]
-        start = place
-    return np.concatenate([*pieces, column[start:]])
-
-
-def _without(column: npt.NDArray[Any], rows: Rows) -> npt.NDArray[Any]:
-    """As np.delete; `rows` ascending."""
-    if len(rows) > _FEW:
-        return np.delete(column, rows)
-    pieces, start = [], 0
-    for row in rows.tolist():
-        pieces.append(column[start:row])
-        start = row + 1
-    return np.concatenate([*pieces, column[start:]])
-
-
-def _given(planned: npt.NDArray[Any], rows: npt.NDArray[np.int32], otherwise: int) -> npt.NDArray[Any]:
-    """What the plan says of these of its rows; `otherwise` where there is none (-1)."""
-    found = planned[rows] if len(planned) else np.full(len(rows), otherwise, planned.dtype)
-    found[rows < 0] = otherwise
-    return found
-
-
-def _options(source: Source) -> tuple[int, int]:
-    """(copies, priority) as the rows hold them."""
-    return min(source.copies, UNRANKED - 1), max(-128, min(127, source.priority))
-
-
-def _digest(root: Root, file: PackedFile) -> int:
-    said = b"%d %d " % file.options + root
-    return int.from_bytes(hashlib.blake2b(said, digest_size=16).digest(), "big")
+def _with_places(rows: Rows, at: Indexes, placed: Placed, places: Indexes) -> Rows:
+    """Return the rows with what a plan says of some of them. Those that ask for something else by now stay to be placed."""
+    rank, owners = rows.rank.copy(), tuple(column.copy() for column in rows.owners)
+    for column, planned in zip((rank, *owners), (placed.rank, *placed.owners), strict=True):
+        column[at] = planned[places]
+    differ = (rows.copies[at] != placed.rows.copies[places]) | (rows.priority[at] != placed.rows.priority[places])
+    for column in owners[:1]:
+        column[at[differ]] = UNPLACED
+    return replace(rows, rank=rank, owners=owners)

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence, Set
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Final
 
 import numpy as np
 
 from ralnode.api import Keys, NodeId, NodeInfo, Root
-from ralnode.core.blocktable import ABSENT, NO_KEYS, BlockTable
-from ralnode.core.keysets import within
+from ralnode.core.blocktable import BlockTable
+from ralnode.core.keysets import NO_KEYS, distinct, within
+from ralnode.core.roots import NO_NUMBERS, Numbers
+from ralnode.core.rows import ABSENT
+
+TRACED_BLOCKS_MAX: Final = 1_000_000
+"""In a larger pool it is not worked out what an offline node has: that would hold up the event loop, and take 8 bytes a block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,28 +37,31 @@ class Damaged(Mapping[Root, Damage]):
         self,
         table: BlockTable,
         lost: Keys = NO_KEYS,
-        unlisted: Set[Root] = frozenset(),
+        unlisted: Numbers = NO_NUMBERS,
         offline: Sequence[tuple[NodeInfo, Keys | None]] = (),
     ) -> None:
         """`lost`: blocks that no peer has. `unlisted`: contents whose interior nodes none has. `offline`: nodes, each with
         the blocks that it is known to have."""
-        rows, _ = table.rows(lost)
-        rows = rows[table.held[rows] == ABSENT]
-        self._table, self._lost, self._unlisted, self._offline = table, table.blocks.keys[rows], unlisted, offline
-        self._roots = table.all_files_with(rows) | unlisted
+        self._table, self._lost, self._has_unlisted, self._offline = table, lost, bool(len(unlisted)), offline
+        self.numbers = distinct(unlisted)
+        """Of the contents, ascending; they hold until the files change."""
+        if len(lost):
+            self._lost = lost if not (are_here := table.held_of(lost) != ABSENT).any() else lost[~are_here]
+            files = table.files_with(table.lookup_in_parts(self._lost))
+            self.numbers = distinct(np.append(files, unlisted)) if len(unlisted) else files
 
     def __len__(self) -> int:
-        return len(self._roots)
+        return len(self.numbers)
 
     def __iter__(self) -> Iterator[Root]:
-        return iter(self._roots)
+        return iter(self._table.roots.at(self.numbers))
 
     def __contains__(self, root: object) -> bool:
-        return root in self._roots
+        number = np.uint32(self._table.roots.number_of(root) if isinstance(root, bytes) else 0)
+        return bool(self.numbers.searchsorted(number, "right") > self.numbers.searchsorted(number))
 
     def __getitem__(self, root: Root) -> Damage:
-        if root not in self._roots:
-            raise KeyError(root)
+        """Also for a content that has gone since."""
         if root not in self._table:
             return self._guess()
         leaves = self._table.leaves_of(root)
@@ -60,7 +69,9 @@ class Damaged(Mapping[Root, Damage]):
 
     def overall(self) -> Damage:
         """Return what brings back all of them."""
-        return self._guess() if self._unlisted else self._remedy(self._lost)
+        if self._has_unlisted or all(share is None for _, share in self._offline):
+            return self._guess()
+        return self._remedy(self._lost[self._table.has(self._lost)])
 
     def _remedy(self, keys: Keys) -> Damage:
         has = {info.name: within(keys, share) for info, share in self._offline if share is not None}
@@ -84,10 +95,13 @@ class LastShares:
 
     def note(self, info: NodeInfo, place: int, digest: bytes) -> None:
         """Remember the share of the node at this place of the plan, if it last reported having all of that plan."""
-        if info.id not in self._shares and info.report.digest == digest and not info.report.missing_count:
-            owners = self._table.owners(np.arange(len(self._table)))
-            if len(owners):
-                self._shares[info.id] = self._table.blocks.keys[(owners == place).any(axis=0)]
+        is_new = info.id not in self._shares and len(self._table) <= TRACED_BLOCKS_MAX
+        if is_new and info.report.digest == digest and not info.report.missing_count:
+            parts = self._table.parts()
+            if parts[0].owners:
+                self._shares[info.id] = np.sort(
+                    np.concatenate([rows.keys[rows.count_owners([place]) > 0] for rows in parts])
+                )
 
     def keep_only(self, nodes: Collection[NodeId]) -> None:
         self._shares = {node: share for node, share in self._shares.items() if node in nodes}

@@ -1,7 +1,7 @@
 """The node's decisions: `handle(event, now) -> effects`. No IO, no clock, no randomness of its own (a seeded Random is handed in).
 
 It joins the parts that each know one thing: gossip (who lives), membership (where they are), catalogue (what they say of themselves),
-files (what is to be kept), blocktable (its blocks, and what is here), placement (who counts), planning (what I should keep), interiors and fetching (what to
+files (what is to be kept), listing and blocktable (its blocks, and what is here), placement (who counts), planning (what I should keep), interiors and fetching (what to
 get next), letting_go (what others keep), losses (what nobody has), reports (whether all is well), rounds and exchange (with whom to share state). The shell
 carries the effects out in order and reports back.
 """
@@ -37,18 +37,16 @@ from ralnode.api import (
     Readers,
     Root,
     SendDatagram,
-    Source,
     Usage,
     VersionHeard,
     limits,
 )
-from ralnode.api.measures import wanted_bytes
 from ralnode.api.problems import COPIES_LOST, DISK_FILLED, NAMES_STUCK, READ_ONLY, UNREACHABLE, UNREADABLE, Problem
 from ralnode.api.quantities import format_duration
 from ralnode.core import dagcbor, questions
 from ralnode.core import events as ev
 from ralnode.core.announcing import Announcing, told_free_bytes
-from ralnode.core.blocktable import ABSENT, CACHED, COPY, BlockTable
+from ralnode.core.blocktable import UNUSED_KEYS_MAX, BlockTable
 from ralnode.core.border import Border
 from ralnode.core.catalogue import TOO_FAR_AHEAD, Catalogue, Merged
 from ralnode.core.damage import Damaged
@@ -57,14 +55,16 @@ from ralnode.core.events import Effect, Event
 from ralnode.core.evictions import Evictions
 from ralnode.core.exchange import Exchange, News
 from ralnode.core.failures import RETRY_SECONDS, Failures
-from ralnode.core.features import TURNED_AWAY
+from ralnode.core.features import PLACING_RULES, TURNED_AWAY
 from ralnode.core.fetching import Fetcher
 from ralnode.core.files import Files
 from ralnode.core.health import CHECKING_FILES, DRAINED, Facts, NodeFacts, StatusMaker, has_left
 from ralnode.core.hosts import Machines, same_kernel
 from ralnode.core.idlers import Idlers
 from ralnode.core.interiors import Interiors
+from ralnode.core.keysets import distinct
 from ralnode.core.letting_go import LettingGo
+from ralnode.core.listing import Listing
 from ralnode.core.losses import Losses
 from ralnode.core.membership import LIVE, Membership
 from ralnode.core.peerclocks import PeerClocks
@@ -76,6 +76,7 @@ from ralnode.core.problems import bounded, merge
 from ralnode.core.reports import DISK_FULL, FULL, Copies, Reports
 from ralnode.core.room import Intake, Room, has_failed, lacking_bytes
 from ralnode.core.rounds import Rounds
+from ralnode.core.rows import ABSENT, CACHED, COPY
 from ralnode.core.runs import Runs
 from ralnode.core.sentence import listed
 from ralnode.core.sync import decode_sync
@@ -88,11 +89,14 @@ _SAID_MAX: Final = 5
 """Names that one change writes into the event log."""
 _CHANGE_TOLD_MS: Final = 600_000
 """A program that writes file after file into a folder must not push everything else out of the event log."""
-_TRACED_MAX: Final = 10_000
-"""Unlisted files whose names each status looks up."""
+_SWEEP_SECONDS: Final = 0.001
+_TIDY_SECONDS: Final = 2.0
+"""The block table is tidied when it has not changed for so long."""
 _RETRY_SECONDS: Final = 60.0
 _LOOK_SECONDS: Final = 86_400.0
 """Between two looks for copies that no file has."""
+_FIRST_LOOK_SECONDS: Final = 600.0
+"""After a start that has just read all that the store has."""
 _COMPLAINTS_MAX: Final = 3
 _COMPLAINTS_SECONDS: Final = 600.0
 _SETTLING_SECONDS: Final = 30.0
@@ -138,7 +142,7 @@ class Engine:
         self._rng = rng
         self._catalogue = Catalogue(me.id, identity, options.features)
         self._files = Files()
-        self._table = BlockTable()
+        self._table = BlockTable(self._files.roots)
         self._membership = Membership(me.id, self._catalogue)
         self._placement = Placement(me.id, options.repair_grace_seconds, options.repair_grace_last_copy_seconds)
         self._plan_changes = PlanChanges(options.planner, self._name, self.liveness)
@@ -153,10 +157,11 @@ class Engine:
         )
         self._fetcher = Fetcher(self._table, rng)
         self._letting_go = LettingGo(me.id, self._table, rng)
-        self._reports = Reports(self._table, self._files.is_trash)
+        self._reports = Reports(self._table, self._files.are_trash)
         self._room = Room()
         self._evictions = Evictions(self._table)
-        self._interiors = Interiors(rng)
+        self._interiors = Interiors(self._files.roots, rng)
+        self._listing = Listing(self._files, self._table, self._interiors)
         self._losses = Losses(
             self._table, self._files, self._planning, self._membership, self._catalogue, self._interiors
         )
@@ -173,12 +178,11 @@ class Engine:
         self._status = StatusMaker(self._table, self._files)
         self._turned_away: dict[NodeId, Member] = {}
         """Outdated nodes that count as dead, as gossip really sees them."""
-        self._listing: set[Root] = set()
-        """Files whose blocks the store is being asked for."""
-        self._unlisted: set[Root] = set()
-        """Of these, files that were known before the last start. While there are any, no leaves are fetched or let go of."""
-        self._to_list = 0
-        """How many `_unlisted` were at the start."""
+        self._former: NodeInfo | None = None
+        """This node's record from before the start, while the contents are loaded: its figures still stand."""
+        self._unchanged_since = (0, 0.0)
+        """A version of the table, and when it was first seen."""
+        self._sweep_at = float("inf")
         self._asked: dict[int, tuple[Peer, questions.Question]] = {}
         """Questions about blocks that are under way."""
         self._next_question = 1
@@ -237,7 +241,7 @@ class Engine:
 
     def is_listed(self) -> bool:
         """Whether it is known of each file of which blocks it is made."""
-        return not (self._interiors.count or self._listing)
+        return not (self._interiors.count or self._listing.is_busy)
 
     def nodes(self) -> Sequence[NodeInfo]:
         """All nodes with a record, this one included, sorted by name."""
@@ -284,8 +288,8 @@ class Engine:
 
     def holders_of(self, keys: Keys) -> list[list[Peer]]:
         """For each block, live nodes that should have it: those that the plan names, but for this one."""
-        rows, found = self._table.rows(keys)
-        owners = iter(self._table.owners(rows).T.tolist())
+        rows, found = self._table.lookup(keys)
+        owners = iter(rows.owner_table().T.tolist())
         holders, live = self._planning.holders, set(self._membership.live_others())
         answer: list[list[Peer]] = []
         for is_known in found.tolist():
@@ -295,9 +299,7 @@ class Engine:
 
     def names_of_absent(self, keys: Keys) -> list[str]:
         """Name the nodes that are off and have some of these blocks, by the plan or by what they had when they went."""
-        rows, _ = self._table.rows(keys)
-        holders = self._planning.holders
-        places = np.unique(self._table.owners(rows))
+        holders, places = self._planning.holders, np.unique(self._table.lookup(keys)[0].owner_table())
         named = [holders[place] for place in places.tolist() if place >= 0]
         named += [node for node in self._losses.last_holders(keys) if node not in named and self.node(node)]
         return [self._name(node) for node in named if node != self.me.id and not self._membership.is_live(node)]
@@ -436,10 +438,10 @@ class Engine:
         return status
 
     def _unlisted_entries(self) -> Set[str]:
-        """Return the top-level names with files whose blocks are not known yet; all of them while very many are listed."""
-        if self._listing and len(self._listing) + self._interiors.count > _TRACED_MAX:
+        """Return the top-level names with files whose blocks are not known yet."""
+        if self._files.is_partial:
             return self._files.entries.keys()
-        return self._files.entries_with(self._listing | self._interiors.wanted())
+        return self._files.entries_at(np.append(self._listing.waiting.numbers(), self._interiors.wanted.numbers()))
 
     def _on_one_kernel(self) -> Sequence[NodeInfo]:
         return same_kernel(info for info in self.nodes() if self.liveness(info.id) in LIVE)
@@ -479,10 +481,10 @@ class Engine:
 
     def _checking(self) -> Activity | None:
         """Until this node knows what it has, and has a plan to compare that with."""
-        if not self._unlisted and self._planning.made is not None:
+        if not self._listing.is_checking and self._planning.made is not None:
             return None
-        total = max(self._to_list, 1)
-        return Activity("Checking this node's files", total - len(self._unlisted), total)
+        done, left = self._listing.checked_count, len(self._listing.unchecked) + self._files.is_loading
+        return Activity("Checking this node's files", max(done, int(not left)), max(done + left, 1))
 
     def _warning_of(self, info: NodeInfo, now: Instant) -> str:
         """What its owner should mend, when this node can tell."""
@@ -508,8 +510,8 @@ class Engine:
         return replace(
             self.me,
             used_bytes=self.usage.used_bytes,
-            room_bytes=self._room.offered_bytes,
-            copy_bytes=self._table.figures().copy_bytes,
+            room_bytes=self._former.room_bytes if self._former else self._room.offered_bytes,
+            copy_bytes=max(self._table.figures().copy_bytes, self._former.copy_bytes if self._former else 0),
             cache_bytes=self.usage.cache_bytes,
             report=self._reports.mine(self._planning.digest, self._fetcher.nowhere, self._interiors.nowhere()),
             activity=self._activity(),
@@ -519,9 +521,8 @@ class Engine:
 
     def _activity(self) -> str:
         if self.me.draining:
-            is_drained = self._planning.made is not None and not self._unlisted and not (self._table.held == COPY).any()
-            return DRAINED if is_drained else "draining"
-        if self._unlisted:
+            return DRAINED if not self._checking() and not self._table.count(COPY) else "draining"
+        if self._listing.is_checking:
             return CHECKING_FILES
         if not self._membership.live_others():
             return LOOKING_FOR_PEERS
@@ -541,15 +542,25 @@ class Engine:
 
     # --- life -------------------------------------------------------------------------------------------------------
 
-    def start(self, saved: Mapping[bytes, bytes], names: ev.NamesChanged, usage: Usage, now: Instant) -> list[Effect]:
-        """Once, before any event. `saved`: the state documents of an earlier run; `names`: all that is in the table."""
+    def start(
+        self,
+        saved: Mapping[bytes, bytes],
+        names: ev.NamesChanged,
+        usage: Usage,
+        now: Instant,
+        *,
+        is_loading: bool = False,
+    ) -> list[Effect]:
+        """Once, before any event. `saved`: the state documents of an earlier run; `names`: all that is in the table, but
+        for the contents if it `is_loading`: they come in events, up to `Loaded`."""
         self.me = replace(self.me, started_unix_ms=max(0, now.unix_ms))
         self._exchange.start(self._rng.getrandbits(32), now)
         records = {name: document for name, document in saved.items() if name != _ABSENCES}
         for unread in self._catalogue.load(records)[:3]:
             self._say(now, "warning", f"ignored a stored record: {unread}")
         self._machines = None
-        files = self._files.take(names).new
+        self._files.is_loading = is_loading
+        self._listing.ask(self._files.take(names).new, is_old=True)
         self._usage_measured(ev.UsageMeasured(usage), now)  # what their interior nodes take is not offered
         transport_port = self.me.addresses[0].port if self.me.addresses else 0
         member = Member(self.me.id, self.me.name, self._gossip_address, transport_port)
@@ -557,13 +568,12 @@ class Engine:
         for info in self._catalogue.node_infos():
             self._placement.observe(info.id, Liveness.DEAD, now)
             self._starts[info.id] = (info.started_unix_ms, now.seconds)
-        effects += self._list(files)
-        self._unlisted, self._to_list = set(self._listing), len(self._listing)
         self._look_at = now.seconds
         self._placement.resume(_decode_absences(saved.get(_ABSENCES, b"")), now)
         self._settled_at = now.seconds + _SETTLING_SECONDS
         self._rounds.start(now.seconds)
         former = self._catalogue.node_info(self.me.id)
+        self._former = former if is_loading else None
         self.me = replace(self.me, problems=former.problems if former else ())  # a restart mends nothing
         self._look_for_copies(former.addresses if former else (), now)
         self._publish_node(now)
@@ -586,7 +596,7 @@ class Engine:
     def wake_at(self) -> float:
         """Monotonic seconds at which a `Ticked` is due."""
         parts = (self._gossip, self._rounds, self._planning, self._announcing)
-        return min(self._retry_at, *(part.wake_at for part in parts))
+        return min(self._retry_at, self._sweep_at, *(part.wake_at for part in parts))
 
     # --- membership -------------------------------------------------------------------------------------------------
 
@@ -753,7 +763,7 @@ class Engine:
         if has_failed(self.usage):
             nothing = np.zeros_like(answer.copies)
             answer = replace(answer, copies=nothing, there=nothing if self.usage.unreadable_reason else answer.there)
-        if self._unlisted and question.seen is None:  # it may have more than it knows yet
+        if self._listing.is_checking and question.seen is None:  # it may have more than it knows yet
             answer = replace(answer, is_behind=True)
         return questions.encode_answer(answer)
 
@@ -906,40 +916,55 @@ class Engine:
     def _names_changed(self, event: ev.NamesChanged, now: Instant) -> list[Effect]:
         number, entries = self._files.number_of(self.me.id), self._files.entries
         before = {name: entries[name] for name in event.entries if name in entries}
-        taken = self._files.take(event)
-        known = {each.root: each for each in event.blocks}
+        self._contents_changed(event, now)
         self._say_what_changed(before, event, now)
         for note in event.notes[:_SAID_MAX]:
             self._say(now, "warning", note)
-        for root, found in known.items():
-            source = self._files.get(root)
-            if source is not None:
-                assert found.leaves is not None, "its interior nodes are here"
-                self._table.put(source, found.leaves, found.held, found.interior, is_certain=True)
-                self._letting_go.keeps(found.leaves.keys)
-                self._interiors.has(root)
-        if known:
-            self._letting_go.stored(now.seconds)
-            self._fetch_again = True
-        for source in taken.altered:
-            if source.root in self._table:
-                self._table.change(source)
-        for source in taken.gone:
-            self._table.drop(source.root, is_erased=source.root in event.erased)
-            self._interiors.has(source.root)
-            self._listing.discard(source.root)
-            self._listed(source.root, now)
-            self._has_dropped = True
-        self._added_lately.update({source.author: now.unix_ms for source in taken.new})
         if self._files.number_of(self.me.id) != number:
             self._announcing.announce_soon(now, 0.0)
-        if taken.new or taken.altered or taken.gone:
+        return []
+
+    def _contents_changed(self, event: ev.NamesChanged | ev.ContentsChanged, now: Instant) -> list[Effect]:
+        was_checking, was_partial = self._listing.is_checking, self._files.is_partial
+        taken = self._files.take(event)
+        self._listing.follow(taken, event.blocks)
+        self._note_checked(now, was_checking=was_checking)
+        if event.blocks:
+            self._letting_go.keeps(distinct(np.concatenate([each.leaves.keys for each in event.blocks if each.leaves])))
+            self._letting_go.stored(now.seconds)
+            self._fetch_again = True
+        self._has_dropped |= bool(len(taken.expired) or len(taken.erased))
+        if len(taken.new) and (isinstance(event, ev.NamesChanged) or not self._files.is_loading):
+            self._added_lately.update(dict.fromkeys(self._files.authors_at(taken.new), now.unix_ms))
+        if any(map(len, taken)) or event.blocks or was_partial:
             self._fetch_again = True
             self._letting_go.soon(now.seconds)
             self._planning.soon(now)
         elif self.options.plan.needs_files:
             self._planning.again(now)
-        return self._list(source for source in taken.new if source.root not in known)
+        return []
+
+    def _lists_recalled(self, event: ev.ListsRecalled, _now: Instant) -> list[Effect]:
+        self._listing.recall(event.lists)
+        return []
+
+    def _held_listed(self, event: ev.HeldListed, now: Instant) -> list[Effect]:
+        self._listing.take_held(event)
+        self._look_at = now.seconds + _FIRST_LOOK_SECONDS
+        return []
+
+    def _loaded(self, _event: ev.Loaded, now: Instant) -> list[Effect]:
+        self._files.end_loading()
+        if self._former is not None:  # a step up or down in the room would move blocks
+            self._room.offered_bytes, self._former = self._former.room_bytes, None
+        self._note_checked(now, was_checking=True)
+        self._planning.soon(now)
+        return self._usage_measured(ev.UsageMeasured(self.usage), now)
+
+    def _note_checked(self, now: Instant, *, was_checking: bool) -> None:
+        if was_checking and not self._listing.is_checking:
+            self._announcing.record_soon(now, 0.0)
+            self._fetch_again = True
 
     def _say_what_changed(self, before: Mapping[str, Entry], event: ev.NamesChanged, now: Instant) -> None:
         if len(event.entries) == 2:
@@ -973,18 +998,21 @@ class Engine:
         user has said so. While the interior nodes of a file are missing here, that very file may have these blocks."""
         if not self._has_dropped or not self._knows_blocks_in_use() or self._files.is_lost:
             return []
+        effects: list[Effect] = []
+        for is_erased, let_go in ((True, self._letting_go.erase), (False, self._letting_go.of_no_file)):
+            if self._table.has_unused(is_erased=is_erased) and self._letting_go.leaving_count < UNUSED_KEYS_MAX:
+                effects += [let_go(keys)] if len(keys := self._table.take_unused(is_erased=is_erased)) else []
+            if self._table.has_unused(is_erased=is_erased):  # the rest follows in later turns
+                return effects
         self._has_dropped = False
-        erased = self._table.take_unused(is_erased=True)
-        unused = self._table.take_unused(is_erased=False)
-        effects: list[Effect] = [self._letting_go.erase(erased)] if len(erased) else []
-        return [*effects, self._letting_go.of_no_file(unused)] if len(unused) else effects
+        return effects
 
     def _knows_blocks_in_use(self) -> bool:
         """Tell whether every file is listed, apart from trash whose interior nodes no machine that is online has."""
-        if self._listing or not self._interiors.count:
-            return not self._listing
-        unreachable = self._interiors.nowhere() if self._membership.live_others() else self._interiors.wanted()
-        return len(unreachable) == self._interiors.count and all(map(self._files.is_trash, unreachable))
+        if self._listing.is_busy or not self._interiors.count:
+            return not self._listing.is_busy
+        unreachable = self._interiors.nowhere() if self._membership.live_others() else self._interiors.wanted.numbers()
+        return len(unreachable) == self._interiors.count and bool(self._files.are_trash(unreachable).all())
 
     def _copies_listed(self, event: ev.CopiesListed, now: Instant) -> list[Effect]:
         """Whatever was interrupted has left copies of no file. Should the table of names have been lost, the others still have it: until
@@ -1001,41 +1029,20 @@ class Engine:
         unused = self._table.of_no_file(event.keys)
         return [self._letting_go.of_no_file(unused)] if len(unused) else []
 
-    def _list(self, sources: Iterable[Source]) -> list[Effect]:
-        new = tuple(source for source in sources if source.root not in self._listing)
-        self._listing.update(source.root for source in new)
-        return [ev.ListBlocks(new)] if new else []
-
     def _blocks_listed(self, event: ev.BlocksListed, now: Instant) -> list[Effect]:
-        for found in event.files:
-            self._listing.discard(found.root)
-            self._listed(found.root, now)
-            source = self._files.get(found.root)
-            if source is None:
-                continue
-            if found.leaves is None:  # also when they were here, and are lost
-                self._interiors.want(found.root)
-                if found.root in self._table:
-                    self._table.drop(found.root)
-                    self._planning.soon(now)
-            else:
-                self._interiors.has(found.root)
-                self._table.put(source, found.leaves, found.held, found.interior)
-                self._planning.soon(now)
-        if not self._listing:
-            self._listing, self._unlisted = set(), set()  # an emptied set keeps its memory
-        self._fetch_again |= not self._unlisted  # looking after each of 10,000 files would take minutes
+        was_checking, version = self._listing.is_checking, self._table.version
+        self._listing.take(event.files)
+        self._note_checked(now, was_checking=was_checking)
+        if self._table.version != version or any(each.leaves is not None for each in event.files):
+            self._planning.soon(now)
+        self._fetch_again |= not self._listing.is_checking
         return []
 
-    def _listed(self, root: Root, now: Instant) -> None:
-        if root in self._unlisted:
-            self._unlisted.discard(root)
-            if not self._unlisted:
-                self._announcing.record_soon(now, 0.0)
-
     def _interior_stored(self, event: ev.InteriorStored, now: Instant) -> list[Effect]:
-        self._interiors.stored(event.roots)
-        return self._list(source for root in event.roots if (source := self._files.get(root)) is not None)
+        numbers = self._files.roots.numbers_of(event.roots)
+        self._interiors.stored(numbers)
+        self._listing.ask(numbers[self._files.known.flags[numbers]])
+        return []
 
     def _interior_failed(self, event: ev.InteriorFailed, now: Instant) -> list[Effect]:
         if event.peer is None:
@@ -1068,13 +1075,13 @@ class Engine:
         return []
 
     def _blocks_gone(self, event: ev.BlocksGone, now: Instant) -> list[Effect]:
-        """What is no leaf of a known file may be an interior node: then the files are looked at again."""
-        _, are_leaves = self._table.rows(event.keys)
+        """Files that have lost an interior node are looked at again."""
         self._losses.blocks_gone(event.keys, now)
         self._table.set_held(event.keys, ABSENT)
         self._fetcher.look_again()
         self._fetch_again = True
-        return [] if are_leaves.all() else self._list(s for s in self._files.all() if s.interior_count)
+        self._listing.ask(self._table.files_with_interior(event.keys))
+        return []
 
     def _evicted_found(self, event: ev.EvictedFound, now: Instant) -> list[Effect]:
         self._evictions.found(event.keys, now.seconds)
@@ -1129,23 +1136,22 @@ class Engine:
 
     def _can_be_spared(self) -> bool:
         """Tell whether the other nodes that are online have room for as many copies as the plan has."""
-        made, machines, blocks = self._planning.made, self.machines(), self._table.blocks
+        made, machines, demand = self._planning.made, self.machines(), self._table.demand
         if made is None:
             return False
         offers = zip(made.holders, made.view.nodes, strict=True)
         rooms = machines.rooms({node: each.room_bytes for node, each in offers if self._membership.is_live(node)})
-        return not lacking_bytes(rooms, wanted_bytes(blocks, 1), wanted_bytes(blocks, machines.count(made.holders)))
+        return not lacking_bytes(rooms, demand.wanted_bytes(1), demand.wanted_bytes(machines.count(made.holders)))
 
     def _plan_computed(self, event: ev.PlanComputed, now: Instant) -> list[Effect]:
         """A failing planner leaves the old plan in force. What the new plan no longer gives this node is let go of once others have it."""
-        rank_before = self._table.rank
         if not self._planning.computed(event, now):
             self._say(
                 now, "error", f"planner {self.options.planner} failed: {event.reason}; the last plan stays in force"
             )
-        elif self._planning.made is not None:
-            sizes = self._table.blocks.sizes[(self._table.rank > 0) & (rank_before == 0)]
-            entries, gained = dict(self._files.entries), (len(sizes), int(sizes.sum()))
+        elif self._planning.made is not None and event.outcome is not None:
+            counts, sizes = zip((0, 0), *(each.gained for each in event.outcome.placed), strict=True)
+            entries, gained = dict(self._files.entries), (sum(counts), sum(sizes))
             self._plan_changes.taken_over(self._planning.made, entries, self._table.figures(), now, gained)
             self._letting_go.soon(now.seconds)
             self._losses.planned(now)
@@ -1214,13 +1220,15 @@ class Engine:
             effects += self._carry(self._gossip.tick(now), now)
         if now.seconds >= self._announcing.record_at:
             self._publish_node(now)
-        effects += self._planning.begin_if_due(self.me, self._planned_infos, now)
+        self._tend_table(now)
+        effects += self._listing.next()
+        effects += self._plan_if_due(now)
         if (absences := self._placement.waited(now)) != self._absences:
             self._absences = absences
             self._documents[_ABSENCES] = dagcbor.encode([[node, seconds] for node, seconds in sorted(absences.items())])
         effects += self._fetch(now)
         effects += self._let_unused_go()
-        if now.seconds >= self._look_at and not self._unlisted:
+        if now.seconds >= self._look_at and not self._listing.is_checking:
             self._look_at = now.seconds + _LOOK_SECONDS
             effects.append(ev.ListCopies())
         if now.seconds >= self._rounds.wake_at:
@@ -1230,6 +1238,30 @@ class Engine:
             effects += self._carry(self._gossip.announce(self.me.id, version, now), now)
         said, self._said = self._said, []
         return self._saved() + effects + said
+
+    def _tend_table(self, now: Instant) -> None:
+        """Do a part of the work that large changes leave behind."""
+        table = self._table
+        if table.version != self._unchanged_since[0]:
+            self._unchanged_since = (table.version, now.seconds)
+        if not table.is_swept and not self._files.is_partial:
+            table.sweep()
+            self._fetch_again |= table.is_swept
+        elif not table.is_tidy and now.seconds >= self._unchanged_since[1] + _TIDY_SECONDS:
+            table.tidy()
+        self._sweep_at = float("inf") if table.is_swept or self._files.is_partial else now.seconds + _SWEEP_SECONDS
+
+    def _plan_if_due(self, now: Instant) -> Sequence[Effect]:
+        """A large pool is not planned for again and again while it is only partly known."""
+        planning = self._planning
+        if now.seconds < planning.wake_at:
+            return []
+        is_partial = self._files.is_partial or self._listing.is_checking
+        if not self._table.is_swept or (is_partial and planning.is_large and planning.made is not None):
+            planning.put_off(now)
+            return []
+        may_use_rule = planning.is_large and not self.lacking_feature(PLACING_RULES)
+        return planning.begin(self.me.id, self._planned_infos(), now, may_use_rule=may_use_rule)
 
     def _planned_infos(self) -> Mapping[NodeId, NodeInfo]:
         infos = (info for info in self._catalogue.node_infos() if not self._catalogue.is_outdated(info.id))
@@ -1242,8 +1274,8 @@ class Engine:
         self._fetch_again = False
         live, holders = self._membership.live_peers(), self._planning.holders
         by_id = {peer.id: peer for peer in live if peer.id is not None}
-        effects: list[Effect] = list(self._interiors.schedule(self._files.get, by_id, now.seconds))
-        if self._planning.made is not None and not self._unlisted:
+        effects: list[Effect] = list(self._interiors.schedule(self._files.at, by_id, now.seconds))
+        if self._planning.made is not None and not self._listing.is_checking:
             since = now.unix_ms - _LATELY_MS
             self._added_lately = {node: at for node, at in self._added_lately.items() if at > since}
             was_full = bool(self._fetcher.full_reason)
@@ -1252,7 +1284,7 @@ class Engine:
             if self._fetcher.full_reason and not was_full and self._fetcher.is_disk_short:
                 self._say(now, "warning", f"this node takes no more copies for now: {self._fetcher.full_reason}")
             self._say_what_is_nowhere(now)
-            is_certain = not self._listing and self._interiors.count <= len(self._interiors.nowhere())
+            is_certain = not self._listing.is_busy and self._interiors.count <= len(self._interiors.nowhere())
             effects += self._letting_go.commit(now.seconds, is_certain=is_certain)
             if now.seconds >= self._settled_at and not self.usage.read_only_reason:
                 effects += self._ask(self._letting_go.begin(live, holders, self.seen(), now.seconds, self.machines()))
@@ -1274,8 +1306,8 @@ class Engine:
         self._losses.reported(self.me.id, count, now)
         if not count or before or now.seconds < self._settled_at:
             return
-        rows, _ = self._table.rows(self._fetcher.nowhere)
-        names = [source.name for root in self._table.files_with(rows, 3) if (source := self._files.get(root))]
+        rows = next(self._table.lookup_in_parts(self._fetcher.nowhere))
+        names = [source.name for source in self._files.at(distinct(rows.files)[:3])]
         what = f"{listed(names, 'and')}: " if names else ""
         blocks = "1 block is" if count == 1 else f"{count:,} blocks are"
         self._say(
@@ -1308,6 +1340,10 @@ _HANDLERS: Final[dict[type, Callable[[Engine, Any, Instant], list[Effect]]]] = {
     ev.SyncAnswered: Engine._sync_answered,
     ev.SyncFailed: Engine._sync_failed,
     ev.NamesChanged: Engine._names_changed,
+    ev.ContentsChanged: Engine._contents_changed,
+    ev.ListsRecalled: Engine._lists_recalled,
+    ev.HeldListed: Engine._held_listed,
+    ev.Loaded: Engine._loaded,
     ev.NamesPulled: Engine._names_pulled,
     ev.CopiesListed: Engine._copies_listed,
     ev.InteriorStored: Engine._interior_stored,

@@ -6,15 +6,18 @@ never waits for a peer inside the engine; its outcome comes back as an event.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from ralnode.api.model import Address, Entry, Keys, NodeId, Peer, Plan, Root, Source, Usage, View
+from ralnode.api.model import Address, Entry, Keys, NodeId, Peer, Root, Source, Usage, View
 from ralnode.api.problems import Problem
 from ralnode.api.roles import SendDatagram
 from ralnode.api.status import Readers
-from ralnode.core.blocktable import NO_KEYS, NO_TOTALS, Leaves, States, Totals
+from ralnode.core.block_lists import BlockLists, Leaves
+from ralnode.core.keysets import NO_KEYS
+from ralnode.core.placing import Outcome, Task
+from ralnode.core.rows import States
 
 # --- events ---------------------------------------------------------------------------------------------------------
 
@@ -118,6 +121,44 @@ class NamesChanged:
     """The table lacks something that it once had, until a peer sends that or the owner accepts the loss."""
     differing_count: int = 0
     """Files in which this table differed from a peer's without a change, since the owner last accepted that."""
+    untold: Iterable[Root] = ()
+    """Contents of a large change that are in neither `sources` nor `gone`. They are told before, by `ContentsChanged`."""
+    untold_erased: Iterable[Root] = ()
+    """Likewise for `erased`."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class ContentsChanged:
+    """A part of a large change, with fields as in the `NamesChanged` that ends it; or of the contents before `Loaded`."""
+
+    sources: tuple[Source, ...] = ()
+    gone: tuple[Root, ...] = ()
+    erased: frozenset[Root] = frozenset()
+    blocks: tuple[Listed, ...] = ()
+    has_failed: bool = False
+    """Some cannot be read; as `NamesChanged.is_incomplete`."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class ListsRecalled:
+    """Before `Loaded`: of which blocks some contents are made, as an earlier run has saved it. `HeldListed` follow."""
+
+    lists: BlockLists
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class HeldListed:
+    """Before `Loaded`: all blocks that the store has with first <= short key <= last, ascending, and how it has them."""
+
+    first: int
+    last: int
+    keys: Keys
+    held: States
+
+
+@dataclass(frozen=True, slots=True)
+class Loaded:
+    """All contents have been told, to an engine that was started with `is_loading`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +172,7 @@ class NamesPulled:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class CopiesListed:
-    """Outcome of `ListCopies`: the short keys of all copies here, ascending."""
+    """Outcome of `ListCopies`, in one event or several: the short keys of copies here, ascending."""
 
     keys: Keys
 
@@ -219,14 +260,12 @@ class FetchEnded:
 
 @dataclass(frozen=True, slots=True)
 class PlanComputed:
-    """Outcome of `ComputePlan`; `plan` is None when the planner failed, `reason` says how."""
+    """Outcome of `ComputePlan`; `outcome` is None when the planner failed, `reason` says how."""
 
     epoch: int
-    plan: Plan | None
+    outcome: Outcome | None
     seconds: float
     reason: str = ""
-    totals: Totals = NO_TOTALS
-    """Of the plan: `totals_of`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,6 +332,10 @@ Event: TypeAlias = (
     | SyncAnswered
     | SyncFailed
     | NamesChanged
+    | ContentsChanged
+    | ListsRecalled
+    | HeldListed
+    | Loaded
     | NamesPulled
     | CopiesListed
     | InteriorStored
@@ -353,10 +396,11 @@ class PullNames:
 
 @dataclass(frozen=True, slots=True)
 class ComputePlan:
-    """Call the planner in a thread; `PlanComputed` follows."""
+    """Call `placing.place` in a thread; `PlanComputed` follows."""
 
     epoch: int
     view: View
+    task: Task
 
 
 @dataclass(frozen=True, slots=True)

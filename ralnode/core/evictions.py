@@ -7,10 +7,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from ralnode.api import Keys, Usage
-from ralnode.core.blocktable import ABSENT, CACHED, BlockTable
-from ralnode.core.events import FindEvicted
+import numpy as np
 
+from ralnode.api import Keys, Usage
+from ralnode.core.blocktable import BlockTable
+from ralnode.core.events import FindEvicted
+from ralnode.core.rows import ABSENT, CACHED
+
+_SMALL_CACHE_BLOCKS: Final = 16_384
+"""A larger cache is looked through only when it has shrunk, and not after every write."""
 _REST_FACTOR: Final = 20
 """With a large cache the next look waits so many times as long as the last one took."""
 
@@ -28,12 +33,12 @@ class Evictions:
     def measured(self, usage: Usage, now_seconds: float) -> list[FindEvicted]:
         if self._began is not None or now_seconds < self._rested_at:
             return []
-        cached = self._table.blocks.keys[self._table.held == CACHED]
-        before, self._figures = self._figures, (usage.used_bytes, usage.cache_bytes, len(cached))
-        if self._figures == before or not len(cached):
+        count = self._table.count(CACHED)
+        before, self._figures = self._figures, (usage.used_bytes, usage.cache_bytes, count)
+        if self._figures == before or not count or (count > _SMALL_CACHE_BLOCKS and usage.cache_bytes >= before[1]):
             return []
         self._began = now_seconds
-        return [FindEvicted(cached)]
+        return [FindEvicted(np.concatenate([rows.keys for rows in self._table.select(held=CACHED)]))]
 
     def found(self, keys: Keys, now_seconds: float) -> None:
         """Take the store's answer. Blocks that have become copies since the question stay copies."""

@@ -17,10 +17,11 @@ import numpy.typing as npt
 
 from ralnode.api import Keys, NodeId, Peer, Usage, limits
 from ralnode.api.quantities import format_size
-from ralnode.core.blocktable import ABSENT, CACHED, LINKED, BlockTable, Rows
+from ralnode.core.blocktable import BlockTable
 from ralnode.core.events import CopyLinked, Effect, FetchBlocks, FetchEnded, KeepBlocks
-from ralnode.core.keysets import union, within
+from ralnode.core.keysets import NO_KEYS, extended, union, within
 from ralnode.core.questions import Answer, Flags, Question
+from ralnode.core.rows import CACHED, LINKED, Rows
 
 WINDOW_KEYS: Final = 16_384
 """Asked about at once: 16 GiB of the usual blocks."""
@@ -88,6 +89,7 @@ class Fetcher:
         """Missing here, and nobody reachable has them."""
         self._not_now: Keys = self.nowhere
         """Missing, but left alone until `_look_again_at`: nobody has them, or only peers that are in trouble."""
+        self._nowhere_checked_for: object = None
         self._table = table
         self._rng = rng
         self._next_task = 1
@@ -281,41 +283,43 @@ class Fetcher:
     ) -> tuple[list[Effect], list[tuple[Peer, Question]]]:
         self._is_new = False
         self.full_reason = self._shortage = ""
-        table, missing = self._table, self._table.missing()
-        self.nowhere = self.nowhere[within(self.nowhere, table.blocks.keys[missing])]
-        if not len(missing):
+        figures = self._table.figures()
+        if len(self.nowhere) and self._nowhere_checked_for != (state := (self._table.version, figures)):
+            parts = self._table.lookup_in_parts(self.nowhere)
+            self.nowhere = np.concatenate([NO_KEYS, *(rows.keys[rows.are_missing] for rows in parts)])
+            self._nowhere_checked_for = state
+        if not figures.missing_count:
             return [], []
-        effects = self._from_here(missing)
-        missing = missing[table.held[missing] == ABSENT]
-        under_way = [task.keys for task in self._tasks.values()]
-        missing = missing[~within(table.blocks.keys[missing], union(self._not_now, *under_way))]
-        peers = self._to_ask(live, likely)
-        if not len(missing) or not peers:
+        effects, peers = self._from_here(), self._to_ask(live, likely)
+        under_way = union(*(task.keys for task in self._tasks.values()))
+        parts = (
+            rows[~within(rows.keys, self._not_now) & ~within(rows.keys, under_way)] for rows in self._table.to_fetch()
+        )
+        if not peers or not len(missing := Rows.gathered(parts, WINDOW_KEYS)):
             return effects, []
-        self.full_reason = self._shortage = self._lack(int(table.blocks.sizes[missing].min()))
+        self.full_reason = self._shortage = self._lack(int(missing.sizes.min()))
         if self.full_reason:
             return effects, []
         rows = self._next(missing, len(live) > len(peers), [_place(nodes, peer) for peer in peers])
         is_open, copies = np.ones(len(rows), bool), np.zeros(len(rows), np.int64)
-        question = Question(table.blocks.keys[rows])
-        self._window = _Window(question, table.blocks.sizes[rows], is_open, copies, now_seconds)
+        self._window = _Window(Question(rows.keys), rows.sizes, is_open, copies, now_seconds)
         return effects, self._ask(self._window, peers, now_seconds)
 
-    def _from_here(self, missing: Rows) -> list[Effect]:
+    def _from_here(self) -> list[Effect]:
         """Cache becomes copies without a byte being moved; linked blocks are copied, one task at a time."""
-        table, effects = self._table, list[Effect]()
-        keys, sizes, held = table.blocks.keys[missing], table.blocks.sizes[missing], table.held[missing]
-        cached = keys[held == CACHED][: limits.KEYS_MAX]
-        if len(cached) and not self._is_keeping:
+        effects = list[Effect]()
+        if not self._is_keeping and len(cached := self._missing(CACHED, WINDOW_KEYS)):
             self._is_keeping = True
-            effects.append(KeepBlocks(cached))
-        is_linked = held == LINKED
-        if is_linked.any() and not any(task.holder is None for task in self._tasks.values()):
-            count = self._count(sizes[is_linked], 1)
-            if count:
-                part, size_bytes = keys[is_linked][:count], int(sizes[is_linked][:count].sum(dtype=np.int64))
-                effects.append(CopyLinked(self._start(part, size_bytes, None), part, size_bytes))
+            effects.append(KeepBlocks(cached.keys[: limits.KEYS_MAX]))
+        if not any(task.holder is None for task in self._tasks.values()):
+            linked = self._missing(LINKED, limits.FETCH_BLOCKS_PER_TASK)
+            if len(linked) and (count := self._count(linked.sizes, 1)):
+                part = linked[:count]
+                effects.append(CopyLinked(self._start(part.keys, part.size_bytes, None), part.keys, part.size_bytes))
         return effects
+
+    def _missing(self, held: int, count: int) -> Rows:
+        return Rows.gathered(self._table.select(is_planned=True, held=held), count)
 
     def _to_ask(self, live: Sequence[Peer], likely: Collection[NodeId]) -> list[Peer]:
         """Everybody, or in a large cluster some."""
@@ -329,16 +333,15 @@ class Fetcher:
     def _next(self, missing: Rows, is_part: bool, places: Sequence[int]) -> Rows:
         """Blocks of the highest priority and the lowest rank, from a random place on, so that nodes do not all ask for the same ones.
         `is_part`: only some peers are asked, so these are blocks that the plan gives to them."""
-        table = self._table
         if is_part:
-            owned = np.isin(table.owners(missing), [place for place in places if place >= 0]).any(axis=0)
+            owned = missing.count_owners([place for place in places if place >= 0]) > 0
             missing = missing[owned] if owned.any() else missing
-        priority = table.blocks.priority[missing]
-        missing = missing[priority == priority.max()]
-        rank = table.rank[missing]
-        missing = missing[rank == rank.min()]
+        missing = missing[missing.priority == missing.priority.max()]
+        missing = missing[missing.rank == missing.rank.min()]
         if len(missing) > WINDOW_KEYS:
-            missing = np.sort(np.roll(missing, -self._rng.randrange(len(missing)))[:WINDOW_KEYS])
+            missing = missing[
+                np.sort(np.roll(np.arange(len(missing)), -self._rng.randrange(len(missing)))[:WINDOW_KEYS])
+            ]
         return missing
 
     def _ask(self, window: _Window, peers: Sequence[Peer], now_seconds: float) -> list[tuple[Peer, Question]]:
@@ -373,7 +376,7 @@ class Fetcher:
 
     def _give_up_for_now(self, window: _Window, claimed: Flags, now_seconds: float) -> None:
         """Puts the open blocks of this window off, so that the others do not wait for them."""
-        self.nowhere = union(self.nowhere, window.keys[window.open & ~claimed])
+        self.nowhere = extended(self.nowhere, window.keys[window.open & ~claimed])
         self._postpone(window.keys[window.open], now_seconds)
         ends = (
             [trouble.until for peer, trouble in self._trouble.items() if peer in window.there] if claimed.any() else []
@@ -383,7 +386,7 @@ class Fetcher:
 
     def _postpone(self, keys: Keys, now_seconds: float) -> None:
         if len(keys):
-            self._not_now = union(self._not_now, keys)
+            self._not_now = extended(self._not_now, keys)
             delay = _NOWHERE_SECONDS[min(self._nowhere_looks, len(_NOWHERE_SECONDS) - 1)]
             self._nowhere_looks += 1
             self._look_again_at = min(self._look_again_at, now_seconds + delay * (0.8 + 0.4 * self._rng.random()))

@@ -5,29 +5,43 @@ The versions themselves stand in the table of names; the engine hears which cont
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
+import numpy as np
+import numpy.typing as npt
+
 from ralnode.api import Entry, NodeId, Root, Source
-from ralnode.core.events import GivenKey, NamesChanged
+from ralnode.core.events import ContentsChanged, GivenKey, NamesChanged
+from ralnode.core.keysets import Flags
+from ralnode.core.packed_sources import PackedSources
+from ralnode.core.roots import Numbers, Roots, RootSet
+from ralnode.core.rows import Options, options_of
 
 HIDDEN: Final = ".ralnode "
 """Names at the top that begin so are not shown to people. They hold the keys for programs (`names/keys.py`), and the parts of adds that
 are under way: these are files of their own until the whole is there, so that other machines take their copies meanwhile."""
+_UNPACKED_MAX: Final = 2048
+"""Sources that are also kept as objects: those that were used last."""
 
 
 class Taken(NamedTuple):
-    """What a change of the table means for the blocks."""
+    """What a change of the table means for the blocks. Use the numbers before any other root gets one."""
 
-    new: list[Source]
-    altered: list[Source]
+    new: Numbers
+    altered: Numbers
     """With other options."""
-    gone: list[Source]
+    expired: Numbers
     """No version of any file has this content any more."""
+    erased: Numbers
+    """Likewise, since a user has deleted it for good."""
 
 
 class Files:
     def __init__(self) -> None:
+        self.roots = Roots()
+        """Gives the numbers by which all parts of the engine know contents."""
+        self.known = RootSet(self.roots)
         self.entries: dict[str, Entry] = {}
         self.keys: Mapping[str, GivenKey] = {}
         """For programs, by name."""
@@ -43,6 +57,8 @@ class Files:
         """Some or all names are missing here, so blocks of no known file may still belong to one."""
         self.is_all_lost = False
         """See `NamesChanged.is_lost`."""
+        self.is_loading = False
+        """After a start: the contents are still being told."""
         self.differing_count = 0
         """See `NamesChanged.differing_count`."""
         self.interior_bytes = 0
@@ -50,37 +66,73 @@ class Files:
         """Of contents that only deleted files and old versions have, each once."""
         self.turn = 0
         """Grows with every change."""
-        self._by_root: dict[Root, Source] = {}
+        self._is_changing = False
+        self._packed = PackedSources(HIDDEN)
+        self._unpacked: dict[Root, Source] = {}
         self._parts: dict[Root, Source] = {}
         self._changed_at: dict[str, int] = {}
         """For every entry the turn of its newest content."""
         self._numbers: dict[NodeId, int] = {}
 
-    def take(self, changed: NamesChanged) -> Taken:
+    @property
+    def is_partial(self) -> bool:
+        """Whether the table of names has contents that have not been told yet."""
+        return self.is_loading or self._is_changing
+
+    def take(self, changed: NamesChanged | ContentsChanged) -> Taken:
         self.turn += 1
-        taken = Taken([], [], [])
+        new, altered, expired, erased = list[int](), list[int](), list[int](), list[int]()
         for source in changed.sources:
-            before = self._by_root.get(source.root)
-            self._by_root[source.root] = source
-            self.trash_bytes += _trash_bytes(source) - (_trash_bytes(before) if before else 0)
-            if source.name.startswith(HIDDEN):
-                self._parts[source.root] = source
-            else:
-                self._parts.pop(source.root, None)
+            number = self.roots.add(source.root)
+            before = self._unpacked.get(source.root) or self._packed.get(number, source.root)
+            self._put(number, source, before)
             if before is None:
-                taken.new.append(source)
-                self.interior_bytes += source.interior_bytes
+                new.append(number)
             elif (before.copies, before.priority) != (source.copies, source.priority):
-                taken.altered.append(source)
-            if before is None or (before.copies, before.entries) != (source.copies, source.entries):
-                self._changed_at.update(dict.fromkeys(source.entries, self.turn))
+                altered.append(number)
         for root in changed.gone:
-            gone = self._by_root.pop(root, None)
-            self._parts.pop(root, None)
-            if gone is not None:
-                taken.gone.append(gone)
-                self.trash_bytes -= _trash_bytes(gone)
-                self.interior_bytes -= gone.interior_bytes
+            if (gone := self._packed.get(number := self.roots.number_of(root), root)) is not None:
+                self._remove(number, gone)
+                (erased if root in changed.erased else expired).append(number)
+        taken = Taken(*(np.array(each, np.uint32) for each in (new, altered, expired, erased)))
+        self.known.add(taken.new)
+        self.known.discard(np.concatenate((taken.expired, taken.erased)))
+        self._is_changing = isinstance(changed, ContentsChanged)
+        if isinstance(changed, NamesChanged):
+            self._take_names(changed)
+        else:
+            self.is_lost |= changed.has_failed
+        return taken
+
+    def end_loading(self) -> None:
+        self.is_loading = self._is_changing = False
+
+    def _put(self, number: int, source: Source, before: Source | None) -> None:
+        self._packed.put(number, source)
+        self._remember(source)
+        self.trash_bytes += _trash_bytes(source) - (_trash_bytes(before) if before else 0)
+        self.interior_bytes += source.interior_bytes - (before.interior_bytes if before else 0)
+        if source.name.startswith(HIDDEN):
+            self._parts[source.root] = source
+        elif before is not None:
+            self._parts.pop(source.root, None)
+        if before is None or (before.copies, before.entries) != (source.copies, source.entries):
+            for entry in source.entries:
+                self._changed_at[entry] = self.turn
+
+    def _remove(self, number: int, source: Source) -> None:
+        self._packed.remove(number)
+        self._unpacked.pop(source.root, None)
+        self._parts.pop(source.root, None)
+        self.trash_bytes -= _trash_bytes(source)
+        self.interior_bytes -= source.interior_bytes
+
+    def _remember(self, source: Source) -> None:
+        if len(self._unpacked) >= _UNPACKED_MAX:
+            self._unpacked.clear()
+        self._unpacked[source.root] = source
+
+    def _take_names(self, changed: NamesChanged) -> None:
         for name, entry in changed.entries.items():
             if entry is None:
                 self.entries.pop(name, None)
@@ -95,7 +147,6 @@ class Files:
         self._numbers.clear()
         for writer, number in self.seen.items():
             self._numbers[writer[:32]] = self._numbers.get(writer[:32], 0) + number
-        return taken
 
     def number_of(self, node: NodeId) -> int:
         """How many changes of that node are known."""
@@ -104,23 +155,30 @@ class Files:
     def changed_at(self, entry: str) -> int:
         return self._changed_at.get(entry, 0)
 
+    # --- single contents --------------------------------------------------------------------------------------------
+
     def __len__(self) -> int:
-        return len(self._by_root)
+        return len(self.known)
 
     def __contains__(self, root: Root) -> bool:
-        return root in self._by_root
+        return root in self._unpacked or root in self.known
 
     def get(self, root: Root) -> Source | None:
-        return self._by_root.get(root)
+        source = self._unpacked.get(root)
+        if source is None and (source := self._packed.get(self.roots.number_of(root), root)) is not None:
+            self._remember(source)
+        return source
 
-    def is_trash(self, root: Root) -> bool:
-        """Tell whether only deleted files and old versions have this content."""
-        source = self._by_root.get(root)
-        return source is not None and not source.entries and root not in self._parts
+    def at(self, numbers: Numbers) -> Iterator[Source]:
+        """Yield the contents with these numbers; those that have gone are left out."""
+        for number in numbers.tolist():
+            root = self.roots[number]
+            if (source := self._unpacked.get(root) or self._packed.get(number, root)) is not None:
+                yield source
 
-    def all(self) -> Collection[Source]:
-        """Also what is only in the trash."""
-        return self._by_root.values()
+    def all(self) -> Iterator[Source]:
+        """Yield every content, also what is only in the trash. A million take seconds."""
+        return self.at(self.known.numbers())
 
     def parts(self) -> Sequence[Source]:
         """Of adds that are under way."""
@@ -128,12 +186,47 @@ class Files:
 
     def entries_with(self, roots: Iterable[Root]) -> Set[str]:
         """The names at the top under which people find some of these."""
-        found = set[str]()
-        for root in roots:
-            source = self._by_root.get(root)
-            if source is not None:
-                found.update(source.entries)
-        return found
+        return {name for source in map(self.get, roots) if source is not None for name in source.entries}
+
+    # --- many at once -----------------------------------------------------------------------------------------------
+
+    def entries_at(self, numbers: Numbers) -> Set[str]:
+        """As `entries_with`."""
+        return {name for traits, _ in self._packed.traits_among(numbers) for name in traits.entries}
+
+    def by_entry(self, numbers: Numbers, positions: Mapping[str, int]) -> tuple[Numbers, Numbers]:
+        """Pair these with the top-level names that have them: (indexes into `numbers`, the `positions` of the names)."""
+        places, entries = [numbers[:0]], [numbers[:0]]
+        for at in range(max((len(traits.entries) for traits, _ in self._packed.traits_among(numbers)), default=0)):
+            found = self._packed.map(numbers, lambda each, at=at: _position(each.entries, at, positions) + 1, np.uint32)  # type: ignore[misc]
+            places.append(np.flatnonzero(found).astype(np.uint32))
+            entries.append(found[places[-1]] - 1)
+        return np.concatenate(places), np.concatenate(entries)
+
+    def authors_at(self, numbers: Numbers) -> list[NodeId]:
+        return [traits.author for traits, _ in self._packed.traits_among(numbers)]
+
+    def file_count_at(self, numbers: Numbers) -> int:
+        """Count the files that people see with these contents."""
+        return sum(
+            max(1, each.file_count) * count for each, count in self._packed.traits_among(numbers) if each.entries
+        )
+
+    def are_trash(self, numbers: Numbers) -> Flags:
+        """Tell for each whether only deleted files and old versions have it."""
+        return self._packed.map(numbers, lambda each: not each.entries and not each.is_hidden, bool)
+
+    def are_named(self, numbers: Numbers) -> Flags:
+        """Tell for each whether people see a file that has it."""
+        return self._packed.map(numbers, lambda each: bool(each.entries), bool)
+
+    def options_at(self, numbers: Numbers) -> Options:
+        copies: npt.NDArray[np.int64] = self._packed.map(numbers, lambda each: each.copies, np.int64)
+        return options_of(copies, self._packed.map(numbers, lambda each: each.priority, np.int64))
+
+
+def _position(names: Sequence[str], at: int, positions: Mapping[str, int]) -> int:
+    return positions.get(names[at], -1) if at < len(names) else -1
 
 
 def _trash_bytes(source: Source) -> int:

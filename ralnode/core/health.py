@@ -7,11 +7,9 @@ from the plan, which says who has what.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from typing import Final
-
-import numpy as np
 
 from ralnode.api import (
     Activity,
@@ -31,13 +29,14 @@ from ralnode.api import (
 )
 from ralnode.api.problems import RUNNING_KINDS, Problem
 from ralnode.core.blocktable import BlockTable
-from ralnode.core.damage import Damaged
+from ralnode.core.damage import TRACED_BLOCKS_MAX, Damaged
 from ralnode.core.doubts import doubt
 from ralnode.core.files import Files
 from ralnode.core.hosts import Machines
 from ralnode.core.membership import LIVE
 from ralnode.core.reports import DISK_FULL, Copies
 from ralnode.core.room import storable_bytes
+from ralnode.core.roots import Numbers
 from ralnode.core.sentence import Outlook, sentence
 
 _COPYING_BYTES_PER_SECOND: Final = 10_000
@@ -277,26 +276,26 @@ class StatusMaker:
 
     def _away_of(self, facts: Facts, off: tuple[NodeInfo, ...]) -> _Away:
         places = [facts.holders.index(info.id) for info in off]
-        owners = self._table.owners(np.arange(len(self._table)))
-        if not len(owners):  # the planner does not say who has what
+        parts = self._table.parts()
+        if not parts[0].owners or len(self._table) > TRACED_BLOCKS_MAX:  # it is not known who has what
             return _Away(off, self._files.entries.keys())
-        thinned = np.flatnonzero(np.isin(owners, places).any(axis=0))
-        return _Away(off, self._files.entries_with(self._table.all_files_with(thinned)))
+        thinned = self._table.files_with(rows[rows.count_owners(places) > 0] for rows in parts)
+        return _Away(off, self._files.entries_at(thinned))
 
     def _unreadable(self, facts: Facts) -> _Unreadable:
         """Until the survey has ended, the few files that reports name count too."""
         if self._damaged is None or self._damaged[0] is not facts.damaged:
-            self._damaged = (facts.damaged, self._count(facts.damaged))
+            self._damaged = (facts.damaged, self._count(facts.damaged.numbers))
         known = self._damaged[1]
         if facts.is_damage_exact:
             return known
-        more = self._count(root for root in facts.copies.nowhere_files if root not in facts.damaged)
+        more = self._count(
+            self._files.roots.numbers_of(root for root in facts.copies.nowhere_files if root not in facts.damaged)
+        )
         return _Unreadable({*known.entries, *more.entries}, known.file_count + more.file_count)
 
-    def _count(self, roots: Iterable[Root]) -> _Unreadable:
-        sources = [source for root in roots if (source := self._files.get(root)) is not None and source.entries]
-        names = {name for source in sources for name in source.entries}
-        return _Unreadable(names, sum(max(1, source.file_count) for source in sources))
+    def _count(self, numbers: Numbers) -> _Unreadable:
+        return _Unreadable(self._files.entries_at(numbers), self._files.file_count_at(numbers))
 
     def _outlook(
         self, facts: Facts, away: _Away, health: Health, entries: Sequence[EntryStatus], seconds_left: float | None

@@ -1,31 +1,44 @@
-"""Interior nodes of files: every node keeps them all, so each missing set is fetched from whoever has it. Pure."""
+"""Interior nodes of files: every node keeps them all, so each missing set is fetched from whoever has it. Pure.
+
+Small files that come together are tried together, so the cost of a turn does not grow with the files that are missing.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence, Set
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Final
 
+import numpy as np
+
 from ralnode.api import NodeId, Peer, Root, Source
 from ralnode.core.events import FetchInterior
+from ralnode.core.keysets import distinct
+from ralnode.core.packed import grown
+from ralnode.core.roots import NO_NUMBERS, Numbers, Roots, RootSet
 
 _AT_ONCE: Final = 4
 _TOGETHER_MAX: Final = 1000
 """Small files in one request: 100 bytes to 50 KB each."""
 _DELAY_SECONDS_MAX: Final = 60.0
 _REFUSED_SECONDS: Final = 10.0
+_NEVER: Final = float("inf")
 
 
 @dataclass(slots=True)
 class _Wanted:
+    """One large file, or small ones by one author: their root is their only interior node."""
+
+    numbers: Numbers
+    author: NodeId
+    is_small: bool
     rounds: int = 0
     """How often everybody was asked in vain."""
     retry_at: float = 0.0
     holder: NodeId | None = None
     """Who was asked, while the answer is under way."""
-    number: int = 0
-    """Of the request."""
+    request: int = 0
     tried: set[NodeId] = field(default_factory=set)
     is_refused: bool = False
     """They came, and the store did not take them."""
@@ -34,117 +47,126 @@ class _Wanted:
 class Interiors:
     """Which files still lack their interior nodes here."""
 
-    def __init__(self, rng: Random) -> None:
+    def __init__(self, roots: Roots, rng: Random) -> None:
+        self.wanted = RootSet(roots)
+        self._roots = roots
         self._rng = rng
-        self._wanted: dict[Root, _Wanted] = {}
+        self._groups: dict[int, _Wanted] = {}
+        self._group_of = np.zeros(1, np.uint32)
+        """By the number of a wanted file."""
+        self._group_count = 0
         self._requests = 0
 
-    def want(self, root: Root) -> None:
+    def want(self, sources: Iterable[Source]) -> None:
         """Also again, when they were stored and the store has lost them since."""
-        wanted = self._wanted.setdefault(root, _Wanted())
-        if wanted.retry_at == float("inf"):
-            wanted.retry_at = 0.0
+        again, new = list[int](), dict[tuple[NodeId, int], list[int]]()
+        for source in sources:
+            number = self._roots.add(source.root)
+            if self.wanted.flags[number]:
+                again.append(number)
+            else:
+                new.setdefault((source.author, number if source.interior_count > 1 else 0), []).append(number)
+        for (author, large), numbers in new.items():
+            added = self.wanted.add(np.array(numbers, np.uint32))
+            for start in range(0, len(added), _TOGETHER_MAX):
+                self._add(_Wanted(added[start : start + _TOGETHER_MAX], author, is_small=not large))
+        for _, wanted in self._apart(np.array(again, np.uint32)):
+            if wanted.retry_at == _NEVER:
+                wanted.retry_at = 0.0
 
-    def has(self, root: Root) -> None:
-        self._wanted.pop(root, None)
+    def has(self, numbers: Numbers) -> None:
+        for name, _ in self._apart(numbers):
+            del self._groups[name]
+        self.wanted.discard(numbers)
 
     def look_again(self) -> None:
         """Somebody has come who may have them."""
-        for wanted in self._wanted.values():
-            if wanted.retry_at < float("inf"):
+        for wanted in self._groups.values():
+            if wanted.retry_at < _NEVER:
                 wanted.retry_at, wanted.rounds = 0.0, 0
 
     @property
     def count(self) -> int:
-        return len(self._wanted)
-
-    def wanted(self) -> Set[Root]:
-        return self._wanted.keys()
+        return len(self.wanted)
 
     @property
     def is_refused(self) -> bool:
         """Whether the store has no room for some."""
-        return any(wanted.is_refused for wanted in self._wanted.values())
+        return any(wanted.is_refused for wanted in self._groups.values())
 
-    def nowhere(self) -> list[Root]:
+    def nowhere(self) -> Numbers:
         """Files of which no node that is there has the interior nodes, after two rounds."""
-        return [root for root, wanted in self._wanted.items() if wanted.rounds > 1]
+        found = [wanted.numbers for wanted in self._groups.values() if wanted.rounds > 1]
+        return np.concatenate(found) if found else NO_NUMBERS
 
     def failed(self, roots: Iterable[Root]) -> None:
-        for root in self._wanted.keys() & set(roots):
-            self._wanted[root].holder = None
+        for _, wanted in self._apart(self._roots.numbers_of(roots)):
+            wanted.holder = None
 
     def refused(self, roots: Iterable[Root], now_seconds: float) -> None:
         """This node's own disk is full or fails; that says nothing about who has them."""
-        for root in self._wanted.keys() & set(roots):
-            wanted = self._wanted[root]
+        for _, wanted in self._apart(self._roots.numbers_of(roots)):
             wanted.holder, wanted.retry_at = None, now_seconds + _REFUSED_SECONDS
             wanted.tried.clear()
             wanted.is_refused = True
 
-    def stored(self, roots: Iterable[Root]) -> None:
+    def stored(self, numbers: Numbers) -> None:
         """Durable; counted as missing until the store has been asked (`has`)."""
-        for root in self._wanted.keys() & set(roots):
-            self._wanted[root].holder = None
-            self._wanted[root].retry_at = float("inf")
+        for _, wanted in self._apart(numbers):
+            wanted.holder, wanted.retry_at = None, _NEVER
 
     def is_asked(self, holder: NodeId) -> bool:
         """Whether something of it is still to come."""
-        return any(wanted.holder == holder for wanted in self._wanted.values())
+        return any(wanted.holder == holder for wanted in self._groups.values())
 
     def wake_at(self, now_seconds: float) -> float:
-        return min((w.retry_at for w in self._wanted.values() if w.retry_at > now_seconds), default=float("inf"))
+        return min((w.retry_at for w in self._groups.values() if w.retry_at > now_seconds), default=_NEVER)
 
     def schedule(
-        self,
-        source_of: Callable[[Root], Source | None],
-        live: Mapping[NodeId, Peer],
-        now_seconds: float,
+        self, sources_at: Callable[[Numbers], Iterable[Source]], live: Mapping[NodeId, Peer], now_seconds: float
     ) -> list[FetchInterior]:
-        """Whoever added a file has its interior nodes for certain and is asked first, then the others in any order. Small files, whose root
-        is their only interior node, are asked for together."""
-        under_way = len({wanted.number for wanted in self._wanted.values() if wanted.holder is not None})
-        effects: list[FetchInterior] = []
-        together: dict[NodeId, list[Source]] = {}
-        for root, wanted in self._wanted.items():
-            is_full = under_way + len(effects) + len(together) >= _AT_ONCE
+        """Whoever added a file has its interior nodes for certain and is asked first, then the others in any order."""
+        under_way = len({wanted.request for wanted in self._groups.values() if wanted.holder is not None})
+        requests: list[list[_Wanted]] = []
+        together: dict[NodeId, tuple[list[_Wanted], int]] = {}
+        """By peer, its last request for small files, and how many that has."""
+        for wanted in self._groups.values() if live else ():
+            is_full = under_way + len(requests) >= _AT_ONCE
             if is_full and not together:
                 break
-            source = source_of(root)
-            if wanted.holder is not None or wanted.retry_at > now_seconds or source is None or not live:
+            if wanted.holder is not None or wanted.retry_at > now_seconds or (is_full and not wanted.is_small):
                 continue
-            if is_full and source.interior_count > 1:
-                continue
-            peer = self._choose(
-                {node: live[node] for node in together} if is_full else live, source.author, wanted.tried
-            )
-            if peer is None or peer.id is None:
+            with_room = [node for node, (_, count) in together.items() if count + len(wanted.numbers) <= _TOGETHER_MAX]
+            wanted.holder = self._choose(with_room if is_full else live, wanted)
+            if wanted.holder is None:
                 if not is_full:
                     self._pause(wanted, now_seconds)
                 continue
-            wanted.holder = peer.id
-            if source.interior_count > 1:
-                effects.append(self._request([source], peer))
-                continue
-            those = together.setdefault(peer.id, [])
-            those.append(source)
-            if len(those) == _TOGETHER_MAX:
-                effects.append(self._request(together.pop(peer.id), peer))
-        return [*effects, *(self._request(those, live[node]) for node, those in together.items())]
+            request, count = together[wanted.holder] if wanted.is_small and wanted.holder in with_room else ([], 0)
+            if not request:
+                requests.append(request)
+            request.append(wanted)
+            if wanted.is_small:
+                together[wanted.holder] = (request, count + len(wanted.numbers))
+        return [self._request(each, sources_at, live) for each in requests]
 
-    def _request(self, sources: Sequence[Source], peer: Peer) -> FetchInterior:
+    def _request(
+        self, groups: Sequence[_Wanted], sources_at: Callable[[Numbers], Iterable[Source]], live: Mapping[NodeId, Peer]
+    ) -> FetchInterior:
         self._requests += 1
-        for source in sources:
-            self._wanted[source.root].number = self._requests
-        return FetchInterior(tuple(sources), peer)
+        for wanted in groups:
+            wanted.request = self._requests
+        assert groups[0].holder is not None
+        sources = sources_at(np.concatenate([wanted.numbers for wanted in groups]))
+        return FetchInterior(tuple(sources), live[groups[0].holder])
 
-    def _choose(self, live: Mapping[NodeId, Peer], author: NodeId, tried: set[NodeId]) -> Peer | None:
-        untried: Sequence[NodeId] = [node for node in live if node not in tried]
+    def _choose(self, nodes: Iterable[NodeId], wanted: _Wanted) -> NodeId | None:
+        untried = [node for node in nodes if node not in wanted.tried]
         if not untried:
             return None
-        node = author if author in untried else self._rng.choice(untried)
-        tried.add(node)
-        return live[node]
+        node = wanted.author if wanted.author in untried else self._rng.choice(untried)
+        wanted.tried.add(node)
+        return node
 
     def _pause(self, wanted: _Wanted, now_seconds: float) -> None:
         delay = min(_DELAY_SECONDS_MAX, 2.0 ** min(wanted.rounds, 6))
@@ -152,3 +174,26 @@ class Interiors:
         wanted.is_refused = False  # nobody has sent them since
         wanted.tried.clear()
         wanted.retry_at = now_seconds + delay * (0.5 + self._rng.random() / 2)
+
+    def _add(self, wanted: _Wanted) -> int:
+        self._group_count += 1
+        self._groups[self._group_count] = wanted
+        self._group_of = grown(self._group_of, len(self._roots))
+        self._group_of[wanted.numbers] = self._group_count
+        return self._group_count
+
+    def _apart(self, numbers: Numbers) -> Iterator[tuple[int, _Wanted]]:
+        """Yield groups that consist of those of these files that are wanted. They leave the groups that have others too."""
+        if not self._groups or not len(numbers):
+            return
+        numbers = distinct(numbers[self.wanted.flags[numbers]])
+        names = self._group_of[numbers]
+        for name in distinct(names).tolist():
+            wanted, chosen = self._groups[name], numbers[names == name]
+            if len(chosen) == len(wanted.numbers):
+                yield name, wanted
+            else:
+                part = replace(wanted, numbers=chosen, tried=set(wanted.tried))
+                new_name = self._add(part)
+                wanted.numbers = wanted.numbers[self._group_of[wanted.numbers] == name]
+                yield new_name, part

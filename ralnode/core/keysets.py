@@ -3,30 +3,53 @@ these a few milliseconds. Pure."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from typing import Any, Final, TypeVar
+
 import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Keys
 
+T = TypeVar("T", bound=np.generic)
 Flags = npt.NDArray[np.bool_]
 
+NO_KEYS: Final = np.empty(0, np.uint64)
 
-def distinct(keys: Keys) -> Keys:
+
+def distinct(keys: npt.NDArray[T]) -> npt.NDArray[T]:
     """From keys in any order, with repeats."""
     keys = np.sort(keys)
-    return keys[np.concatenate(([True], keys[1:] != keys[:-1]))] if len(keys) else keys
+    return keys[np.concatenate(([True], keys[1:] != keys[:-1]))] if len(keys) > 1 else keys
 
 
 def within(keys: Keys, those: Keys) -> Flags:
     """Which of the keys (in any order) are in the set."""
     if not len(those):
         return np.zeros(len(keys), bool)
-    found: Flags = those[np.minimum(np.searchsorted(those, keys), len(those) - 1)] == keys
+    found: Flags = those.take(those.searchsorted(keys), mode="clip") == keys
     return found
 
 
 def union(*sets: Keys) -> Keys:
-    return distinct(np.concatenate([np.empty(0, np.uint64), *sets]))
+    return distinct(np.concatenate([NO_KEYS, *sets]))
+
+
+def extended(these: Keys, more: Keys) -> Keys:
+    """Return a set with further keys, which may come in any order. It costs no more than a copy of the set."""
+    new = distinct(more[~within(more, these)])
+    return interleaved([these], [new])[0] if len(new) else these
+
+
+def interleaved(these: Sequence[npt.NDArray[Any]], those: Sequence[npt.NDArray[Any]]) -> list[npt.NDArray[Any]]:
+    """Merge two tables, given as columns of which the first has ascending keys, into new columns."""
+    at = these[0].searchsorted(those[0]) + np.arange(len(those[0]))
+    are_these = np.ones(len(these[0]) + len(at), bool)
+    are_these[at] = False
+    merged = [np.empty(len(are_these), column.dtype) for column in these]
+    for column, one, other in zip(merged, these, those, strict=True):
+        column[are_these], column[at] = one, other
+    return merged
 
 
 def overlap(one: Keys, other: Keys) -> bool:

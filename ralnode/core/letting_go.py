@@ -20,14 +20,17 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Keys, NodeId, Peer
-from ralnode.core.blocktable import ABSENT, COPY, BlockTable, Rows
+from ralnode.core.blocktable import BlockTable
 from ralnode.core.events import DeleteBlocks, LetGo
 from ralnode.core.fetching import PEERS_ASKED_MAX
 from ralnode.core.hosts import NO_SHARING, Machines
 from ralnode.core.keysets import distinct, within
 from ralnode.core.questions import Answer, Flags, Question
+from ralnode.core.rows import ABSENT, COPY, Rows
 
 BATCH_KEYS: Final = 4096
+_GOLDEN_TURN: Final = 0.618
+"""Each batch begins so much further round the table: blocks that cannot go yet hold up no others."""
 _ANSWER_SECONDS: Final = 5.0
 _PAUSE_SECONDS: Final = (2.0, 5.0, 15.0, 30.0, 60.0)
 """After a batch in which no block could go: the nodes that should have these blocks are still fetching them."""
@@ -115,6 +118,11 @@ class LettingGo:
         self._of_no_file[number] = keys
         return DeleteBlocks(number, keys)
 
+    @property
+    def leaving_count(self) -> int:
+        """Blocks of no file that the store is still busy with."""
+        return sum(map(len, self._of_no_file.values()))
+
     def erased(self, number: int) -> None:
         self._of_no_file.pop(number, None)
 
@@ -160,24 +168,20 @@ class LettingGo:
         known at this moment."""
         if self._batch is not None or now_seconds < self._at or not self._table.is_planned:
             return []
-        rows = self._table.surplus()
-        copies = self._table.blocks.copies[rows].astype(np.int64)
-        needed = np.minimum(copies, machines.count(node for node in nodes if node != self.me))
-        if self.least_copies < 2 and len(owners := self._table.owners(rows)):  # not all copies have a place
-            needed = np.minimum(needed, np.maximum((owners >= 0).sum(axis=0), 1))
-        can_go = (needed > 0) & (needed >= np.minimum(copies, self.least_copies))
-        rows, needed, copies = rows[can_go], needed[can_go], copies[can_go]
         peers = [peer for peer in live if peer.id is not None]
-        if not len(rows) or not peers:
+        others = machines.count(node for node in nodes if node != self.me)
+        surplus = self._table.select(is_planned=False, held=COPY, turn=self._next_number * _GOLDEN_TURN % 1)
+        able = (rows[self._needed(rows, others) > 0] for rows in surplus)
+        if not peers or not len(rows := Rows.gathered(able, BATCH_KEYS)):
             self._at = float("inf")  # until something changes
             return []
         if len(peers) > PEERS_ASKED_MAX:
-            peers, chosen = self._some(peers, rows, needed, nodes)
-            rows, needed, copies = rows[chosen], needed[chosen], copies[chosen]
+            peers, chosen = self._some(peers, rows, self._needed(rows, others), nodes)
+            rows = rows[chosen]
         start = self._rng.randrange(max(0, len(rows) - BATCH_KEYS) + 1)
-        part = slice(start, start + BATCH_KEYS)
-        rows, needed, copies = rows[part], needed[part], copies[part]
-        question, number = Question(self._table.blocks.keys[rows], dict(seen)), self._next_number
+        rows = rows[start : start + BATCH_KEYS]
+        needed, copies = self._needed(rows, others), rows.copies.astype(np.int64)
+        question, number = Question(rows.keys, dict(seen)), self._next_number
         self._next_number += 1
         self._batch = _Batch(number, question, copies, needed, np.ones(len(rows), bool), machines, now_seconds)
         self._batch.waiting = {peer.id for peer in peers if peer.id is not None}
@@ -189,16 +193,21 @@ class LettingGo:
         batch = self._batch
         if batch is None or batch.is_committing or (batch.waiting and now_seconds < batch.asked_at + _ANSWER_SECONDS):
             return []
-        rows, found = self._table.rows(batch.keys)
+        rows, found = self._table.lookup(batch.keys)
         batch.marked &= found & (batch.machines.copies(batch.vouched, len(found)) >= batch.needed)
-        batch.marked[found] &= (
-            self._table.blocks.copies[rows] <= batch.copies[found]
-        )  # a new file may want more of them
+        batch.marked[found] &= rows.copies <= batch.copies[found]  # a new file may want more of them
         if not is_certain or not batch.marked.any():
             self._pause(now_seconds, has_failed=True)
             return []
         batch.is_committing = True
         return [LetGo(batch.number, batch.keys[batch.marked])]
+
+    def _needed(self, rows: Rows, machine_count: int) -> npt.NDArray[np.int64]:
+        """Return on how many of so many other machines each block must be; 0 where that many would not be enough."""
+        needed = np.minimum(rows.copies.astype(np.int64), machine_count)
+        if self.least_copies < 2 and rows.owners:  # not all copies have a place
+            needed = np.minimum(needed, np.maximum((rows.owner_table() >= 0).sum(axis=0), 1))
+        return np.where(needed >= np.minimum(rows.copies, self.least_copies), needed, 0)
 
     def _pause(self, now_seconds: float, *, has_failed: bool) -> None:
         self._batch = None
@@ -210,7 +219,7 @@ class LettingGo:
         self, peers: Sequence[Peer], rows: Rows, needed: npt.NDArray[np.int64], nodes: Sequence[NodeId]
     ) -> tuple[list[Peer], Flags]:
         """In a large cluster: a few peers, and the blocks for which they suffice. Those are asked that should have them."""
-        owners = self._table.owners(rows)
+        owners = rows.owner_table()
         if not len(owners):
             return self._rng.sample(peers, PEERS_ASKED_MAX), np.ones(len(rows), bool)
         first = owners[:, self._rng.randrange(len(rows))]

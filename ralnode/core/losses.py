@@ -7,15 +7,16 @@ from collections.abc import Callable
 import numpy as np
 
 from ralnode.api import Instant, Keys, NodeId, NodeInfo, Peer
-from ralnode.core.blocktable import ABSENT, COPY, NO_KEYS, BlockTable
+from ralnode.core.blocktable import BlockTable
 from ralnode.core.catalogue import Catalogue
 from ralnode.core.damage import Damaged, LastShares
 from ralnode.core.files import Files
 from ralnode.core.interiors import Interiors
-from ralnode.core.keysets import union, within
+from ralnode.core.keysets import NO_KEYS, extended, within
 from ralnode.core.membership import Membership
 from ralnode.core.planning import Planning
 from ralnode.core.questions import Question
+from ralnode.core.rows import ABSENT, COPY
 from ralnode.core.survey import Survey
 
 
@@ -66,15 +67,13 @@ class Losses:
     def lost_copy_count(self) -> int:
         """Count the copies that were lost here and are being fetched again. To others that looks like a harmless move."""
         if len(self._lost_copies):
-            rows, _ = self._table.rows(self._lost_copies)
-            self._lost_copies = self._table.blocks.keys[
-                rows[(self._table.rank[rows] > 0) & (self._table.held[rows] < COPY)]
-            ]
+            parts = self._table.lookup_in_parts(self._lost_copies)
+            self._lost_copies = np.concatenate([rows.keys[rows.are_missing] for rows in parts])
         return int((~within(self._lost_copies, self.survey.lost)).sum())
 
     def blocks_gone(self, keys: Keys, now: Instant) -> None:
         """Call it before the table is told."""
-        self._lost_copies = union(self._lost_copies, keys[self._table.held_of(keys) == COPY])
+        self._lost_copies = extended(self._lost_copies, keys[self._table.held_of(keys) == COPY])
         self.survey.again(now.seconds, may_be_worse=True)
 
     def planned(self, now: Instant) -> None:
@@ -90,13 +89,13 @@ class Losses:
     def damaged(self, is_member: Callable[[NodeInfo], bool]) -> Damaged:
         """Return the unreadable contents. `is_member` tells which offline nodes may come back."""
         lost, is_alone = self.survey.lost, not self._membership.live_others()
-        unlisted = frozenset(self._interiors.wanted() if is_alone else self._interiors.nowhere())
+        unlisted = self._interiors.wanted.numbers() if is_alone else self._interiors.nowhere()
         offline = [
             info
             for info in self._catalogue.node_infos()
             if info.id != self._membership.me and not self._membership.is_live(info.id) and is_member(info)
         ]
-        stamp = (self._files.turn, self._table.figures(), unlisted, offline)
+        stamp = (self._files.turn, self._table.figures(), unlisted.tobytes(), offline)
         if self._damaged is None or self._damaged[0] != stamp or self._damaged[1] is not lost:
             shares = [(info, self._shares.of(info.id)) for info in offline]
             self._damaged = (stamp, lost, Damaged(self._table, lost, unlisted, shares))
@@ -119,9 +118,13 @@ class Losses:
         return [place for place, node in enumerate(self._planning.holders) if node != me and not is_live(node)]
 
     def _suspects(self) -> Keys:
-        absent = np.flatnonzero(self._table.held == ABSENT)
-        keys, owners = self._table.blocks.keys[absent], self._table.owners(absent)
-        if self._nowhere or not len(owners) or not self._membership.live_others():
-            return keys
-        has_no_owner = np.isin(owners, [-1, *self._offline_places()]).all(axis=0)
-        return keys[has_no_owner | within(keys, self.survey.lost)]
+        found, nobody = [NO_KEYS], [-1, *self._offline_places()]
+        is_any_suspect = bool(self._nowhere) or not self._membership.live_others()
+        for rows in self._table.parts() if self._table.count(ABSENT) else ():
+            are_suspect = rows.held == ABSENT
+            if not is_any_suspect:
+                are_suspect &= (rows.count_owners(nobody) == len(rows.owners)) | within(rows.keys, self.survey.lost)
+            found.append(rows.keys[are_suspect])
+        keys = np.concatenate(found)
+        keys.sort(kind="stable")  # it merges the ascending runs
+        return keys

@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 
-import numpy as np
-
-from ralnode.api import Instant, Liveness, NodeId, NodeInfo, PlanNode, View
+from ralnode.api import Demand, Instant, Keys, Liveness, NodeId, NodeInfo, PlanNode, Source, View
 from ralnode.core.blocktable import BlockTable
 from ralnode.core.events import ComputePlan, PlanComputed
 from ralnode.core.files import Files
 from ralnode.core.idlers import Idlers
 from ralnode.core.membership import Membership
 from ralnode.core.placement import Placement
+from ralnode.core.placing import Rule, Task
+from ralnode.core.rows import NO_ROWS
 
+SMALL_POOL_BLOCKS_MAX: Final = 50_000
+"""Planning all of so many blocks takes about as long as adding one file."""
 _NEVER: Final = float("inf")
+_REST_FACTOR: Final = 10
+_REST_SECONDS_MAX: Final = 60.0
+"""Where all blocks of a large pool are planned for, new files wait so many times as long as that took, up to this."""
 _RETRY_SECONDS: Final = 60.0
 """After the planner failed."""
 _ABSENCE_CHECK_SECONDS: Final = 5.0
@@ -40,10 +45,15 @@ class Made:
     """A plan as this node has taken it over, or is making it."""
 
     view: View
+    """Its `blocks` are empty in a large pool."""
     holders: tuple[NodeId, ...]
     """Who the nodes of the view are: one that replaces another is planned with the other's id."""
     digest: bytes
     """Equal on all nodes that plan for the same nodes and files with the same planner."""
+    demand: Demand = field(default_factory=Demand)
+    version: int = 0
+    """Of the block table."""
+    rule: Rule | None = None
 
 
 class Planning:
@@ -78,10 +88,11 @@ class Planning:
         """The next plan is (also) for a file that has come or gone; the last such one was begun at `_files_at`."""
         self._files_at = -_NEVER
         self._placement_changes_at = _NEVER
+        self._put_off_until = self._rested_at = -_NEVER
 
     @property
     def wake_at(self) -> float:
-        return _NEVER if self.is_busy else min(self._due_at, self._placement_changes_at)
+        return _NEVER if self.is_busy else max(self._put_off_until, min(self._due_at, self._placement_changes_at))
 
     @property
     def digest(self) -> bytes:
@@ -91,6 +102,14 @@ class Planning:
     def holders(self) -> Sequence[NodeId]:
         """The nodes that the plan in force reckons with, in the order in which owners refer to them."""
         return self.made.holders if self.made else ()
+
+    @property
+    def is_large(self) -> bool:
+        return len(self._table) > SMALL_POOL_BLOCKS_MAX
+
+    def put_off(self, now: Instant) -> None:
+        """The table is not fit to be planned for at this moment."""
+        self._put_off_until = now.seconds + self._options.urgent_seconds
 
     def again(self, now: Instant) -> None:
         """Something that plans depend on may have changed."""
@@ -108,10 +127,9 @@ class Planning:
 
     def is_urgent(self) -> bool:
         """Whether a block may have one copy left while those are away that are."""
-        copies = self._table.blocks.copies
-        several = copies[copies > 1]
+        several = [copies for copies, _ in self._table.demand.size_bytes if copies > 1]
         away_count = sum(self._placement.is_absent(node) for node in self.holders)
-        return bool(len(several)) and int(several.min()) - away_count <= 1
+        return bool(several) and min(several) - away_count <= 1
 
     def nodes(self, infos: Mapping[NodeId, NodeInfo], now: Instant) -> tuple[tuple[PlanNode, ...], tuple[NodeId, ...]]:
         """The nodes to plan with now, and for each the id of the real node: one that replaces another is planned with its id."""
@@ -129,20 +147,24 @@ class Planning:
         )
         return nodes, holders
 
-    def begin_if_due(
-        self, me: NodeInfo, infos: Callable[[], Mapping[NodeId, NodeInfo]], now: Instant
+    def begin(
+        self, me: NodeId, infos: Mapping[NodeId, NodeInfo], now: Instant, *, may_use_rule: bool
     ) -> list[ComputePlan]:
-        if now.seconds < self.wake_at:
-            return []
+        """Return a request for a plan, unless the one in force will do. Call it when `wake_at` has come."""
         self._due_at = _NEVER
-        nodes, holders = self.nodes(infos(), now)
-        made, blocks = self.made, self._table.blocks
-        sources = [each for each in self._files.all() if each.root in self._table] if self._options.needs_files else []
+        nodes, holders = self.nodes(infos, now)
+        may_use_rule = may_use_rule and not self._options.needs_files
+        made, digest = self.made, self._digest(nodes, holders, may_use_rule=may_use_rule)
+        if made is not None and (made.view.nodes, made.holders) != (nodes, holders):
+            made = None
+        if made is not None and now.seconds < self._rested_at:
+            self._due_at = self._rested_at
+            return []
+        files = self._view_files() if self._options.needs_files else ()
         if (
             made is not None
-            and (made.view.nodes, made.holders) == (nodes, holders)
-            and made.view.blocks is blocks
-            and [source for source, _ in made.view.files] == sources
+            and (made.version, made.digest) == (self._table.version, digest)
+            and [source for source, _ in made.view.files] == [source for source, _ in files]
         ):
             return []
         self.epoch += 1
@@ -150,27 +172,36 @@ class Planning:
             self._is_for_files, self._files_at = False, now.seconds
         self.is_busy = True
         planned_as = dict(zip(holders, (node.id for node in nodes), strict=True))
-        files = tuple((source, self._table.leaves_of(source.root)) for source in sources)
-        view = View(planned_as.get(me.id, _NOT_PLANNED), nodes, self._table.begin_plan(), files)
-        self._making = Made(view, holders, self._digest(nodes, holders))
-        return [ComputePlan(self.epoch, view)]
+        snapshot = self._table.snapshot()
+        view = View(
+            planned_as.get(me, _NOT_PLANNED), nodes, NO_ROWS.blocks if self.is_large else snapshot.blocks(), files
+        )
+        self._making = Made(view, holders, digest, snapshot.demand, snapshot.version)
+        return [ComputePlan(self.epoch, view, Task(snapshot, may_use_rule, made.rule if made else None))]
 
     def computed(self, event: PlanComputed, now: Instant) -> bool:
         """Takes the plan over; False when it failed, and then the last one stays in force."""
         if event.epoch != self.epoch:
             return True
-        making, self._making, self.is_busy = self._making, None, False
-        if event.plan is None or making is None:
+        making, outcome, self._making, self.is_busy = self._making, event.outcome, None, False
+        if outcome is None or making is None:
             self._due_at = min(self._due_at, now.seconds + _RETRY_SECONDS)
             return False
-        self.made, owners = making, event.plan.owners
-        self._table.take_plan(making.view.blocks, event.plan, event.totals)
-        places = range(len(making.holders)) if owners is None else np.flatnonzero(np.bincount(np.ravel(owners) + 1)) - 1
-        self._given = frozenset(making.holders[place] for place in places if place >= 0)
+        self.made = replace(making, rule=outcome.rule)
+        self._table.take_plan(making.version, outcome.placed, outcome.totals, is_whole=outcome.is_whole)
+        self._given = frozenset(making.holders[place] for place in outcome.given)
+        is_dear = outcome.rule is None and making.demand.block_count > SMALL_POOL_BLOCKS_MAX
+        self._rested_at = now.seconds + min(_REST_SECONDS_MAX, _REST_FACTOR * event.seconds) if is_dear else -_NEVER
         return True
 
-    def _digest(self, nodes: Sequence[PlanNode], holders: Sequence[NodeId]) -> bytes:
+    def _view_files(self) -> tuple[tuple[Source, Keys], ...]:
+        sources = list(self._files.at(self._table.listed.numbers()))
+        leaves = self._table.leaves_by_root(source.root for source in sources)
+        return tuple((source, leaves[source.root]) for source in sources)
+
+    def _digest(self, nodes: Sequence[PlanNode], holders: Sequence[NodeId], *, may_use_rule: bool) -> bytes:
         facts = [self._planner, *(f"{node.id.hex()} {node.room_bytes} {node.zone!a}" for node in nodes)]
         facts += [holder.hex() for holder in holders]
         facts += [f"{node.id.hex()} {node.host!a}" for node in nodes if node.host]
+        facts += ["by rule"] if may_use_rule else []
         return hashlib.blake2b("\n".join(facts).encode() + self._table.files_sum, digest_size=16).digest()

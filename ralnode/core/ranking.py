@@ -13,7 +13,8 @@ import numpy as np
 
 from ralnode.api import Plan, View
 from ralnode.api.measures import host_numbers
-from ralnode.core.blocktable import UNRANKED, States, Totals, totals_of
+from ralnode.core.rows import UNRANKED, States
+from ralnode.core.totals import Totals, totals_of
 
 _SURPLUS: Final = UNRANKED - 1
 """The rank of a copy on a machine that has one already."""

@@ -12,10 +12,12 @@ from typing import Final
 
 import numpy as np
 
-from ralnode.api import NodeId, NodeInfo, Report, Root
+from ralnode.api import Keys, NodeId, NodeInfo, Report, Root
 from ralnode.api.problems import DISK_KINDS
-from ralnode.core.blocktable import BlockTable, add_sums
-from ralnode.core.keysets import within
+from ralnode.core.blocktable import BlockTable
+from ralnode.core.keysets import NO_KEYS, Flags, distinct
+from ralnode.core.roots import NO_NUMBERS, Numbers
+from ralnode.core.totals import add_sums
 
 FULL: Final = "full"
 DISK_FULL: Final = "disk full"
@@ -54,45 +56,42 @@ class Copies:
         )
 
 
+def _none(numbers: Numbers) -> Flags:
+    return np.zeros(len(numbers), bool)
+
+
 class Reports:
     """Makes this node's report, and reads everybody's."""
 
-    def __init__(self, table: BlockTable, is_trash: Callable[[Root], bool] = lambda _root: False) -> None:
-        self._is_trash = is_trash
+    def __init__(self, table: BlockTable, are_trash: Callable[[Numbers], Flags] = _none) -> None:
+        self._are_trash = are_trash
         self._table = table
 
-    def mine(
-        self,
-        digest: bytes,
-        nowhere: Sequence[int] | np.ndarray[tuple[int], np.dtype[np.uint64]],
-        unreadable: Sequence[Root] = (),
-    ) -> Report:
+    def mine(self, digest: bytes, nowhere: Keys = NO_KEYS, unreadable: Numbers = NO_NUMBERS) -> Report:
         """`digest`: of the plan in force; `nowhere`: keys of missing blocks that nobody reachable has; `unreadable`: files of which
         nobody reachable has the interior nodes. Trash that nobody has is left out: no file waits for it."""
         table, figures = self._table, self._table.figures()
-        files = [root for root in unreadable if not self._is_trash(root)][:FILES_MAX]
-        nowhere_count = nowhere_files = len(files)
-        if figures.missing_count:
-            missing = table.missing()
-            lost = missing[within(table.blocks.keys[missing], np.asarray(nowhere, np.uint64))]
-            if (is_trash := table.only_of(lost, self._is_trash)).any():
-                missing, lost = np.setdiff1d(missing, lost[is_trash], assume_unique=True), lost[~is_trash]
-                figures = figures._replace(
-                    missing_count=len(missing), missing_bytes=int(table.blocks.sizes[missing].sum())
-                )
-            nowhere_count += len(lost)
-            files += table.files_with(lost, FILES_MAX - len(files))
-            nowhere_files = len(files)
-            files += [root for root in table.files_with(missing, FILES_MAX) if root not in files]
+        files = unreadable[~self._are_trash(unreadable)][:FILES_MAX].tolist() if len(unreadable) else []
+        nowhere_count, trash_bytes, trash = len(files), 0, [NO_KEYS]
+        for rows in table.lookup_in_parts(nowhere if figures.missing_count else NO_KEYS):
+            lost = rows[rows.are_missing]
+            are_trash = table.only_of(lost, self._are_trash)
+            trash.append(lost.keys[are_trash])
+            trash_bytes += lost[are_trash].size_bytes
+            nowhere_count += len(lost) - len(trash[-1])
+            files = _first([*files, *distinct(lost.files[~are_trash])[:FILES_MAX].tolist()])
+        nowhere_files, left_out = len(files), np.concatenate(trash)
+        if figures.missing_count > len(left_out):
+            files = _first([*files, *table.some_incomplete_files(FILES_MAX, left_out).tolist()])
         return Report(
             digest=digest,
             planned_count=figures.planned_count,
             planned_bytes=figures.planned_bytes,
-            missing_count=figures.missing_count,
-            missing_bytes=figures.missing_bytes,
+            missing_count=figures.missing_count - len(left_out),
+            missing_bytes=figures.missing_bytes - trash_bytes,
             nowhere_count=nowhere_count,
             sums=table.totals.sums,
-            missing_files=tuple(files[:FILES_MAX]),
+            missing_files=tuple(table.roots[number] for number in files),
             nowhere_files=nowhere_files,
         )
 
@@ -130,6 +129,10 @@ class Reports:
             is_counted=is_counted,
             is_crowded=totals.is_crowded,
         )
+
+
+def _first(files: Sequence[int]) -> list[int]:
+    return list(dict.fromkeys(files))[:FILES_MAX]
 
 
 def _is_full(info: NodeInfo) -> bool:

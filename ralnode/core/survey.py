@@ -12,7 +12,7 @@ from typing import Final
 import numpy as np
 
 from ralnode.api import Keys, Peer, limits
-from ralnode.core.blocktable import NO_KEYS
+from ralnode.core.keysets import NO_KEYS
 from ralnode.core.questions import Answer, Question
 
 _NEVER: Final = float("inf")

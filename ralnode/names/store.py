@@ -7,18 +7,18 @@ from __future__ import annotations
 
 import hashlib
 import sqlite3
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import TypeVar
 
 from ralnode.api import Entry, NodeId, PeerError, Root, Source, limits
 from ralnode.api.database import database_error
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
-from ralnode.core.events import NamesChanged
+from ralnode.core.events import ContentsChanged, NamesChanged
 from ralnode.core.files import HIDDEN
-from ralnode.names import lacking
+from ralnode.names import contents, lacking
 from ralnode.names.checking import damage_in
 from ralnode.names.checksums import DamagedError, digest_of
 from ralnode.names.keys import KEYS, keys_in
@@ -27,21 +27,13 @@ from ralnode.names.merging import frames_for, merge, merge_whole, read_news
 from ralnode.names.policy import Policies
 from ralnode.names.room import Room, has_more_rows_than, too_many_rows
 from ralnode.names.row_writer import Touched
-from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer, entry_of, joined, node_of
+from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer
 from ralnode.names.spool import Spool
 from ralnode.names.table import FILE, Table
 from ralnode.names.witness import Witness
 from ralnode.names.writing import DEFAULT_RULES, WriteBatch
 
 T = TypeVar("T")
-_ROOTS_PER_QUERY: Final = 400
-"""Below what any SQLite allows of variables in one statement."""
-_SOURCES: Final = (
-    "SELECT r.root, r.kind, r.parent, r.name, r.size, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, r.born, r.writer, "
-    f"max(r.born + iif(r.shown IS NULL, 0, {NEVER})) AS last, iif(r.parent = '', coalesce(r.shown, e.name), e.name), e.copies, e.priority, "
-    "count(r.shown) FROM {roots} CROSS JOIN entries e ON e.id = r.entry WHERE r.root != x'' GROUP BY r.root, r.entry ORDER BY r.root, last"
-)
-"""One for each entry that a content is in: of the latest row, those before that people see."""
 
 
 class Names:
@@ -50,6 +42,8 @@ class Names:
 
     def __init__(self, place: Path | str | Table, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> None:
         self.rules = DEFAULT_RULES
+        self.told_max: int | None = None
+        """A change of more contents leaves them `untold`."""
         self.capacity_bytes: Callable[[], int] = lambda: 0
         """What the node may use of its disk; 0 is no limit."""
         self.size_bytes = 0
@@ -273,19 +267,37 @@ class Names:
     # --- all of it --------------------------------------------------------------------------------------------------
 
     def everything(self) -> NamesChanged:
-        """For the start: what there is."""
-        entries = {number for (number,) in self.table.db.execute("SELECT id FROM entries")}
-        return self._told_of(self._sources("rows r"), (), frozenset(), entries)
+        """Return what there is, with all contents in one piece."""
+        roots = (root for (root,) in self.table.db.execute("SELECT DISTINCT root FROM rows WHERE root != x''"))
+        return replace(self.outline(), sources=tuple(contents.sources_of(self.table, roots)))
+
+    def outline(self) -> NamesChanged:
+        """Return what there is, but for the contents."""
+        return self._told_of(
+            (), (), frozenset(), [number for (number,) in self.table.db.execute("SELECT id FROM entries")]
+        )
+
+    def sources_after(
+        self, position: contents.Position, row_count: int
+    ) -> tuple[list[Source], contents.Position | None]:
+        """See `contents.sources_after`."""
+        return contents.sources_after(self.table, position, row_count)
+
+    def about(self, roots: Set[Root], *, are_erased: bool = False) -> ContentsChanged:
+        """Return what has become of these contents."""
+        found = contents.sources_of(self.table, roots)
+        gone = tuple(sorted(roots - {source.root for source in found}))
+        return ContentsChanged(tuple(found), gone, frozenset(gone if are_erased else ()))
 
     def _changed(self, touched: Touched) -> NamesChanged:
-        roots, found = sorted(touched.roots), list[Source]()
-        for start in range(0, len(roots), _ROOTS_PER_QUERY):
-            some = roots[start : start + _ROOTS_PER_QUERY]
-            found += self._sources(
-                f"(VALUES {','.join(['(?)'] * len(some))}) t CROSS JOIN rows r ON r.root = t.column1", some
+        if self.told_max is not None and len(touched.roots) > self.told_max:
+            told = self._told_of((), (), frozenset(), touched.entries)
+            told = replace(told, untold=touched.roots, untold_erased=touched.erased)
+        else:
+            about = self.about(set(touched.roots))
+            told = self._told_of(
+                about.sources, about.gone, frozenset(about.gone).intersection(touched.erased), touched.entries
             )
-        gone = tuple(sorted(touched.roots - {source.root for source in found}))
-        told = self._told_of(found, gone, frozenset(touched.erased.intersection(gone)), touched.entries)
         return replace(told, notes=tuple(touched.notes)) if touched.notes else told
 
     def _told_of(
@@ -308,52 +320,6 @@ class Names:
             is_lost=lost_ms > max(0, latest_ms - KEEP_MS),
             is_incomplete=bool(wanted or options_lost),
             differing_count=differing_count,
-        )
-
-    def _sources(self, roots: str, values: Sequence[Root] = ()) -> list[Source]:
-        """What rows name, each once, with what the files ask for that have it."""
-        found: list[Source] = []
-        shared: dict[Any, Any] = {}  # one object for equal values
-        group: list[Any] = []
-        policies = Policies(self.table)
-        for row in self.table.db.execute(_SOURCES.format(roots=roots), values):
-            if group and group[-1][0] != row[0]:
-                found.append(self._source(group, shared))
-                group = []
-            group.append(self._with_policy(row, policies))
-        if group:
-            found.append(self._source(group, shared))
-        return found
-
-    def _with_policy(self, row: Sequence[Any], policies: Policies) -> Sequence[Any]:
-        """Replace an entry's default options by the most that any of its paths with this content asks for."""
-        name = entry_of(row[2] or row[3])
-        if not policies.in_entry(name):
-            return row
-        query = "SELECT DISTINCT parent, name FROM rows INDEXED BY by_root WHERE root = ? AND root != x''"
-        paths = (joined(*each) for each in self.table.db.execute(query, row[:1]))
-        found = [policies.at(path, *row[13:15]) for path in paths if entry_of(path) == name]
-        return (*row[:13], max(each.copies for each in found), max(each.priority for each in found), row[15])
-
-    def _source(self, rows: Sequence[Any], shared: dict[Any, Any]) -> Source:
-        root, kind, parent, name, size, leaves, leaf_bytes, interiors, interior_bytes, born, writer = rows[-1][:11]
-        entries = tuple(sorted(row[12] for row in rows if row[11] >= NEVER and not row[12].startswith(HIDDEN)))
-        author = node_of(self.table.writer_of(writer))
-        return Source(
-            root=root,
-            name=joined(parent, name),
-            size_bytes=size,
-            leaf_count=leaves,
-            leaf_bytes=size if leaf_bytes == size else leaf_bytes,
-            interior_count=interiors,
-            interior_bytes=interior_bytes,
-            copies=max(row[13] for row in rows),
-            priority=max(row[14] for row in rows),
-            is_directory=kind == Kind.DAG,
-            author=shared.setdefault(author, author),
-            added_unix_ms=shared.setdefault(born, born),
-            entries=shared.setdefault(entries, entries),
-            file_count=sum(row[15] for row in rows if not row[12].startswith(HIDDEN)),
         )
 
     def _entries(self, number: int) -> list[tuple[str, Entry | None]]:

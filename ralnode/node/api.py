@@ -120,8 +120,9 @@ class Api:
         return [source for source in self._node.engine.files.all() if source.entries]
 
     async def roots(self) -> Sequence[Root]:
-        files = [source.root for source in self.sources()]
-        return [*files, *await self._node.folders.roots()]
+        files = self._node.engine.files
+        numbers = files.known.numbers()
+        return [*files.roots.at(numbers[files.are_named(numbers)]), *await self._node.folders.roots()]
 
     async def contents(self, folder: str) -> Mapping[str, Root]:
         return {row.path: row.content.root for row in await self._node.namespace.below(folder)}
@@ -169,7 +170,7 @@ class Api:
         return [found is not Held.NO or bool(can) for found, can in zip(here, made, strict=True)]
 
     def pooled(self, keys: Sequence[BlockKey]) -> Sequence[bool]:
-        _, found = self._node.engine.table.rows(cid.short_keys(keys))
+        found = self._node.engine.table.has(cid.short_keys(keys))
         return [bool(each) for each in found]
 
     async def stored(self, keys: Sequence[BlockKey]) -> Sequence[bytes | None]:

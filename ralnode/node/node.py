@@ -29,6 +29,7 @@ from ralnode.api import (
     Gossip,
     Health,
     Hint,
+    ListsHeld,
     LocalError,
     Metric,
     NodeApi,
@@ -49,7 +50,11 @@ from ralnode.compat.node.memo import Memo
 from ralnode.core.border import Border
 from ralnode.core.engine import Engine
 from ralnode.core.events import (
+    Effect,
+    Event,
     FeatureActivated,
+    Loaded,
+    NamesChanged,
     NodeChanged,
     NodeForgotten,
     PeerHinted,
@@ -59,6 +64,7 @@ from ralnode.core.events import (
 from ralnode.core.features import PATH_POLICY
 from ralnode.core.fields import INT_MAX
 from ralnode.names.adding import Outcome
+from ralnode.names.contents import START
 from ralnode.names.policy import Policies
 from ralnode.names.salvage import open_table
 from ralnode.names.store import Names
@@ -80,6 +86,7 @@ from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.gc_guard import GcGuard
 from ralnode.node.blocks.index import DagIndex
 from ralnode.node.blocks.inventory import Inventory, LostBlocks
+from ralnode.node.blocks.list_cache import ListCache
 from ralnode.node.clock import clock
 from ralnode.node.effects import LEVELS, Dispatcher
 from ralnode.node.identity.data_dir import NODE_FILE, DataDir
@@ -104,6 +111,7 @@ from ralnode.node.namespace.db import NamespaceDb
 from ralnode.node.namespace.folders import Folders
 from ralnode.node.namespace.guard import NamesGuard
 from ralnode.node.namespace.sync import NamespaceSync
+from ralnode.node.namespace.telling import PART_CONTENTS_MAX
 from ralnode.node.problems import ProblemReporter
 from ralnode.node.process.background import BackgroundService
 from ralnode.node.process.logs import logger
@@ -326,8 +334,10 @@ class Node:
         self._make_jobs()
         await self.folders.load()
         saved = await self.storage.load_state(b"catalogue/")
-        everything = await asyncio.to_thread(names.everything)
-        self.effects.carry_out(self.engine.start(saved, everything, self.storage.usage(), clock()))
+        everything, is_loading = await asyncio.to_thread(self._first_names, names)
+        self.effects.carry_out(
+            self.engine.start(saved, everything, self.storage.usage(), clock(), is_loading=is_loading)
+        )
         self.core_loop.turn([NodeChanged(least_copies=self.data.least_copies())])
         if PATH_POLICY not in self.engine.active_features and Policies(names.table).within(""):
             self.core_loop.turn([FeatureActivated(PATH_POLICY)])  # the record that said so was lost with the index
@@ -350,7 +360,7 @@ class Node:
         stack.callback(self.staging.close)
         closing("the verification", self.verify_job.close, limits.TASKS_STOP_SECONDS)
         closing("the last words", self._say_goodbye, limits.GOODBYE_SECONDS)
-        self._run_core()
+        self._run_core(is_loading=is_loading)
         for address in self.data.hints():
             self.inbox.offer(PeerHinted(address, "remembered"))
 
@@ -455,6 +465,13 @@ class Node:
         table = open_table(folder, me + secrets.token_bytes(4), name, say)
         return Names.in_folder(folder, me, name, secrets.token_bytes(4), lost_ms, table=table)
 
+    def _first_names(self, names: Names) -> tuple[NamesChanged, bool]:
+        """Return what the engine starts with, and whether the contents are to be loaded afterwards. Blocking."""
+        sources, following = names.sources_after(START, PART_CONTENTS_MAX)
+        if following is not None or self._lists.exists():
+            return names.outline(), True
+        return replace(names.outline(), sources=tuple(sources)), False
+
     def _make_core(self) -> None:
         node, settings = self.config.node, self.settings
         me = info_of(self.identity.id, settings, self.addresses(), self.udp.port)
@@ -468,10 +485,10 @@ class Node:
             self.border,
         )
         self.problems.sources.append(self.engine.problems)
-        stored = self.usage.changed
+        stored, held = self.usage.changed, self.store if isinstance(self.store, ListsHeld) else None
         fetches = Fetches(self.storage, self.transport, self.inbox, self._tasks, stored)
         self.inventory = Inventory(
-            self.storage, self.transport, self.dag, self.inbox, self._tasks, self.gc_guard, self.say, stored,
+            self.storage, self.transport, self.dag, self.inbox, self._tasks, self.gc_guard, self.say, stored, held,
         )  # fmt: skip
         self.saver = Saver(self.storage, self.say)
         self.pulling = NamespaceSync(
@@ -488,7 +505,12 @@ class Node:
             fail=self.fail,
             log=self._log,
         )
-        watch = self.meters.tally.watch
+        self._lists = ListCache(self.data.path, self.storage, held, self.engine)
+
+        def watch(events: Sequence[Event], effects: Sequence[Effect]) -> None:
+            self.meters.tally.watch(events, effects)
+            self._lists.watch(events)
+
         self.core_loop = CoreLoop(self.engine, self.inbox, self.effects.carry_out, clock, watch)
         self.rates = Rates(self.identity.id, self.transport.traffic, late=self.meters.loop_lag.observe)
 
@@ -517,7 +539,15 @@ class Node:
         self.verify_job = VerifyJob(lambda: self.storage, check_names=self.names_guard.check)
         self.rotation = Rotation(self.identity, self.data, self.engine, self.request_reopening)
 
-    def _run_core(self) -> None:
+    async def _load_and_save_lists(self, *, is_loading: bool) -> None:
+        """Never returns. Reads and writes are served while a large pool's contents are loaded."""
+        if is_loading:
+            await self.keeper.load()
+            await self._lists.recall(lambda event: self.core_loop.turn([event]))
+            await self.keeper.between_changes(lambda: self.core_loop.turn([Loaded()]))
+        await self._lists.run()
+
+    def _run_core(self, *, is_loading: bool) -> None:
         essential = {
             "saving": self.saver.run(),
             "core loop": self.core_loop.run(),
@@ -532,6 +562,7 @@ class Node:
             "parts of adds": self.writes.spiller.run(),
             "abandoned writes": self.writes.run(),
             "names": self.keeper.run(),
+            "block lists": self._load_and_save_lists(is_loading=is_loading),
             "repair of names": self.names_guard.repair_when_damaged(),
             "comparison of names": self.names_guard.compare_after_starts(),
             "small files": self.writes.group_commit.run(),

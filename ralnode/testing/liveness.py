@@ -14,6 +14,7 @@ import numpy as np
 from ralnode.api import BlockKey, Held, Liveness, Source
 from ralnode.core.reports import DISK_FULL, FULL
 from ralnode.core.room import SWAP_BYTES_MIN
+from ralnode.core.rows import COPY
 from ralnode.testing.simulated_node import Lie, SimulatedNode
 from ralnode.testing.world import World
 
@@ -93,7 +94,8 @@ def unfinished(world: World, nodes: Sequence[SimulatedNode]) -> str:
             interior = world.contents.of(source.root).interior
             if source.root not in table and servable.issuperset(interior):
                 return f"{node.name} still lacks the interior nodes of {source.name}"
-        missing = world.contents.keys_of(table.blocks.keys[table.missing()])
+        rows = table.all_rows()
+        missing = world.contents.keys_of(rows.keys[rows.are_missing])
         wanted = [key for key in missing if key in servable]
         if wanted and room_bytes(node) >= max(map(world.contents.size_of, wanted)):
             return f"{node.name} still lacks {len(wanted)} blocks"
@@ -110,14 +112,14 @@ def copies_missing(world: World, nodes: Sequence[SimulatedNode]) -> str:
     nodes = [node for node in nodes if not node.engine.me.draining]
     if not nodes:
         return ""
-    table, counts = nodes[0].engine.table, copies_of(nodes)
+    rows, counts = nodes[0].engine.table.all_rows(), copies_of(nodes)
     rooms = [node.engine.me.room_bytes for node in nodes]
-    sizes, wanted = table.blocks.sizes.astype(int), np.minimum(table.blocks.copies, len(nodes)).astype(int)
+    sizes, wanted = rows.sizes.astype(int), np.minimum(rows.copies, len(nodes)).astype(int)
     # Of each block the largest nodes take a copy each; the others must have room for what is left.
     left = [int((np.maximum(0, wanted - count) * sizes).sum()) for count in range(len(nodes))]
     has_room = all(sum(sorted(rooms)[: len(rooms) - count]) >= SPARE * left[count] for count in range(len(nodes)))
     fits_once = sum(rooms) >= SPARE * int(sizes.sum())
-    for key, copies in zip(world.contents.keys_of(table.blocks.keys), table.blocks.copies.tolist(), strict=True):
+    for key, copies in zip(world.contents.keys_of(rows.keys), rows.copies.tolist(), strict=True):
         expected = min(copies, len(nodes)) if has_room else int(fits_once)
         is_there = any(node.disk.held(key) is not Held.NO for node in nodes)
         if is_there and counts[key] < expected:
@@ -128,8 +130,8 @@ def copies_missing(world: World, nodes: Sequence[SimulatedNode]) -> str:
 def is_anybody_full(nodes: Sequence[SimulatedNode]) -> bool:
     """Whether a node has no room for a block that it should have."""
     for node in nodes:
-        table = node.engine.table
-        sizes = table.blocks.sizes[table.missing()]
+        rows = node.engine.table.all_rows()
+        sizes = rows.sizes[rows.are_missing]
         if len(sizes) and room_bytes(node) < int(sizes.min()):
             return True
     return False
@@ -139,13 +141,13 @@ def needless(world: World, nodes: Sequence[SimulatedNode]) -> str:
     """L4: nobody keeps copies that the plan gives to others once those others have theirs."""
     counts = copies_of(nodes)
     for node in nodes:
-        table = node.engine.table
-        surplus = table.surplus()
-        copies = table.blocks.copies[surplus]
+        rows = node.engine.table.all_rows()
+        surplus = rows[(rows.rank == 0) & (rows.held == COPY)]
+        copies = surplus.copies
         staying_count = sum(not other.engine.me.draining for other in nodes if other is not node)
         enough = np.minimum(copies, staying_count)
         enough[enough < np.minimum(copies, node.engine.least_copies)] = len(nodes)  # then it keeps them
-        keys = world.contents.keys_of(table.blocks.keys[surplus])
+        keys = world.contents.keys_of(surplus.keys)
         count = sum(counts[key] > others for key, others in zip(keys, enough.tolist(), strict=True))
         if count:
             return f"{node.name} still keeps {count} blocks of which others have enough copies"

@@ -14,11 +14,11 @@ from typing import Final, Protocol
 
 from ralnode.api import Address, BlockKey, Health, Held, Instant, Liveness, NodeId, Plan, Root, View
 from ralnode.core import events as ev
-from ralnode.core.blocktable import COPY
 from ralnode.core.catalogue import RECORD
 from ralnode.core.engine import Engine
 from ralnode.core.events import Event
 from ralnode.core.records import trust
+from ralnode.core.rows import COPY
 from ralnode.testing.name_rules import NameRules
 from ralnode.testing.simulated_disk import SimulatedDisk
 from ralnode.testing.world import Machine, World
@@ -241,8 +241,8 @@ class Safety:
     def _copies_are_on_disk(self, node: Watched) -> None:
         """S5: what a node would vouch for is there."""
         assert self.world is not None
-        table = node.engine.table
-        for key in self.world.contents.keys_of(table.blocks.keys[table.held == COPY]):
+        rows = node.engine.table.all_rows()
+        for key in self.world.contents.keys_of(rows.keys[rows.held == COPY]):
             if node.disk.held(key) is not Held.COPY and key not in node.lost:
                 raise self._violation("S5", node, f"claims a copy of {key.hex()[-8:]} and has {node.disk.held(key)}")
 
@@ -352,5 +352,5 @@ def _in_short(event: Event) -> object:
 
 def _state(engine: Engine, now: Instant) -> object:
     """All that a packet could change, as others can see it."""
-    held = engine.table.held.tobytes()
+    held = engine.table.all_rows().held.tobytes()
     return list(engine.members), engine.files.turn, engine.nodes(), held, engine.made

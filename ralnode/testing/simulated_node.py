@@ -22,6 +22,7 @@ from ralnode.api import (
     Instant,
     NodeApi,
     NodeInfo,
+    Plan,
     Planner,
     RalnodeError,
     Root,
@@ -29,13 +30,15 @@ from ralnode.api import (
     Settings,
     Source,
     StorageFullError,
+    View,
 )
 from ralnode.core import events as ev
-from ralnode.core.blocktable import ABSENT, CACHED, COPY, LINKED, Leaves
+from ralnode.core.block_lists import Leaves
 from ralnode.core.engine import Engine
 from ralnode.core.engine_options import EngineOptions
 from ralnode.core.events import Effect, Event
-from ralnode.core.ranking import ranked
+from ralnode.core.placing import place
+from ralnode.core.rows import ABSENT, CACHED, COPY, LINKED
 from ralnode.dag import cid
 from ralnode.names.adding import NewFile, Place, add
 from ralnode.names.folders import is_implied
@@ -300,15 +303,21 @@ class SimulatedNode:
 
     def _plan(self, effect: ev.ComputePlan) -> None:
         assert self._planner is not None
+        plans: list[tuple[Planner, View, Plan]] = []
+
+        def call(planner: Planner, view: View) -> Plan:
+            plans.append((planner, view, planner.plan(view)))
+            return plans[-1][-1]
+
         try:
-            plan = self._planner.plan(effect.view)
+            outcome = place(self._planner, effect.view, effect.task, call)
         except Exception as error:  # a planner may do anything
             self.tell(ev.PlanComputed(effect.epoch, None, 0.0, str(error)))
             return
-        self.world.watch.planned(self, f"{self._planner.name}/{self._planner.version}", effect.view, plan)
-        plan_for = None if getattr(self._planner, "ranks_by_host", False) else self._planner.plan
-        plan, totals = ranked(effect.view, plan, plan_for)
-        self.tell(ev.PlanComputed(effect.epoch, plan, self.world.timings.plan_seconds, totals=totals))
+        for planner, view, plan in plans[:1]:
+            if planner is self._planner:
+                self.world.watch.planned(self, f"{planner.name}/{planner.version}", view, plan)
+        self.tell(ev.PlanComputed(effect.epoch, outcome, self.world.timings.plan_seconds))
 
     # --- what is here -----------------------------------------------------------------------------------------------
 

@@ -25,7 +25,7 @@ from typing import Any
 from pairs import Figure, report, seconds
 
 from ralnode.api import Context, Settings
-from ralnode.core.blocktable import CACHED, LINKED
+from ralnode.core.rows import CACHED, LINKED
 from ralnode.node.add import AddOptions
 from ralnode.node.add.ingest import Ingest
 from ralnode.node.blocks.index import DagIndex

@@ -19,7 +19,7 @@ from ralnode.api.planning import take
 from ralnode.compat.api.node import NodeAdapter
 from ralnode.compat.api.plugins import adapt
 from ralnode.compat.api.usage import PluginCode
-from ralnode.core.blocktable import add_sums, totals_of
+from ralnode.core.totals import add_sums, totals_of
 from ralnode.node.settings.choose import check_tables, choose
 from ralnode.node.settings.config import load as load_config
 from ralnode.node.settings.plugin_find import Where

@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+from tables import computed
 
 from ralnode.api import (
     Address,
@@ -25,11 +26,12 @@ from ralnode.api import (
 )
 from ralnode.core import dagcbor
 from ralnode.core import events as ev
-from ralnode.core.blocktable import ABSENT, COPY, LINKED, Leaves
+from ralnode.core.block_lists import Leaves
 from ralnode.core.catalogue import RECORD
 from ralnode.core.engine import Engine
 from ralnode.core.engine_options import EngineOptions
 from ralnode.core.questions import Answer, Question, decode_answer, decode_question, encode_answer, encode_question
+from ralnode.core.rows import ABSENT, COPY, LINKED
 from ralnode.core.sync import SyncBody, decode_sync, encode_sync
 from ralnode.testing.authors import Author
 from ralnode.testing.fake_identity import FakeIdentity
@@ -133,7 +135,7 @@ class Driven:
         (compute,) = self.of(ev.ComputePlan, self.wait(after))
         assert isinstance(compute, ev.ComputePlan)
         mine = np.isin(compute.view.blocks.keys, list(wanted)).astype(np.uint8)
-        self.tell(ev.PlanComputed(compute.epoch, Plan(mine), 0.01))
+        self.tell(computed(compute, Plan(mine)))
         return compute
 
     def ask(self, seen: Mapping[bytes, int] | None = None) -> Answer:
@@ -294,7 +296,7 @@ def test_many_new_sources_are_planned_for_once_a_second() -> None:
         driven.add(another(f"film {number}"), COPY, 10 * number)
         for compute in driven.of(ev.ComputePlan, driven.wait(0.1)):
             counts.append(len(compute.view.blocks))
-            driven.tell(ev.PlanComputed(compute.epoch, Plan(np.zeros(counts[-1], np.uint8)), 0.01))
+            driven.tell(computed(compute, Plan(np.zeros(counts[-1], np.uint8))))
     assert counts[:2] == [10, 120]
     assert len(counts) <= 5
 

@@ -7,12 +7,15 @@ from random import Random
 
 import numpy as np
 import pytest
+from tables import take_plan
 
 from ralnode.api import Address, NodeId, Peer, Plan, Source, Usage, limits
-from ralnode.core.blocktable import ABSENT, CACHED, LINKED, BlockTable, Leaves
+from ralnode.core.block_lists import Leaves
+from ralnode.core.blocktable import BlockTable
 from ralnode.core.events import CopyLinked, Effect, FetchBlocks, FetchEnded, KeepBlocks
 from ralnode.core.fetching import PEERS_ASKED_MAX, Fetcher
 from ralnode.core.questions import Answer, Question
+from ralnode.core.rows import ABSENT, CACHED, LINKED
 
 ME, ANN, BOB = b"m" * 32, b"a" * 32, b"b" * 32
 ALL = range(100)
@@ -41,7 +44,7 @@ class Setting:
         self._put("film", set(ALL), held)
         self._put("important", important, held, priority=5)
         rank = np.array([(key in wanted) * (1 + (key in second)) for key in ALL], np.uint8)
-        self.table.take_plan(self.table.blocks, Plan(rank))
+        take_plan(self.table, Plan(rank))
         self.fetcher = Fetcher(self.table, Random(1))
         self.use(room_mib, 0)
         self.fetcher.look_again()
@@ -154,7 +157,7 @@ def test_what_a_peer_claims_and_does_not_send_is_asked_for_less_and_less_often_a
         waits.append(now - began)
         setting.end(only(tasks).task, now=now)
     assert all(0.8 * usual <= wait <= 1.2 * usual for wait, usual in zip(waits, (0, 5, 10, 20), strict=True))
-    setting.table.take_plan(setting.table.blocks, Plan(np.array([key in (1, 2, 3) for key in ALL], np.uint8)))
+    take_plan(setting.table, Plan(np.array([key in (1, 2, 3) for key in ALL], np.uint8)))
     setting.fetcher.look_again(for_nowhere=False)
     assert fetched(setting.schedule(now)) == {ANN: {2, 3}}
 
@@ -180,7 +183,7 @@ def test_an_answer_to_an_earlier_question_is_passed_over() -> None:
     ((_, first),) = setting.fetcher.schedule([peer(ANN)], [ME, ANN], (), 0.0)[1]
     setting.fetcher.unanswered(ANN, first)
     setting.fetcher.schedule([peer(ANN)], [ME, ANN], (), 0.0)
-    setting.table.take_plan(setting.table.blocks, Plan(np.ones(100, np.uint8)))
+    take_plan(setting.table, Plan(np.ones(100, np.uint8)))
     setting.fetcher.look_again()
     ((_, second),) = setting.fetcher.schedule([peer(ANN)], [ME, ANN], (), 0.0)[1]
     assert len(second.keys) > len(first.keys)

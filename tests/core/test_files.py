@@ -1,9 +1,15 @@
 """What the engine knows of the files, from what the table of names tells."""
 
-from dataclasses import replace
+from dataclasses import asdict, replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from ralnode.api import Entry, Source
-from ralnode.core.events import NamesChanged
+from ralnode.core import files as files_module
+from ralnode.core import packed
+from ralnode.core.events import ContentsChanged, NamesChanged
 from ralnode.core.files import HIDDEN, Files
 
 ANN, BOB = b"a" * 32, b"b" * 32
@@ -27,11 +33,12 @@ def test_what_only_deleted_files_have_is_counted() -> None:
 
 def test_what_has_come_changed_and_gone_is_told_once() -> None:
     files = Files()
-    assert files.take(NamesChanged((FILM, BOOK))) == ([FILM, BOOK], [], [])
+    assert [files.roots.at(each) for each in files.take(NamesChanged((FILM, BOOK)))] == [[b"film", b"book"], [], [], []]
+    (number,) = files.roots.numbers_of([FILM.root]).tolist()
     dear = replace(FILM, copies=3)
     moved = replace(BOOK, name="moved", entries=("moved",))
-    assert files.take(NamesChanged((dear, moved))) == ([], [dear], [])
-    assert files.take(NamesChanged(gone=(FILM.root, b"unknown"))) == ([], [], [dear])
+    assert [each.tolist() for each in files.take(NamesChanged((dear, moved)))] == [[], [number], [], []]
+    assert [each.tolist() for each in files.take(NamesChanged(gone=(FILM.root, b"unknown")))] == [[], [], [number], []]
     assert (len(files), files.get(BOOK.root), files.interior_bytes) == (1, moved, 50)
 
 
@@ -67,3 +74,46 @@ def test_parts_of_an_add_that_is_under_way_are_known_apart() -> None:
     assert files.parts() == [part]
     files.take(NamesChanged(gone=(part.root,)))
     assert files.parts() == []
+
+
+def test_a_change_that_comes_in_parts_is_partial_until_its_names_come() -> None:
+    files = Files()
+    files.take(ContentsChanged((FILM,)))
+    assert files.is_partial and files.get(FILM.root) == FILM
+    files.take(NamesChanged())
+    assert not files.is_partial
+    files.take(ContentsChanged(has_failed=True))
+    assert files.is_lost
+
+
+sizes = st.sampled_from([0, 1, 300, 70_000, 1 << 32, (1 << 63) - 1])
+roots = st.sampled_from([bytes([byte]) * length for byte in range(4) for length in (1, 34, 36)])
+sources = st.builds(
+    Source, roots, st.text("a/é", max_size=30), sizes, sizes, sizes, sizes, sizes, st.integers(1, 3), st.integers(-1, 1),
+    st.booleans(), st.sampled_from([ANN, BOB]), sizes, st.sampled_from([(), ("a",), ("a", "b")]), st.integers(0, 2),
+)  # fmt: skip
+
+
+@given(st.lists(sources | roots, max_size=60))
+def test_contents_come_back_from_their_packed_form_as_they_were_told(history) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(files_module, "_UNPACKED_MAX", 1)
+        patch.setattr(packed, "_PAGE_ITEMS", 3)
+        files, expected = Files(), {}
+        for each in history:
+            if isinstance(each, Source):
+                files.take(NamesChanged((each,)))
+                expected[each.root] = asdict(each)
+            else:
+                files.take(NamesChanged(gone=(each,)))
+                expected.pop(each, None)
+                assert files.get(each) is None
+            assert {source.root: asdict(source) for source in files.all()} == expected
+        assert len(files.roots) <= 13, "numbers are used again"
+        numbers = files.known.numbers()
+        assert files.entries_at(numbers) == {name for each in expected.values() for name in each["entries"]}
+        places, entries = files.by_entry(numbers, {"b": 7})
+        assert set(files.roots.at(numbers[places])) == {
+            root for root, each in expected.items() if "b" in each["entries"]
+        }
+        assert set(entries.tolist()) <= {7}

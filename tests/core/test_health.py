@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+from tables import take_plan
 
 from ralnode.api import (
     Activity,
@@ -22,13 +23,15 @@ from ralnode.api import (
     Source,
     Usage,
 )
-from ralnode.core.blocktable import ABSENT, COPY, BlockTable, Leaves
+from ralnode.core.block_lists import Leaves
+from ralnode.core.blocktable import BlockTable
 from ralnode.core.damage import Damaged
 from ralnode.core.events import NamesChanged
 from ralnode.core.files import Files
 from ralnode.core.health import DRAINED, Facts, NodeFacts, StatusMaker
 from ralnode.core.hosts import Machines
 from ralnode.core.reports import Copies
+from ralnode.core.rows import ABSENT, COPY
 from ralnode.core.sentence import listed
 
 ME, ANN, BOB = NODES = [name * 32 for name in (b"m", b"a", b"b")]
@@ -44,7 +47,8 @@ class Pool:
 
     def __init__(self, *sources: Source, kept: Collection[tuple[NodeId, ...]] = ((ANN, BOB),)) -> None:
         self.sources = sources or (FILM,)
-        self.table, self.files = BlockTable(), Files()
+        self.files = Files()
+        self.table = BlockTable(self.files.roots)
         entries = {
             each.name: Entry(each.name, each.size_bytes, 1, each.copies, 5, each.is_directory, each.root)
             for each in self.sources
@@ -59,12 +63,12 @@ class Pool:
         rows = [
             [NODES.index(o[rank]) if rank < len(o) else -1 for o in owners] * len(self.sources) for rank in range(3)
         ]
-        self.table.take_plan(self.table.blocks, Plan(np.zeros(len(self.table), np.uint8), np.array(rows, np.int16)))
+        take_plan(self.table, Plan(np.zeros(len(self.table), np.uint8), np.array(rows, np.int16)))
         self.maker = StatusMaker(self.table, self.files)
 
     def damaged(self, nodes, holders):
         """What a survey finds if every node has just what the plan gives it."""
-        owners, keys = self.table.owners(np.arange(len(self.table))), self.table.blocks.keys
+        owners, keys = self.table.all_rows().owner_table(), self.table.all_rows().keys
         off = {NODES.index(node.info.id): node.info for node in nodes if node.liveness is Liveness.DEAD}
         offline = [(info, keys[(owners == at).any(axis=0)] if info.id in holders else None) for at, info in off.items()]
         return Damaged(self.table, keys[np.isin(owners, [-1, *off]).all(axis=0)], offline=offline)

@@ -7,13 +7,16 @@ from random import Random
 
 import numpy as np
 import pytest
+from tables import take_plan
 
 from ralnode.api import NodeId, Peer, Plan, Source
-from ralnode.core.blocktable import COPY, BlockTable, Leaves
+from ralnode.core.block_lists import Leaves
+from ralnode.core.blocktable import BlockTable
 from ralnode.core.events import LetGo
 from ralnode.core.fetching import PEERS_ASKED_MAX
 from ralnode.core.letting_go import BATCH_KEYS, LettingGo
 from ralnode.core.questions import Answer, Question
+from ralnode.core.rows import COPY
 
 ANN, BOB, ME, ZOE = (name * 32 for name in (b"a", b"b", b"m", b"z"))
 SEEN = {ANN: 7}
@@ -33,9 +36,7 @@ class Setting:
         self.table.put(source, leaves, np.full(count, COPY, np.uint8))
         places = [place for place, node in enumerate(self.nodes) if node != ME]
         rows = [[places[(at + rank) % len(places)] for at in range(count)] for rank in range(copies)]
-        self.table.take_plan(
-            self.table.blocks, Plan(np.zeros(count, np.uint8), np.array(rows, np.int16) if owners else None)
-        )
+        take_plan(self.table, Plan(np.zeros(count, np.uint8), np.array(rows, np.int16) if owners else None))
         self.letting_go = LettingGo(ME, self.table, Random(1))
 
     def begin(self, now: float = 0.0) -> list[tuple[Peer, Question]]:
@@ -181,18 +182,18 @@ def test_in_a_large_cluster_those_are_asked_that_should_have_the_blocks() -> Non
     s = Setting(others, count=600, owners=True)
     asked = s.begin()
     assert len(asked) == PEERS_ASKED_MAX
-    rows, _ = s.table.rows(asked[0][1].keys)
-    owners = s.table.owners(rows)
+    rows, _ = s.table.lookup(asked[0][1].keys)
+    owners = rows.owner_table()
     assert len(rows) > 100
     assert {s.nodes[place] for place in np.unique(owners).tolist()} <= {peer.id for peer, _ in asked}
 
 
 def test_nothing_is_asked_while_nothing_is_too_much() -> None:
     s = Setting()
-    s.table.take_plan(s.table.blocks, Plan(np.ones(3, np.uint8)))
+    take_plan(s.table, Plan(np.ones(3, np.uint8)))
     assert not s.begin()
     assert s.letting_go.wake_at(0) == float("inf")
-    s.table.take_plan(s.table.blocks, Plan(np.zeros(3, np.uint8)))
+    take_plan(s.table, Plan(np.zeros(3, np.uint8)))
     assert not s.begin(1), "nothing has happened"
     s.letting_go.stored(1)
     assert s.begin(1)
@@ -201,9 +202,9 @@ def test_nothing_is_asked_while_nothing_is_too_much() -> None:
 def test_who_accepts_one_copy_waits_only_for_those_that_have_a_place() -> None:
     """Three machines, and the others have room for one copy only."""
     s = Setting(copies=2, owners=True)
-    owners = s.table.owners(np.arange(3))
+    owners = s.table.all_rows().owner_table()
     owners[1] = -1
-    s.table.take_plan(s.table.blocks, Plan(np.zeros(3, np.uint8), owners))
+    take_plan(s.table, Plan(np.zeros(3, np.uint8), owners))
     s.answer(s.begin(), [0, 1, 2], [], [])
     assert s.commit() == []
     s.letting_go.least_copies = 1

@@ -16,11 +16,14 @@ from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 import numpy as np
 import pytest
+from tables import take_plan
 
 from ralnode.api import Peer, Plan, Source
-from ralnode.core.blocktable import ABSENT, CACHED, COPY, BlockTable, Leaves
+from ralnode.core.block_lists import Leaves
+from ralnode.core.blocktable import BlockTable
 from ralnode.core.letting_go import LettingGo
 from ralnode.core.questions import Answer, Question
+from ralnode.core.rows import ABSENT, CACHED, COPY
 
 S = TypeVar("S", bound=Hashable)
 Steps: TypeAlias = Iterator[tuple[str, S]]
@@ -145,7 +148,7 @@ class Cluster:
         """A real one in this state, whose block the plan gives to others."""
         table, film = BlockTable(), Source(b"film", "film", 1, 1, 1, 1, 1, copies=self.copies)
         table.put(film, Leaves.of(KEY, np.ones(1, np.uint32)), np.array([node.held], np.uint8))
-        table.take_plan(table.blocks, Plan(np.zeros(1, np.uint8)))
+        take_plan(table, Plan(np.zeros(1, np.uint8)))
         letting_go = LettingGo(self.ids[me], table, Random(1))
         if node.batch is not None:
             letting_go.begin([Peer(other, ()) for other in self.ids if other != self.ids[me]], self.ids, {}, 0.0)

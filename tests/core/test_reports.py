@@ -9,10 +9,14 @@ import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tables import keys, take_plan
 
 from ralnode.api import NodeId, NodeInfo, Plan, Report, Source
-from ralnode.core.blocktable import ABSENT, COPY, BlockTable, Leaves, totals_of
+from ralnode.core.block_lists import Leaves
+from ralnode.core.blocktable import BlockTable
 from ralnode.core.reports import DISK_FULL, FILES_MAX, FULL, Copies, Reports
+from ralnode.core.rows import ABSENT, COPY
+from ralnode.core.totals import totals_of
 
 ANN, BOB, EVE = NODES = [name * 32 for name in (b"a", b"b", b"e")]
 DIGEST = b"the plan"
@@ -29,7 +33,7 @@ def table(me: int, held: Mapping[NodeId, set[int]], *, ranks: bool = True, place
     owners = np.array([(numbers + rank) % 3 for rank in range(places)], np.int16)
     mine = sum(((owners[rank] == me) * (rank + 1) for rank in range(places)), np.zeros(6, int))
     plan = Plan(mine.astype(np.uint8) if ranks else np.where(mine, 255, 0).astype(np.uint8), owners)
-    made.take_plan(made.blocks, plan, totals_of(made.blocks, 3, plan))
+    take_plan(made, plan, totals_of(made.all_rows().blocks, 3, plan))
     return made
 
 
@@ -47,7 +51,7 @@ def read(
     """As ann reads it. `reports`: what is otherwise in them."""
     infos = {}
     for me, node in enumerate(NODES):
-        report = Reports(table(me, held, ranks=ranks, places=places)).mine(DIGEST, [])
+        report = Reports(table(me, held, ranks=ranks, places=places)).mine(DIGEST)
         infos[node] = NodeInfo(node, "n", 1, activity=activity, report=replace(report, **(reports or {}).get(node, {})))  # type: ignore[arg-type]
     return Reports(table(0, held, ranks=ranks, places=places)).read(NODES, infos, DIGEST)
 
@@ -82,7 +86,7 @@ def test_copies_without_a_place_are_found_by_the_sums() -> None:
 
 def test_two_nodes_that_keep_the_same_do_not_stand_for_each_other() -> None:
     """As many bytes as it takes, but block 0 twice and another not at all."""
-    sums = Reports(table(0, PLANNED)).mine(DIGEST, []).sums
+    sums = Reports(table(0, PLANNED)).mine(DIGEST).sums
     copies = read(reports={BOB: {"sums": sums}})
     assert copies.unplaced_bytes > 0
 
@@ -107,15 +111,16 @@ def test_blocks_that_nobody_has_are_told_with_their_files_first() -> None:
         Leaves.of(np.array([9], np.uint64), np.ones(1, np.uint32)),
         np.zeros(1, np.uint8),
     )
-    made.take_plan(made.blocks, Plan(np.ones(7, np.uint8)))
-    report = Reports(made).mine(DIGEST, [9])
+    take_plan(made, Plan(np.ones(7, np.uint8)))
+    report = Reports(made).mine(DIGEST, keys(9))
     assert (report.nowhere_count, report.nowhere_files, report.missing_files) == (1, 1, (b"book", b"film"))
     copies = read(reports={BOB: {"nowhere_count": 1, "nowhere_files": 1, "missing_files": (b"book", b"film")}})
     assert (copies.is_nowhere, copies.nowhere_files, copies.is_whole) == (True, {b"book"}, False)
 
 
 def test_files_whose_metadata_nobody_has_come_first_of_all() -> None:
-    report = Reports(table(0, {ANN: set()})).mine(DIGEST, [0], [b"lost"])
+    made = table(0, {ANN: set()})
+    report = Reports(made).mine(DIGEST, keys(0), np.array([made.roots.add(b"lost")], np.uint32))
     assert (report.nowhere_count, report.nowhere_files, report.missing_files) == (2, 2, (b"lost", b"film"))
 
 
@@ -130,8 +135,8 @@ def test_a_report_names_a_few_files() -> None:
     for number in range(FILES_MAX + 9):
         leaves = Leaves.of(np.array([number], np.uint64), np.ones(1, np.uint32))
         made.put(Source(b"%d" % number, "f", 1, 1, 1, 1, 1), leaves, np.zeros(1, np.uint8))
-    made.take_plan(made.blocks, Plan(np.ones(len(made), np.uint8)))
-    report = Reports(made).mine(DIGEST, made.blocks.keys)
+    take_plan(made, Plan(np.ones(len(made), np.uint8)))
+    report = Reports(made).mine(DIGEST, made.all_rows().blocks.keys)
     assert len(report.missing_files) == report.nowhere_files == FILES_MAX
     assert report.nowhere_count == FILES_MAX + 9
 

@@ -59,7 +59,7 @@ def test_two_disks_of_one_machine_never_have_both_copies(parts: Parts) -> None:
     c.crash("n2")
     c.run(90)
     assert {health for health, _ in said(c)} == {Health.TOO_FEW_MACHINES}
-    assert all(len(node.engine.table.missing()) == 0 < len(node.disk.copies()) for node in c.up())
+    assert all(node.engine.table.figures().missing_count == 0 < len(node.disk.copies()) for node in c.up())
 
 
 def test_a_pool_on_one_machine_says_so_and_is_not_safe_on_two_before_the_second_has_all(parts: Parts) -> None:

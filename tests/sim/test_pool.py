@@ -11,7 +11,7 @@ from ralnode.api import Health
 from ralnode.api.limits import MIB
 from ralnode.core import events as ev
 from ralnode.core import questions
-from ralnode.core.blocktable import COPY
+from ralnode.core.rows import COPY
 from ralnode.testing import liveness
 from ralnode.testing.simulated_node import SimulatedNode
 from ralnode.testing.simulation import Cluster, NodeSpec, cluster
@@ -177,7 +177,7 @@ def test_one_that_claims_all_blocks_and_sends_none_keeps_no_copy_from_being_made
     c.run(120)
     honest = liveness.copies_of([c["n0"], c["n1"], c["n2"]])
     assert all(honest[key] for source in c.world.published.values() for key in c.world.contents.of(source.root).leaves)
-    assert not any(len(node.engine.table.missing()) for node in c.honest())
+    assert not any(node.engine.table.figures().missing_count for node in c.honest())
     before = c.world.counters["fetches"]
     c.run(600)
     assert c.world.counters["fetches"] - before < 60, "it is asked less and less often"
@@ -188,7 +188,7 @@ def test_one_that_never_answers_delays_the_others_by_seconds(parts: Parts) -> No
     c["n2"].__class__ = Silent
     fill(c, "n0", 30, 120)
     c.run(60)
-    assert not any(len(node.engine.table.missing()) for node in (c["n0"], c["n1"]))
+    assert not any(node.engine.table.figures().missing_count for node in (c["n0"], c["n1"]))
 
 
 def test_one_that_asks_without_end_is_answered_and_stops_nobody(parts: Parts) -> None:
@@ -199,11 +199,11 @@ def test_one_that_asks_without_end_is_answered_and_stops_nobody(parts: Parts) ->
     hostile = max(c.up(), key=lambda node: node.id)
     shrinks = min(c.up(), key=lambda node: node.id)
     shrinks.resize(60 * MIB)
-    keys = shrinks.engine.table.blocks.keys
+    keys = shrinks.engine.table.all_rows().keys
     for number in range(2000):
         body = questions.encode_question(questions.Question(keys, dict(hostile.engine.seen())))
         shrinks.exchanges.requested((1 << 50) + number, hostile, body)
         c.run(0.05)
-    held = shrinks.engine.table.held
+    held = shrinks.engine.table.all_rows().held
     assert int(np.count_nonzero(held == COPY)) < 100
     assert all(node.engine.status(node.now).health is not Health.UNAVAILABLE for node in c.up())

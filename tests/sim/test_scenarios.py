@@ -315,7 +315,7 @@ def test_more_than_fits_is_refused_before_anything_changes(parts: Parts) -> None
     assert c.add_source("n0", 600) is None
     assert c["n0"].disk.used_bytes == 0
     c.settle()
-    assert not c["n1"].engine.files.all()
+    assert not len(c["n1"].engine.files)
 
 
 def test_in_scarcity_everything_gets_one_copy_before_anything_gets_two(parts: Parts) -> None:

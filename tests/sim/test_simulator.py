@@ -6,6 +6,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+from tables import take_plan
 
 from ralnode.api import (
     Address,
@@ -24,9 +25,9 @@ from ralnode.api import (
 )
 from ralnode.api.limits import MIB
 from ralnode.core import events as ev
-from ralnode.core.blocktable import COPY
 from ralnode.core.catalogue import RECORD
 from ralnode.core.records import Record, sign, trust
+from ralnode.core.rows import COPY
 from ralnode.names.rows import NEVER
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.safety import TURN_CALLS_MAX, InvariantError
@@ -58,7 +59,7 @@ def broken(rule: str) -> Any:
 
 def test_l6_a_turn_that_takes_too_long_is_noticed(four: Cluster) -> None:
     assert 100 < four.safety.calls_max < TURN_CALLS_MAX // 10
-    planned = four["n0"].engine._planning.begin_if_due
+    planned = four["n0"].engine._plan_if_due
 
     def nothing() -> None: ...
 
@@ -67,7 +68,7 @@ def test_l6_a_turn_that_takes_too_long_is_noticed(four: Cluster) -> None:
             nothing()
         return planned(*args)
 
-    four["n0"].engine._planning.begin_if_due = slow  # type: ignore[method-assign]
+    four["n0"].engine._plan_if_due = slow  # type: ignore[method-assign]
     with broken("L6"):
         for _ in range(COUNTED_TURNS):
             four["n0"].tell(ev.Ticked())
@@ -127,7 +128,7 @@ def test_s4_wrong_bytes_on_a_disk_are_noticed(four: Cluster) -> None:
 
 def test_s5_claiming_what_is_not_there_is_noticed(four: Cluster) -> None:
     table = four["n1"].engine.table
-    table.set_held(table.blocks.keys, COPY)
+    table.set_held(table.all_rows().keys, COPY)
     with broken("S5"):
         four.safety.sweep()
 
@@ -273,11 +274,11 @@ def test_l3_blocks_that_move_for_no_reason_are_noticed(four: Cluster) -> None:
     node, table = four["n2"], four["n2"].engine.table
 
     def want_everything() -> None:
-        table.take_plan(table.blocks, Plan(np.ones(len(table), np.uint8)))
+        take_plan(table, Plan(np.ones(len(table), np.uint8)))
         node.engine._fetcher.look_again()
         node.tell(ev.UsageMeasured(node.disk.usage()))
 
-    assert (table.held != COPY).any()
+    assert (table.all_rows().held != COPY).any()
     node.later(50, want_everything)
     with broken("L3"):
         four.settle()

@@ -17,7 +17,7 @@ from ralnode.api.roles.gossip import (
     SendDatagram,
     VersionHeard,
 )
-from ralnode.api.roles.planner import ExplainingPlanner, Planner
+from ralnode.api.roles.planner import ExplainingPlanner, Planner, ScalingPlanner
 from ralnode.api.roles.service import Service
 from ralnode.api.roles.storage import ListsHeld, Reservation, Storage, VerifyProgress
 from ralnode.api.roles.surface import (
@@ -85,6 +85,7 @@ __all__ = [
     "Reading",
     "Reservation",
     "Room",
+    "ScalingPlanner",
     "SendDatagram",
     "Service",
     "Settings",

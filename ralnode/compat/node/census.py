@@ -13,11 +13,11 @@ from typing import Final, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from ralnode.api import Keys, NodeId, Source
+from ralnode.api import Keys, NodeId
 from ralnode.api.limits import KEYS_MAX
-from ralnode.core.blocktable import COPY, LINKED, NO_KEYS
 from ralnode.core.engine import Engine
 from ralnode.core.questions import Flags
+from ralnode.core.rows import ABSENT, COPY, LINKED, Rows
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.sample import CELLS
 
@@ -25,6 +25,7 @@ LEVELS: Final = ("0", "1", "2", "3+")
 """The columns of a histogram of copies."""
 SMALL_POOL_BLOCKS_MAX: Final = 10_000
 """Counting so many takes milliseconds, so it is repeated after every change."""
+_ONE_PART_BLOCKS_MAX: Final = 200_000
 _RETRY_SECONDS: Final = 10.0
 _PAUSE_FACTOR: Final = 100
 """A larger pool is counted again only after so many times the last count's duration: 1 % of the node's time."""
@@ -41,62 +42,77 @@ class Holdings(NamedTuple):
 
 
 class Contents(NamedTuple):
-    """The files in the pool at one moment."""
+    """Some or all blocks of the pool at one moment."""
 
-    names: Sequence[str]
-    sources: Sequence[Source]
-    leaves: Sequence[Keys | None]
-    """Of each source; None while its interior nodes have not arrived."""
     keys: Keys
     wanted: Flags
     """Which of `keys` the plan gives this node."""
+    rows: Numbers
+    """Indexes into `keys`: the blocks of the first entry file by file, then those of the second, and so on."""
+    lengths: Numbers
+    """How many of `rows` each entry has."""
 
 
 class Census:
-    """Figures for each top-level entry, in lists that `positions` indexes. Build it in a thread."""
+    """Figures for each top-level entry, in lists that `positions` indexes. Call `add` in a thread.
 
-    def __init__(self, contents: Contents, holdings: Mapping[NodeId, Holdings], me: NodeId) -> None:
-        self.positions = {name: position for position, name in enumerate(contents.names)}
-        layout = _Layout(contents, self.positions)
+    A large pool is added in parts. Its maps are drawn from the first part alone.
+    """
+
+    def __init__(self, positions: Mapping[str, int], unlisted_counts: Numbers) -> None:
+        """`unlisted_counts`: for each entry the leaves of files whose interior nodes have not arrived."""
+        self.positions = positions
+        self.histograms: Numbers = np.zeros((len(positions), len(LEVELS)), np.int64)
+        self.histograms[:, 0] = unlisted_counts
+        self.unreachable = unlisted_counts.copy()
+        self.owned: dict[NodeId, Numbers] = {}
+        self.linked: dict[NodeId, Numbers] = {}
+        self.totals: dict[NodeId, tuple[int, int]] = {}
+        """Each node's distinct blocks: (copies, linked)."""
+        self.stored_maps: dict[NodeId, str] = {}
+        self.wanted_map = ""
+        self.cell_starts: list[int] = []
+        self.only_here_count = 0
+        self._least: list[tuple[int, int]] = [(0, 0)] if unlisted_counts.any() else []
+
+    @property
+    def copies_min(self) -> int:
+        return min((each for each, _ in self._least), default=0)
+
+    @property
+    def copies_elsewhere_min(self) -> int:
+        return min((each for _, each in self._least), default=0)
+
+    def add(self, contents: Contents, holdings: Mapping[NodeId, Holdings], me: NodeId) -> None:
+        layout = _Layout(contents)
         copies, servers = np.zeros((2, len(contents.keys)), np.uint16)
-        for each in holdings.values():
+        for node, each in holdings.items():
             copies += each.copies
             servers += each.copies | each.linked
+            self.owned[node] = layout.count(each.copies) + self.owned.get(node, 0)
+            self.linked[node] = layout.count(each.linked) + self.linked.get(node, 0)
+            copy_count, linked_count = self.totals.get(node, (0, 0))
+            self.totals[node] = (copy_count + int(each.copies.sum()), linked_count + int(each.linked.sum()))
         levels = np.minimum(copies, len(LEVELS) - 1)
-        self.histograms = np.stack([layout.count(levels == level) for level in range(len(LEVELS))], axis=1)
-        self.histograms[:, 0] += layout.unlisted_counts
-        self.unreachable = layout.count(servers == 0) + layout.unlisted_counts
-        self.owned = {node: layout.count(each.copies) for node, each in holdings.items()}
-        self.linked = {node: layout.count(each.linked) for node, each in holdings.items()}
-        self.totals = {node: (int(each.copies.sum()), int(each.linked.sum())) for node, each in holdings.items()}
-        """Each node's distinct blocks: (copies, linked)."""
-        self.stored_maps = {node: layout.draw(each.copies) for node, each in holdings.items()}
-        self.wanted_map = layout.draw(contents.wanted)
-        self.cell_starts: list[int] = layout.cell_starts.tolist()
+        self.histograms += np.stack([layout.count(levels == level) for level in range(len(LEVELS))], axis=1)
+        self.unreachable += layout.count(servers == 0)
+        if not self.cell_starts:
+            self.stored_maps = {node: layout.draw(each.copies) for node, each in holdings.items()}
+            self.wanted_map, self.cell_starts = layout.draw(contents.wanted), layout.cell_starts.tolist()
         mine, rows = holdings[me], layout.rows
-        is_counted = bool(len(rows)) and not layout.unlisted_counts.any()
-        self.copies_min = int(copies[rows].min()) if is_counted else 0
-        self.copies_elsewhere_min = int((copies - mine.copies)[rows].min()) if is_counted else 0
-        self.only_here_count = int(layout.count((servers == 1) & (mine.copies | mine.linked)).sum())
+        if len(rows):
+            self._least.append((int(copies[rows].min()), int((copies - mine.copies)[rows].min())))
+        self.only_here_count += int(layout.count((servers == 1) & (mine.copies | mine.linked)).sum())
 
 
 class _Layout:
     """The blocks of all entries in one array, entry after entry."""
 
-    def __init__(self, contents: Contents, positions: Mapping[str, int]) -> None:
-        parts: list[list[Keys]] = [[] for _ in positions]
-        self.unlisted_counts: Numbers = np.zeros(len(parts), np.int64)
-        for source, leaves in zip(contents.sources, contents.leaves, strict=True):
-            for name in filter(positions.__contains__, source.entries):
-                if leaves is None:
-                    self.unlisted_counts[positions[name]] += source.leaf_count
-                else:
-                    parts[positions[name]].append(leaves)
-        self.rows = np.searchsorted(contents.keys, np.concatenate([NO_KEYS, *(keys for p in parts for keys in p)]))
-        lengths = np.array([sum(map(len, part)) for part in parts], np.int64)
+    def __init__(self, contents: Contents) -> None:
+        self.rows, lengths = contents.rows, contents.lengths
         cells = np.minimum(lengths, CELLS)
         self._starts, self.cell_starts = _running_sums(lengths), _running_sums(cells)
-        entry = np.repeat(np.arange(len(parts)), cells)
+        entry = np.repeat(np.arange(len(lengths)), cells)
         offsets = (np.arange(len(entry)) - self.cell_starts[entry]) * lengths[entry] // cells[entry]
         self._cell_bounds = np.append(self._starts[entry] + offsets, len(self.rows))
 
@@ -139,13 +155,8 @@ class CensusTaker:
                 may_lag = len(engine.table) > SMALL_POOL_BLOCKS_MAX and began < self._next_seconds
                 if state == self._state or (may_lag and all(name in self._last.positions for name in names)):
                     return self._last
-            contents, me, held = _contents_of(engine), engine.me.id, engine.table.held
-            holdings = {me: Holdings(held == COPY, held == LINKED)}
-            peers = sorted(live - {me})
-            answers = await asyncio.gather(*(_ask(engine, finder, peer, contents.keys) for peer in peers))
-            holdings |= {peer: answer for peer, answer in zip(peers, answers, strict=True) if answer is not None}
-            self._last = await asyncio.to_thread(Census, contents, holdings, me)
-            self._state, self._live = state if holdings.keys() >= live else None, live
+            self._last, has_all_answered = await _count(engine, finder, sorted(live - {engine.me.id}))
+            self._state, self._live = state if has_all_answered else None, live
             self._began_seconds = began
             self._next_seconds = began + (time.monotonic() - began) * _PAUSE_FACTOR
             if self._state is None:  # the time went into waiting for a peer, whose copies are not counted
@@ -156,13 +167,40 @@ class CensusTaker:
 def _state_of(engine: Engine) -> object:
     """Summarise everything that changes when files or copies do."""
     table, reports = engine.table, [(each.report, each.copy_bytes, each.used_bytes) for each in engine.nodes()]
-    return engine.files.turn, table.files_sum, table.figures(), np.count_nonzero(table.held), reports
+    return engine.files.turn, table.files_sum, table.figures(), table.count(ABSENT), reports
 
 
-def _contents_of(engine: Engine) -> Contents:
-    table, sources = engine.table, list(engine.files.all())
-    leaves = [table.leaves_of(each.root) if each.root in table else None for each in sources]
-    return Contents(list(engine.files.entries), sources, leaves, table.blocks.keys, table.rank > 0)
+async def _count(engine: Engine, finder: BlockFinder, peers: Sequence[NodeId]) -> tuple[Census, bool]:
+    """Return a census, and whether all peers have answered. One that fails to is asked no further."""
+    table, positions = engine.table, {name: position for position, name in enumerate(engine.files.entries)}
+    census, asked = Census(positions, _unlisted_counts(engine, positions)), list(peers)
+    for rows in [table.all_rows()] if len(table) <= _ONE_PART_BLOCKS_MAX else table.parts():
+        contents, holdings = (
+            _contents_of(engine, rows, positions),
+            {engine.me.id: Holdings(rows.held == COPY, rows.held == LINKED)},
+        )
+        answers = await asyncio.gather(*(_ask(engine, finder, peer, rows.keys) for peer in asked))
+        holdings |= {peer: answer for peer, answer in zip(asked, answers, strict=True) if answer is not None}
+        asked = [peer for peer in asked if peer in holdings]
+        await asyncio.to_thread(census.add, contents, holdings, engine.me.id)
+    return census, len(asked) == len(peers)
+
+
+def _unlisted_counts(engine: Engine, positions: Mapping[str, int]) -> Numbers:
+    """Count the leaves of unlisted files by entry. Of very many files, a sample stands for all."""
+    numbers, counts = engine.files.known.numbers(), np.zeros(len(positions), np.int64)
+    numbers = numbers[~engine.table.listed.flags[numbers]]
+    step = 1 + len(numbers) // SMALL_POOL_BLOCKS_MAX
+    for source in engine.files.at(numbers[::step]):
+        counts[[positions[name] for name in source.entries if name in positions]] += step * source.leaf_count
+    return counts
+
+
+def _contents_of(engine: Engine, rows: Rows, positions: Mapping[str, int]) -> Contents:
+    places, files = engine.table.users_of(rows)
+    at, entries = engine.files.by_entry(files, positions)
+    order = np.lexsort((places[at], files[at], entries))
+    return Contents(rows.keys, rows.rank > 0, places[at][order], np.bincount(entries, minlength=len(positions)))
 
 
 async def _ask(engine: Engine, finder: BlockFinder, node: NodeId, keys: Keys) -> Holdings | None:

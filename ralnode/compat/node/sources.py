@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -15,6 +16,7 @@ from ralnode.node.node import Node
 
 Json = dict[str, Any]
 
+_SOURCES_AT_ONCE: Final = 2000
 OLD_HEALTHS: Final = (Health.HEALTHY, Health.FULL, Health.REPAIRING, Health.AT_RISK, Health.UNAVAILABLE)
 
 
@@ -41,8 +43,9 @@ async def show_source(node: Node, params: SourceParams) -> Json:
     census = await node.compat.census.take(engine, node.finder, names=[name]) if described else None
     if census is None or name not in census.positions:
         raise NotFoundError(f"no source is called {name[:200]!r} (`ralnode ls` shows all)")
-    contents, position = [each for each in engine.files.all() if name in each.entries], census.positions[name]
-    holders = []
+    numbers, position, holders = engine.files.known.numbers(), census.positions[name], []
+    numbers = numbers[engine.files.by_entry(numbers, {name: 0})[0]]
+    is_listed = bool(engine.table.listed.flags[numbers].all())
     for info in engine.nodes():
         owned, linked = (int(c[info.id][position]) if info.id in c else 0 for c in (census.owned, census.linked))
         has_same_files = info.report.digest == engine.me.report.digest
@@ -51,12 +54,16 @@ async def show_source(node: Node, params: SourceParams) -> Json:
                 "node": cid.peer_id(info.id),
                 "name": info.name,
                 "is_live": info.id in engine.live(),
-                "has_metadata": bool(owned or has_same_files) and all(each.root in engine.table for each in contents),
+                "has_metadata": bool(owned or has_same_files) and is_listed,
                 "owned_count": owned,
                 "linked_count": linked,
             }
         )
-    sums = {key: sum(getattr(c, key) for c in contents) for key in ("leaf_bytes", "interior_count", "interior_bytes")}
+    sums = dict.fromkeys(("leaf_bytes", "interior_count", "interior_bytes"), 0)
+    for start in range(0, len(numbers), _SOURCES_AT_ONCE):
+        contents = list(engine.files.at(numbers[start : start + _SOURCES_AT_ONCE]))
+        sums = {key: total + sum(getattr(each, key) for each in contents) for key, total in sums.items()}
+        await asyncio.sleep(0)
     return {"status": described[0], **sums, "priority": (await node.policies.at(name)).priority, "holders": holders}
 
 

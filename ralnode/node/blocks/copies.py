@@ -10,10 +10,10 @@ import numpy as np
 
 from ralnode.api import Keys, Root, UnavailableError
 from ralnode.api.limits import KEYS_MAX
-from ralnode.core.blocktable import COPY
 from ralnode.core.engine import Engine
 from ralnode.core.keysets import union
 from ralnode.core.room import has_failed
+from ralnode.core.rows import COPY
 from ralnode.node import limits
 from ralnode.node.blocks.finder import BlockFinder
 
@@ -33,7 +33,7 @@ class Copies:
         """
         seen = self._engine.seen() if seen is None else seen
         table = self._engine.table
-        leaves = {root: keys for root in roots if root in table and len(keys := table.leaves_of(root))}
+        leaves = {root: keys for root, keys in table.leaves_by_root(roots).items() if len(keys)}
         if not leaves:
             return {}
         keys = union(*leaves.values())
@@ -67,7 +67,7 @@ class Copies:
 
     async def are_elsewhere(self, keys: Keys) -> bool:
         """Whether parts that were published before have these blocks, and other machines that answer can send each of them."""
-        if not self._engine.table.rows(keys)[1].all():
+        if not self._engine.table.has(keys).all():
             return False
         for start in range(0, len(keys), KEYS_MAX):
             part = keys[start : start + KEYS_MAX]

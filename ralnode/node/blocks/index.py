@@ -15,7 +15,7 @@ import numpy as np
 
 from ralnode.api import Block, NotFoundError, Root, Source, Storage
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
-from ralnode.core.blocktable import Leaves
+from ralnode.core.block_lists import Leaves
 from ralnode.core.events import Listed
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
@@ -62,6 +62,13 @@ class DagIndex:
         except NotFoundError:
             return False
         return await all_held(self._storage, dag.interior)
+
+    async def with_interior(self, sources: Sequence[Source]) -> set[Root]:
+        """Return the files whose interior nodes are all here. Where the root is the only one, it is not read."""
+        flat = [each.root for each in sources if each.interior_count == 1 and cids.is_hash(each.root)]
+        states = await states_of(self._storage, [cids.to_key(root) for root in flat])
+        found, asked = {root for root, state in zip(flat, states.tolist(), strict=True) if state}, set(flat)
+        return found | {each.root for each in sources if each.root not in asked and await self.has_interior(each)}
 
     async def whole_dags(self, sources: Sequence[Source]) -> dict[Root, Dag]:
         """Walk those files whose interior nodes are all here. Roots that link to leaves alone are read together."""

@@ -13,6 +13,7 @@ from ralnode.api import (
     BlockKey,
     Held,
     Keys,
+    ListsHeld,
     LocalError,
     NodeId,
     RalnodeError,
@@ -41,9 +42,11 @@ from ralnode.core.events import (
     ListCopies,
 )
 from ralnode.core.keysets import distinct
+from ralnode.core.rows import COPY
 from ralnode.dag import cid
 from ralnode.node.blocks.gc_guard import GcGuard, Watch
 from ralnode.node.blocks.index import DagIndex, portions
+from ralnode.node.blocks.list_cache import key_ranges
 from ralnode.node.blocks.streams import store_stream, with_limits
 from ralnode.node.blocks.writer import GroupWriter
 from ralnode.node.limits import (
@@ -90,6 +93,7 @@ class Inventory:
         guard: GcGuard,
         say: Callable[[str, str], None],
         stored: Callable[[], None],
+        held: ListsHeld | None = None,
     ) -> None:
         """`say(level, text)` writes into the event log; `stored` is called whenever the use of the disk has changed."""
         self._storage = storage
@@ -100,6 +104,7 @@ class Inventory:
         self._guard = guard
         self._say = say
         self._stored = stored
+        self._held = held
         self._interior_slots = asyncio.Semaphore(INTERIOR_TASKS_MAX)
         self._interiors: dict[asyncio.Task[None], FetchInterior] = {}
         self._list_slots = asyncio.Semaphore(LIST_TASKS_MAX)
@@ -131,7 +136,7 @@ class Inventory:
         try:
             async with self._interior_slots:
                 await self._fetch_interior(effect)
-                whole = {root for some in portions(effect.sources) for root in await self._dag.whole_dags(some)}
+                whole = await self._dag.with_interior(effect.sources)
                 lacking = [source for source in effect.sources if source.root not in whole]
         except (RalnodeError, OSError) as error:
             peer = None if isinstance(error, LocalError | OSError) else effect.peer.id
@@ -264,7 +269,12 @@ class Inventory:
         self._tasks.spawn("list copies", self._copies())
 
     async def _copies(self) -> None:
-        await self._inbox.put(CopiesListed(await self._storage.copies()))
+        if self._held is None:
+            await self._inbox.put(CopiesListed(await self._storage.copies()))
+            return
+        for first, last in key_ranges(self._storage.usage().block_count):
+            keys, held = await self._held.held_between(first, last)
+            await self._inbox.put(CopiesListed(keys[held == COPY]))
 
 
 def _roots(sources: Iterable[Source]) -> tuple[Root, ...]:

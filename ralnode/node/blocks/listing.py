@@ -10,9 +10,10 @@ from typing import Final, TypeVar
 import numpy as np
 
 from ralnode.api import BlockKey, Held, Keys, Root, Storage
-from ralnode.core.blocktable import ABSENT, CACHED, COPY, LINKED, NO_KEYS, Leaves, States
+from ralnode.core.block_lists import Leaves
 from ralnode.core.events import Listed
-from ralnode.core.keysets import distinct
+from ralnode.core.keysets import NO_KEYS, distinct
+from ralnode.core.rows import ABSENT, CACHED, COPY, LINKED, States
 from ralnode.dag.cid import short_keys
 from ralnode.dag.keys import KeyList
 from ralnode.dag.walk import Dag

@@ -8,9 +8,9 @@ from typing import Final
 import numpy as np
 
 from ralnode.api import Keys, NodeId
-from ralnode.core.blocktable import ABSENT, COPY
 from ralnode.core.engine import Engine
 from ralnode.core.questions import Answer, Flags
+from ralnode.core.rows import ABSENT, COPY
 from ralnode.node.blocks.finder import BlockFinder
 
 CELLS: Final = 32

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from dataclasses import asdict
 
-import numpy as np
-
-from ralnode.api import Liveness, NodeInfo, RefusedError
-from ralnode.api.measures import wanted_bytes
+from ralnode.api import Liveness, NodeInfo, RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
-from ralnode.core.blocktable import COPY
 from ralnode.core.engine import Engine
 from ralnode.core.room import lacking_bytes
+from ralnode.core.rows import COPY
 from ralnode.dag import cid
 from ralnode.node.blocks.capacity import refusal
 from ralnode.node.commands import answers
@@ -57,9 +54,8 @@ async def drain(node: Node, params: DrainParams) -> answers.DrainAnswer:
         await node.set_draining(False)
         await node.accept_one_copy(False)
     draining = engine.me.draining if params.draining is None else params.draining
-    left = (engine.table.held == COPY) & draining
-    left_bytes = int(engine.table.blocks.sizes.sum(where=left, dtype=np.int64))
-    return answers.DrainAnswer(engine.me.name, draining, int(left.sum()), left_bytes, draining and engine.is_drained)
+    left = (engine.table.count(COPY), engine.table.figures().copy_bytes) if draining else (0, 0)
+    return answers.DrainAnswer(engine.me.name, draining, *left, draining and engine.is_drained)
 
 
 async def replace(node: Node, params: NodeParams) -> answers.ReplacedAnswer:
@@ -92,12 +88,16 @@ def check_room(engine: Engine, room_bytes: int, *, one_copy: bool) -> None:
 def lacking_room(engine: Engine, room_bytes: int) -> tuple[str, bool]:
     """(what would have no place then; empty when all copies have one, whether at least one copy of everything has)."""
     made = engine.made
+    if engine.files.is_loading:
+        raise UnavailableError(
+            f"{engine.me.name} is still loading its list of files. Nothing was changed; try again in a minute"
+        )
     if made is None:
         return "", True
     rooms = {holder: node.room_bytes for holder, node in zip(made.holders, made.view.nodes, strict=True)}
     before, after = map(engine.machines().rooms, (rooms, rooms | {engine.me.id: room_bytes}))
-    blocks = engine.table.blocks
-    block_bytes, copy_bytes = int(blocks.sizes.sum()), wanted_bytes(blocks, min(2, len(before)))
+    demand = engine.table.demand
+    block_bytes, copy_bytes = demand.wanted_bytes(1), demand.wanted_bytes(min(2, len(before)))
     lacking = lacking_bytes(after, block_bytes, copy_bytes)
     if lacking <= lacking_bytes(before, block_bytes, copy_bytes):
         return "", True

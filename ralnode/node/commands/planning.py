@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import numpy as np
 
-from ralnode.api import Entry, ExplainingPlanner, Keys, Root, UnavailableError, UsageError
+from ralnode.api import Entry, ExplainingPlanner, UnavailableError, UsageError
 from ralnode.api.measures import host_rooms
-from ralnode.core.blocktable import COPY
 from ralnode.core.engine import Engine
 from ralnode.core.keysets import distinct
 from ralnode.core.planning import Made
+from ralnode.core.rows import COPY, Rows
 from ralnode.dag import cid
 from ralnode.node.commands import answers
 from ralnode.node.commands.params import Nothing, WhyParams
@@ -29,8 +30,8 @@ async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:
         share=share,
         node_count=len(made.holders),
         entries=tuple(
-            _line(engine, entry, roots, share, len(host_rooms(made.view.nodes)))
-            for entry, roots in _roots(engine).items()
+            _line(entry, counts, share, len(host_rooms(made.view.nodes)))
+            for entry, counts in await _count_by_entry(engine)
         ),
     )
 
@@ -44,10 +45,10 @@ async def plan_why(node: Node, params: WhyParams) -> answers.WhyAnswer:
     if not 0 <= params.index < source.leaf_count:
         raise UsageError(f"{seen.path} has the blocks 0 to {source.leaf_count - 1}; there is no block {params.index}")
     key = cid.short_keys([(await node.dag.leaf_keys(source))[params.index]])
-    rows, _ = engine.table.rows(key)
+    rows, _ = engine.table.lookup(key)
     found = await node.finder.who_has(key)
     names = {info.id: info.name for info in engine.nodes()}
-    is_copy = bool((engine.table.held[rows] == COPY).any())
+    is_copy = bool((rows.held == COPY).any())
     return answers.WhyAnswer(
         node=engine.me.name,
         root=cid.to_text(source.root),
@@ -55,8 +56,8 @@ async def plan_why(node: Node, params: WhyParams) -> answers.WhyAnswer:
         index=params.index,
         leaf_count=source.leaf_count,
         planner=engine.me.planner,
-        lines=await _explain(node, made, key),
-        wanted_here=bool(engine.table.rank[rows].any()),
+        lines=await _explain(node, made, rows),
+        wanted_here=bool(rows.rank.any()),
         stored_here=is_copy,
         holders=(
             *((engine.me.name,) if is_copy else ()),
@@ -81,31 +82,33 @@ def _plan_in_force(engine: Engine) -> Made:
     return engine.made
 
 
-def _roots(engine: Engine) -> dict[Entry, list[Root]]:
-    """The contents of each file and folder at the top."""
-    found: dict[str, list[Root]] = {name: [] for name in sorted(engine.files.entries)}
-    for source in engine.files.all():
-        for name in source.entries:
-            if name in found:
-                found[name].append(source.root)
-    return {engine.files.entries[name]: roots for name, roots in found.items()}
+async def _count_by_entry(engine: Engine) -> list[tuple[Entry, list[int]]]:
+    """Count for each file and folder at the top its blocks, those planned here, their bytes, the missing and the extra ones."""
+    entries = [entry for _, entry in sorted(engine.files.entries.items())]
+    positions, sums = {entry.name: at for at, entry in enumerate(entries)}, np.zeros((len(entries), 5), np.int64)
+    for part in engine.table.parts():
+        places, files = engine.table.users_of(part)
+        at, owners = engine.files.by_entry(files, positions)
+        pairs = distinct(places[at] << 32 | owners)
+        rows = part[pairs >> 32]
+        planned, is_copy = rows.rank > 0, rows.held == COPY
+        for column, weights in enumerate((None, planned, rows.sizes * planned, planned & ~is_copy, ~planned & is_copy)):
+            sums[:, column] += np.bincount(pairs & 0xFFFFFFFF, weights, len(entries)).astype(np.int64)
+        await asyncio.sleep(0)
+    return list(zip(entries, sums.tolist(), strict=True))
 
 
-def _line(engine: Engine, entry: Entry, roots: list[Root], share: float, node_count: int) -> answers.PlanLine:
-    table = engine.table
-    keys = [table.leaves_of(root) for root in roots if root in table]
-    rows = table.rows(distinct(np.concatenate(keys)))[0] if keys else np.empty(0, np.int64)
-    planned, is_copy, sizes = table.rank[rows] > 0, table.held[rows] == COPY, table.blocks.sizes[rows]
-    planned_count = int(planned.sum())
+def _line(entry: Entry, counts: list[int], share: float, node_count: int) -> answers.PlanLine:
+    leaf_count, planned_count, planned_bytes, missing_count, extra_count = counts
     return answers.PlanLine(
         name=entry.name,
-        leaf_count=len(rows),
+        leaf_count=leaf_count,
         copies=entry.copies,
         planned_count=planned_count,
-        planned_bytes=int(sizes.sum(where=planned, dtype=np.int64)),
-        missing_count=int((planned & ~is_copy).sum()),
-        extra_count=int((~planned & is_copy).sum()),
-        why=_reason(entry, planned_count, len(rows), share, node_count),
+        planned_bytes=planned_bytes,
+        missing_count=missing_count,
+        extra_count=extra_count,
+        why=_reason(entry, planned_count, leaf_count, share, node_count),
     )
 
 
@@ -132,12 +135,19 @@ def _share(made: Made) -> float:
     return mine / total if total else 0.0
 
 
-async def _explain(node: Node, made: Made, key: Keys) -> tuple[str, ...]:
+async def _explain(node: Node, made: Made, rows: Rows) -> tuple[str, ...]:
     """In a thread: explaining may cost as much as planning, up to seconds."""
-    planner, row = node.planner, int(np.searchsorted(made.view.blocks.keys, key[0]))
-    if not isinstance(planner, ExplainingPlanner) or made.view.blocks.keys[row : row + 1].tolist() != key.tolist():
+    planner, view = made.rule.planner if made.rule else node.planner, made.view
+    if not isinstance(planner, ExplainingPlanner) or not len(rows):
         return ()
-    lines = await asyncio.to_thread(planner.explain, made.view, row)
+    if made.rule is not None:
+        view = replace(view, blocks=rows.blocks) if (*rows.copies, *rows.priority) in made.demand.size_bytes else view
+    elif len(view.blocks) < made.demand.block_count:
+        view = replace(view, blocks=await asyncio.to_thread(node.engine.table.snapshot().blocks))
+    row = int(np.searchsorted(view.blocks.keys, rows.keys[0]))
+    if view.blocks.keys[row : row + 1].tolist() != rows.keys.tolist():
+        return ()
+    lines = await asyncio.to_thread(planner.explain, view, row)
     names = {cid.peer_id(info.id): info.name for info in node.engine.nodes()}
     return tuple(_named(line, names) for line in lines)
 

@@ -40,7 +40,7 @@ _NODE_ENTRIES: Final = (
     "segments", "index.db*", "index.old*", "index.new*", "index.broken*", "storage.lock", "names.db*", "names-damaged-*",
     "cluster.secret", "cluster.next", "cluster.yielding", PENDING_KEY_FILE, "node.json", "boot.json", "lists.json",
     "page.json", "pins.sqlite*", "pinning.token", "gateway-ipfs.pem", "restored-ralnode.toml", "before-restore-*",
-    "files.db*", "watched.json", "names.witness",
+    "files.db*", "watched.json", "names.witness", "block-lists.*",
 )  # fmt: skip
 """What any release and its own plugins write. Anything else may be the user's: watched, linked or unrelated."""
 _TEMPORARY_PREFIX: Final = ".ralnode-"

@@ -6,15 +6,19 @@ import asyncio
 import threading
 import time
 from collections.abc import Callable
+from typing import Final
 
 import numpy as np
 
 from ralnode.api import Plan, Planner, View
 from ralnode.core.events import ComputePlan, PlanComputed
-from ralnode.core.ranking import ranked
+from ralnode.core.placing import place
 from ralnode.node.limits import PLAN_SECONDS_BUDGET, PLAN_SECONDS_MAX
 from ralnode.node.loop.inbox import Inbox
 from ralnode.node.loop.tasks import Tasks
+
+_BUDGET_BLOCKS: Final = 1_000_000
+"""The budget of time is for so many blocks, and grows with more."""
 
 
 class Planning:
@@ -52,10 +56,9 @@ class Planning:
             self._thread = None  # it has answered, but may stay alive for a moment
         except TimeoutError:
             outcome = PlanComputed(effect.epoch, None, self._seconds_max, f"no plan within {self._seconds_max:.0f} s")
-        if outcome.plan is not None and outcome.seconds > self._budget_seconds:
-            self._say(
-                "warning", f"the planner took {outcome.seconds:.1f} s of the {self._budget_seconds:.0f} s it may take"
-            )
+        budget_seconds = self._budget_seconds * max(1, effect.task.snapshot.demand.block_count / _BUDGET_BLOCKS)
+        if outcome.outcome is not None and outcome.seconds > budget_seconds:
+            self._say("warning", f"the planner took {outcome.seconds:.1f} s of the {budget_seconds:.0f} s it may take")
         await self._inbox.put(outcome)
 
     def _in_thread(self, effect: ComputePlan) -> asyncio.Future[PlanComputed]:
@@ -85,21 +88,19 @@ class _BadPlanError(Exception):
 
 
 def _call(planner: Planner, effect: ComputePlan) -> PlanComputed:
-    def plan_for(view: View) -> Plan:
-        plan = planner.plan(view)
+    def checked(which: Planner, view: View) -> Plan:
+        plan = which.plan(view)
         if reason := _fault(plan, view):
             raise _BadPlanError(reason)
         return plan
 
     began = time.monotonic()
     try:
-        plan = plan_for(effect.view)
-        seconds = time.monotonic() - began
-        plan, totals = ranked(effect.view, plan, None if getattr(planner, "ranks_by_host", False) else plan_for)
+        outcome = place(planner, effect.view, effect.task, checked)
     except BaseException as error:  # a planner may call sys.exit(); the node lives on
         reason = str(error) if isinstance(error, _BadPlanError) else f"{type(error).__name__}: {error}"
         return PlanComputed(effect.epoch, None, time.monotonic() - began, reason)
-    return PlanComputed(effect.epoch, plan, seconds, totals=totals)
+    return PlanComputed(effect.epoch, outcome, time.monotonic() - began)
 
 
 def _fault(plan: object, view: View) -> str:

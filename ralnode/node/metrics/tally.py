@@ -66,7 +66,7 @@ class Tally:
         self._fetches[_outcome(event)] += 1
 
     def _planned(self, event: ev.PlanComputed) -> None:
-        self._plans["failed" if event.plan is None else "made"] += 1
+        self._plans["failed" if event.outcome is None else "made"] += 1
         self._plan_seconds.observe(event.seconds)
 
 

@@ -21,6 +21,7 @@ from ralnode.core.events import Event, Listed, NamesChanged
 from ralnode.core.files import Files
 from ralnode.names.checking import check_all, damage_in
 from ralnode.names.checksums import DamagedError
+from ralnode.names.contents import START, Position
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.room import too_many_rows
 from ralnode.names.salvage import UNCHECKED_FILE, open_table
@@ -28,6 +29,7 @@ from ralnode.names.spool import Spool
 from ralnode.names.store import Names
 from ralnode.names.table import FILE, Table
 from ralnode.names.writing import WriteBatch
+from ralnode.node.namespace.telling import Teller
 
 T = TypeVar("T")
 _AT_ONCE_MAX: Final = 256
@@ -61,7 +63,7 @@ class NamespaceDb:
         self._is_readable.set()
         self._ballast = Ballast(folder)
         self._clock = clock
-        self._tell = tell
+        self._contents = Teller(names, lambda work: self._in(self._writer, work), tell, self.is_damaged.set)
         self._writer = Workers("names")
         self._reader = Workers("names read")
         self._teller = Workers("names told")
@@ -113,7 +115,9 @@ class NamespaceDb:
                 write = partial(self._names.write, [work.run for work in works], self._clock().unix_ms)
                 results, changed = await self._changing(write)
                 good = [work for work, result in zip(works, results, strict=True) if not isinstance(result, Exception)]
-                self._tell(replace(changed, blocks=tuple(listed for work in good for listed in work.blocks)))
+                await self._contents.tell(
+                    replace(changed, blocks=tuple(listed for work in good for listed in work.blocks))
+                )
         except RalnodeError as error:
             results = [error for _ in works]
         resolve_all([work.done for work in works], results)
@@ -136,6 +140,18 @@ class NamespaceDb:
         merge = partial(self._carry, partial(self._names.merge, data, self._clock().unix_ms, asked))
         # The news may be a removal that frees this disk. Other news must not use up all of the ballast.
         return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
+
+    async def load(self) -> None:
+        """Tell all contents to an engine that is loading. Changes go on in between."""
+        position: Position | None = START
+        while position is not None:
+            async with self._lock:
+                position = await self._contents.tell_next(position)
+
+    async def between_changes(self, work: Callable[[], None]) -> None:
+        """Call `work` while no change is half told."""
+        async with self._lock:
+            work()
 
     async def tend(self, until_ms: int) -> None:
         """See `Names.tend`."""
@@ -206,7 +222,7 @@ class NamespaceDb:
             table = open_table(self._folder, writer, names.machine, lambda *line: lines.append(line))
             names.reopen(self._folder, table, secrets.token_bytes(4))
             self._open_readers()
-            return names.everything()
+            return names.outline()
 
         async def run() -> NamesChanged:
             self._is_readable.clear()
@@ -220,10 +236,13 @@ class NamespaceDb:
             self.is_checked.set()
             for line in lines or [("warning", "the table of names seemed damaged, but is good when read again")]:
                 say(*line)
-            gone = {source.root for source in known.all()} - {source.root for source in found.sources}
+            self._contents.has_failed, position = False, cast("Position | None", START)
+            await self._contents.tell_of(known.roots[number] for number in known.known.numbers())
+            while position is not None:
+                position = await self._contents.tell_next(position)
             entries = {**dict.fromkeys(known.entries), **found.entries}
             entries = {name: entry for name, entry in entries.items() if entry != known.entries.get(name)}
-            return replace(found, gone=tuple(gone), entries=entries, keys=found.keys or {})
+            return replace(found, entries=entries, keys=found.keys or {})
 
         await self._to_the_end(run)
 
@@ -236,8 +255,8 @@ class NamespaceDb:
         async def run() -> NamesChanged:
             async with self._lock:
                 changed = await work()
-                self._tell(changed)
-                return changed
+                await self._contents.tell(changed)
+                return replace(changed, untold=(), untold_erased=())
 
         task = asyncio.create_task(run())
         self._under_way.add(task)
@@ -271,7 +290,7 @@ class NamespaceDb:
             if self.is_damaged.is_set():
                 raise PeerError("its list of files is damaged, and is being repaired")
             if changed := await self._changing(partial(self._names.compare, seen)):
-                self._tell(changed)
+                await self._contents.tell(changed)
         await self._reading(self._teller, lambda: self._names.tell(seen, self._telling, write))
 
     async def agrees_with(self, data: bytes | Spool) -> bool | None:

@@ -7,8 +7,6 @@ from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
 
-import numpy as np
-
 from ralnode.api import ClusterStatus, Keys, Listed, Root
 from ralnode.api.damaged import format_need
 from ralnode.api.tree_answers import FileAnswer, FolderAnswer, HolderLine, ListingLine
@@ -120,8 +118,7 @@ class Browser:
     def _keys_of(self, roots: list[bytes]) -> Keys:
         """Return the leaves of these contents, as far as they are known here."""
         table = self._engine.table
-        known = [table.leaves_of(root) for root in roots if root in table]
-        return distinct(np.concatenate(known)) if known else np.empty(0, np.uint64)
+        return distinct(table.leaves(table.roots.numbers_of(roots)).keys)
 
 
 def _folder(looking: ReadTransaction, path: str, start: str, limit: int) -> FolderAnswer:

@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 
 from ralnode.api import Instant, Liveness, RalnodeError, Root
-from ralnode.api.measures import host_rooms, wanted_bytes
+from ralnode.api.measures import host_rooms
 from ralnode.core.engine import Engine
 from ralnode.core.reports import has_disk_problem
 from ralnode.core.room import storable_bytes
@@ -159,11 +159,11 @@ class Trash:
             map(has_disk_problem, filter(None, map(engine.node, engine.live())))
         )
         is_lasting, self._lacked_room = lacks_room and self._lacked_room, lacks_room
-        if is_lasting and made is not None and len(blocks := made.view.blocks):
+        if is_lasting and made is not None and made.demand.block_count:
             self._lacked_room = False
             # Where one disk is much larger than the others, a byte less on it helps no copy to a place.
             rooms = host_rooms(made.view.nodes)
-            total_bytes = wanted_bytes(blocks, len(rooms))
-            mean_copies = total_bytes / wanted_bytes(blocks, 1)
+            total_bytes = made.demand.wanted_bytes(len(rooms))
+            mean_copies = total_bytes / made.demand.wanted_bytes(1)
             fitting_bytes = mean_copies * storable_bytes(rooms, mean_copies)
             await self.make_room(max(copies.unplaced_bytes, total_bytes - int(fitting_bytes)))

@@ -12,11 +12,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-import numpy as np
-
 from ralnode.api import Held, NotFoundError, Root
 from ralnode.api.workers import Workers
-from ralnode.core.blocktable import ABSENT, LINKED
+from ralnode.core.keysets import distinct
+from ralnode.core.rows import ABSENT, LINKED
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import NEVER
 from ralnode.node.add.file_index import IndexEntry, Presence
@@ -53,7 +52,7 @@ class Originals:
     async def invalidate_incomplete(self) -> list[bytes]:
         """Have the files read again of which no machine that is online has every block. Return their paths."""
         engine = self.node.engine
-        if not self._dropped and engine.is_listed() and ABSENT not in engine.table.held:
+        if not self._dropped and engine.is_listed() and not engine.table.count(ABSENT):
             return []
         index, key, after, found = self.node.file_index, self.folder.index_key, b"", list[bytes]()
         while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
@@ -80,12 +79,10 @@ class Originals:
     def _with_blocks(self, entries: Sequence[IndexEntry], state: int) -> set[Root]:
         """Return the contents that have a block in this state here. Those whose blocks are unknown count as absent."""
         table, roots = self.node.engine.table, {each.digest for each in entries if each.kind == FILE}
-        listed = [root for root in roots if root in table]
-        found = roots.difference(listed) if state == ABSENT else set()
-        if listed:
-            leaves = [table.leaves_of(root) for root in listed]
-            owners = np.repeat(np.arange(len(listed)), [len(keys) for keys in leaves])
-            found.update(listed[at] for at in np.unique(owners[table.held_of(np.concatenate(leaves)) == state]))
+        found = {root for root in roots if root not in table} if state == ABSENT else set()
+        if table.count(state):
+            keys, files = table.leaves(table.roots.numbers_of(roots))
+            found.update(table.roots.at(distinct(files[table.held_of(keys) == state])))
         return found
 
     async def _incomplete(self, roots: set[Root]) -> dict[Root, str]:

@@ -14,9 +14,9 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Final, Protocol
 
-from ralnode.api import Block, Blocks, Held, Keys, Reservation, Storage, StorageFullError
+from ralnode.api import Block, Demand, Held, Keys, Reservation, Storage, StorageFullError
 from ralnode.api.limits import MIB
-from ralnode.api.measures import host_rooms, wanted_bytes
+from ralnode.api.measures import host_rooms
 from ralnode.api.quantities import format_size
 from ralnode.core.engine import Engine
 from ralnode.core.room import lacking_bytes, storable_bytes
@@ -113,7 +113,7 @@ class Admission:
         """Tell whether the plan in force lacks room for some copies. Cheap enough for every small file."""
         made = self._engine.made
         if made is not None and made is not self._overcommitted[0]:
-            self._overcommitted = made, bool(self._shortfall(blocks=made.view.blocks)[0])
+            self._overcommitted = made, bool(self._shortfall(demand=made.demand)[0])
         return self._overcommitted[1]
 
     def note_offers(self) -> list[int]:
@@ -136,14 +136,14 @@ class Admission:
     def _has_peers(self) -> bool:
         return self._engine.made is not None and len(self._engine.made.view.nodes) > 1
 
-    def _shortfall(self, extra: Sequence[tuple[int, int]] = (), blocks: Blocks | None = None) -> tuple[int, int]:
+    def _shortfall(self, extra: Sequence[tuple[int, int]] = (), demand: Demand | None = None) -> tuple[int, int]:
         """Return the bytes of copies without a place, given `extra` (size, copies), and the bytes to free for them."""
         if not self._has_peers():
             return 0, 0
         rooms = self.note_offers()
-        blocks = self._engine.table.blocks if blocks is None else blocks
-        block_bytes = int(blocks.sizes.sum()) + sum(size for size, _ in extra)
-        copy_bytes = wanted_bytes(blocks, len(rooms)) + sum(size * min(copies, len(rooms)) for size, copies in extra)
+        demand = self._engine.table.demand if demand is None else demand
+        block_bytes = demand.wanted_bytes(1) + sum(size for size, _ in extra)
+        copy_bytes = demand.wanted_bytes(len(rooms)) + sum(size * min(copies, len(rooms)) for size, copies in extra)
         if not (unplaced := lacking_bytes(rooms, block_bytes, copy_bytes)):
             return 0, 0
         # Where one disk is much larger than the others, a byte less on it helps no copy to a place.

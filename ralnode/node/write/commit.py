@@ -10,10 +10,10 @@ from typing import TypeAlias, TypeVar
 import numpy as np
 
 from ralnode.api import Keys, Root, Storage, UnavailableError
-from ralnode.core.blocktable import ABSENT, NO_KEYS
 from ralnode.core.engine import Engine
 from ralnode.core.events import Listed
-from ralnode.core.keysets import distinct
+from ralnode.core.keysets import NO_KEYS, distinct
+from ralnode.core.rows import ABSENT
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
 from ralnode.dag.keys import KeyList

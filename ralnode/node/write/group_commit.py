@@ -12,8 +12,9 @@ import numpy as np
 
 from ralnode.api import BadNameError, Block, ChangedError, Keys, OccupiedError, RalnodeError, Storage
 from ralnode.api.policy import QuotaError
-from ralnode.core.blocktable import COPY, Leaves
+from ralnode.core.block_lists import Leaves
 from ralnode.core.events import Listed
+from ralnode.core.rows import COPY
 from ralnode.dag import cid as cids
 from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks.gc_guard import GcGuard

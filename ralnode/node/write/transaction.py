@@ -23,9 +23,9 @@ import numpy as np
 from ralnode.api import Block, BlockKey, Keys, RalnodeError, Reservation, Root, Storage, StorageFullError
 from ralnode.api.limits import MIB
 from ralnode.api.policy import QuotaError
-from ralnode.core.blocktable import ABSENT, NO_KEYS
 from ralnode.core.engine import Engine
-from ralnode.core.keysets import Flags
+from ralnode.core.keysets import NO_KEYS, Flags
+from ralnode.core.rows import ABSENT
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
@@ -206,7 +206,7 @@ class WriteTransaction:
         """Read blocks from the store, or from the peers that they have spilled to."""
         found = await self._writes.storage.get_many(keys)
         if self.is_spilling and None in found:
-            _, are_pooled = self._writes.engine.table.rows(cids.short_keys(keys))
+            are_pooled = self._writes.engine.table.has(cids.short_keys(keys))
             away = [at for at, data in enumerate(found) if data is None and are_pooled[at]]
             fetched = await self._writes.finder.get(Wanted(None, [keys[at] for at in away])) if away else []
             for at, data in zip(away, fetched, strict=True):
@@ -341,7 +341,7 @@ class WriteTransaction:
             return keys, np.concatenate([dag.leaves.sizes() for _, dag in dags])[first]
 
         keys, sizes = await aside(count_of([dag for _, dag in dags]), distinct_leaves)
-        return int(sizes[~self._writes.engine.table.rows(keys)[1]].sum())
+        return int(sizes[~self._writes.engine.table.has(keys)].sum())
 
 
 class WritePath:

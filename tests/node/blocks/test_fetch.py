@@ -17,8 +17,8 @@ from ralnode.api import (
     StorageFullError,
     UnavailableError,
 )
-from ralnode.core.blocktable import ABSENT, COPY, LINKED
 from ralnode.core.events import BlocksGone, BlocksStored, CopyLinked, FetchBlocks, FetchEnded
+from ralnode.core.rows import ABSENT, COPY, LINKED
 from ralnode.testing.content import content
 
 SIZE_BYTES = 40 * 16 * 1024

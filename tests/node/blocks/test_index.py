@@ -12,7 +12,7 @@ from described import describe
 
 from ralnode.api import Block, FileSlice, NotFoundError, Source
 from ralnode.api.limits import KIB, MIB, PUT_BATCH_BYTES
-from ralnode.core.blocktable import ABSENT, COPY, LINKED
+from ralnode.core.rows import ABSENT, COPY, LINKED
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
 from ralnode.dag.profile import V0_2015, V1_2025, Profile

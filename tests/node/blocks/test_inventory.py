@@ -7,7 +7,6 @@ import numpy as np
 import pytest
 
 from ralnode.api import BadBlockError, Block, RalnodeError, Source, StorageError
-from ralnode.core.blocktable import ABSENT, CACHED, COPY
 from ralnode.core.events import (
     BlocksDeleted,
     BlocksGone,
@@ -28,6 +27,7 @@ from ralnode.core.events import (
     ListBlocks,
     ListCopies,
 )
+from ralnode.core.rows import ABSENT, CACHED, COPY
 from ralnode.node.blocks import inventory as module
 from ralnode.node.blocks.gc_guard import GcGuard
 from ralnode.node.blocks.inventory import LostBlocks

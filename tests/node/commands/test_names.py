@@ -13,9 +13,9 @@ from made_dags import Made, MemorySource, folder_of
 
 from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.core import engine
-from ralnode.core.blocktable import COPY
 from ralnode.core.events import BlocksGone
 from ralnode.core.files import HIDDEN
+from ralnode.core.rows import COPY
 from ralnode.dag import cid, pb, unixfs
 from ralnode.dag.build import Built
 from ralnode.dag.cid import short_keys

@@ -18,6 +18,7 @@ import numpy as np
 import pytest
 from lone_writes import NoTrash
 from named_files import MakeMachine
+from tables import computed
 
 from ralnode.api import (
     Address,
@@ -46,9 +47,10 @@ from ralnode.api import (
 from ralnode.cli.client import NodeClient
 from ralnode.compat.node.memo import Memo
 from ralnode.core import events as ev
-from ralnode.core.blocktable import ABSENT, COPY, LINKED, Leaves
+from ralnode.core.block_lists import Leaves
 from ralnode.core.engine import Engine
 from ralnode.core.engine_options import EngineOptions
+from ralnode.core.rows import ABSENT, COPY, LINKED
 from ralnode.dag import cid
 from ralnode.dag.profile import Profile
 from ralnode.names.rows import Content, Kind
@@ -393,7 +395,7 @@ class ControlNode:
     def _carry(self, effects: Sequence[ev.Effect]) -> None:
         for effect in effects:
             if isinstance(effect, ev.ComputePlan):
-                self.tell(ev.PlanComputed(effect.epoch, self.planner.plan(effect.view), 0.0))
+                self.tell(computed(effect, self.planner.plan(effect.view)))
             elif isinstance(effect, ev.SyncWith):
                 self._exchange(effect)
             elif isinstance(effect, ev.FetchInterior):

@@ -9,8 +9,8 @@ import pytest
 from named_files import MakeMachine
 
 from ralnode.api import RefusedError, UsageError
-from ralnode.core.blocktable import COPY
 from ralnode.core.events import BlocksListed
+from ralnode.core.rows import COPY
 from ralnode.node.commands.answers import ChangePreview, DrainAnswer, ReplacedAnswer
 from ralnode.node.commands.jsonable import from_jsonable
 from ralnode.node.commands.params import PageParams
@@ -154,7 +154,7 @@ async def test_a_new_machine_takes_over_the_share_of_an_old_one_which_is_drained
     assert node.engine.me.draining and other.engine.me.replaces == node.identity.id
     assert planned(node) == planned(other) == {"cellar"}
     assert other.engine.made.view.me == node.identity.id, "so that no block moves but from the old one to the new one"
-    assert other.engine.table.rank.all() and not node.engine.table.rank.any()
+    assert other.engine.table.all_rows().rank.all() and not node.engine.table.all_rows().rank.any()
 
 
 async def test_the_only_node_cannot_be_drained(node: ControlNode) -> None:

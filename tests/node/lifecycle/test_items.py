@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 from home_nodes import Home, add, know_each_other, until, whole
+from tables import drop
 
 from ralnode.api import (
     BadNameError,
@@ -216,7 +217,7 @@ async def test_giving_up_an_upload_takes_nothing_from_a_file_with_the_same_conte
     film = Random(1).randbytes(3 * MIB)
     item = await write(node.api.tree, "home/film", film)
     if is_starting:  # the blocks of the files are still being looked up
-        node.engine.table.drop(item.cid)
+        drop(node.engine.table, item.cid)
         monkeypatch.setattr(node.engine, "is_listed", lambda: False)
     await node.api.tree.forget(await node.api.tree.stage(pieces(film)))
     dag = await node.dag.walk(item.cid)

@@ -9,7 +9,7 @@ from home_nodes import Home, add, know_each_other, states, until, whole
 
 from ralnode.api import Health, Liveness, RefusedError, Source
 from ralnode.core import engine
-from ralnode.core.blocktable import ABSENT, CACHED, COPY, LINKED
+from ralnode.core.rows import ABSENT, CACHED, COPY, LINKED
 from ralnode.node.commands.registry import dispatch
 from ralnode.node.node import Node
 

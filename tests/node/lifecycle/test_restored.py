@@ -7,7 +7,7 @@ import pytest
 from home_nodes import Home, add, know_each_other, states, until, whole
 
 from ralnode.core import engine
-from ralnode.core.blocktable import COPY
+from ralnode.core.rows import COPY
 from ralnode.node.identity.backup.collecting import Origin, collect
 from ralnode.node.identity.backup.restoring import restore
 

@@ -9,8 +9,11 @@ from typing import Any
 import numpy as np
 import pytest
 
-from ralnode.api import Blocks, Plan, PlanNode, View
+from ralnode.api import Blocks, Demand, Plan, PlanNode, View
 from ralnode.core.events import ComputePlan, PlanComputed
+from ralnode.core.placing import Task
+from ralnode.core.rows import Rows
+from ralnode.core.snapshot import Snapshot
 from ralnode.node.loop.planning import Planning
 
 SIZES = np.array([7, 7, 7], np.uint32)
@@ -18,6 +21,13 @@ BLOCKS = Blocks(SIZES.astype(np.uint64), SIZES, np.array([2, 2, 2], np.uint8), n
 VIEW = View(bytes(32), (PlanNode(bytes(32), 100),), BLOCKS)
 MINE = np.array([1, 0, 1], np.uint8)
 PLAN = Plan(MINE, np.array([[0, -1, 0]], np.int16))
+ROWS = Rows(BLOCKS.keys, SIZES, BLOCKS.copies, BLOCKS.priority, MINE, MINE, SIZES, ())
+TASK = Task(Snapshot(1, [(ROWS, None)], Demand(3, {(2, 0): 21})))
+
+
+def is_taken(found: PlanComputed) -> bool:
+    (placed,) = found.outcome.placed
+    return (placed.rank.tolist(), [each.tolist() for each in placed.owners]) == (MINE.tolist(), PLAN.owners.tolist())
 
 
 class Planner:
@@ -35,7 +45,7 @@ def planning(bench: Any, plan: Callable[[View], Any], **limits: float) -> Planni
 
 
 async def computed(bench: Any, plan: Callable[[View], Any], **limits: float) -> PlanComputed:
-    planning(bench, plan, **limits).begin(ComputePlan(4, VIEW))
+    planning(bench, plan, **limits).begin(ComputePlan(4, VIEW, TASK))
     (found,) = await bench.until(PlanComputed)
     return found
 
@@ -49,7 +59,7 @@ async def test_a_plan_is_made_in_a_thread_of_its_own(bench: Any) -> None:
         return PLAN
 
     found = await computed(bench, plan)
-    assert (found.epoch, found.plan is PLAN, found.reason) == (4, True, "")
+    assert (found.epoch, is_taken(found), found.reason) == (4, True, "")
     assert threads[0] is not threading.main_thread()
     assert threads[0].daemon, "a planner that hangs must not keep the process alive"
 
@@ -71,13 +81,13 @@ FAULTS: list[tuple[Callable[[View], Any], str]] = [
 @pytest.mark.parametrize(("plan", "reason"), FAULTS)
 async def test_a_planner_that_fails_is_told_with_a_reason(bench: Any, plan: Callable[[View], Any], reason: str) -> None:
     found = await computed(bench, plan)
-    assert found.plan is None
+    assert found.outcome is None
     assert reason in found.reason
 
 
 async def test_a_slow_planner_is_reported_and_its_plan_taken(bench: Any) -> None:
     found = await computed(bench, lambda view: time.sleep(0.02) or PLAN, budget_seconds=0.01)
-    assert found.plan is PLAN
+    assert is_taken(found)
     assert found.seconds >= 0.02
     assert bench.said[0][0] == "warning"
     assert "of the 0 s it may take" in bench.said[0][1]
@@ -86,15 +96,15 @@ async def test_a_slow_planner_is_reported_and_its_plan_taken(bench: Any) -> None
 async def test_a_planner_that_hangs_is_given_up_and_not_called_again_meanwhile(bench: Any) -> None:
     go = threading.Event()
     slow = planning(bench, lambda view: go.wait(20) and PLAN, seconds_max=0.02)
-    slow.begin(ComputePlan(1, VIEW))
+    slow.begin(ComputePlan(1, VIEW, TASK))
     assert (await bench.until(PlanComputed))[0].reason.startswith("no plan within")
-    slow.begin(ComputePlan(2, VIEW))
+    slow.begin(ComputePlan(2, VIEW, TASK))
     assert (await bench.until(PlanComputed))[0] == PlanComputed(2, None, 0.0, "it is still busy with an earlier view")
     go.set()
     while slow._thread is not None and slow._thread.is_alive():
         time.sleep(0.001)
-    slow.begin(ComputePlan(3, VIEW))
-    assert (await bench.until(PlanComputed))[0].plan is PLAN
+    slow.begin(ComputePlan(3, VIEW, TASK))
+    assert is_taken((await bench.until(PlanComputed))[0])
 
 
 async def test_the_next_plan_may_begin_before_the_last_thread_has_exited(
@@ -111,8 +121,8 @@ async def test_the_next_plan_may_begin_before_the_last_thread_has_exited(
     planner = planning(bench, lambda view: PLAN)
     try:
         for epoch in (1, 2):
-            planner.begin(ComputePlan(epoch, VIEW))
+            planner.begin(ComputePlan(epoch, VIEW, TASK))
             (found,) = await bench.until(PlanComputed)
-            assert (found.epoch, found.plan is PLAN, found.reason) == (epoch, True, "")
+            assert (found.epoch, is_taken(found), found.reason) == (epoch, True, "")
     finally:
         may_exit.set()

@@ -122,7 +122,7 @@ async def test_the_engine_hears_of_a_change_whose_caller_has_gone(
     caller.cancel()
     await asyncio.wait([caller])
     await attic.keeper.seen()
-    assert not attic.files.all()
+    assert not len(attic.files)
 
 
 async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,7 +11,8 @@ from name_tables import Tables, content
 from named_files import Machine, MakeMachine
 
 from ralnode.api import Instant
-from ralnode.core.blocktable import BlockTable, Leaves
+from ralnode.core.block_lists import Leaves
+from ralnode.core.blocktable import BlockTable
 from ralnode.names import retention
 from ralnode.names.adding import NewFile
 from ralnode.names.rows import DAY_MS, Kind

@@ -9,7 +9,7 @@ import pytest
 from home_nodes import states, until
 from watch_lab import watch_lab
 
-from ralnode.core.blocktable import LINKED
+from ralnode.core.rows import LINKED
 
 
 @pytest.mark.parametrize("is_stopped", [False, True])

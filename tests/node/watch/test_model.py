@@ -13,7 +13,7 @@ import pytest
 from home_nodes import Home, states, until
 from watch_lab import Lab
 
-from ralnode.core.blocktable import LINKED
+from ralnode.core.rows import LINKED
 from ralnode.node.add.birth import birth_ns
 
 DIRECTORIES = ["d", "e", "f"]

@@ -17,7 +17,7 @@ from releases import Pool, wait_for
 
 from ralnode.api import RalnodeError, StorageFullError, UnavailableError
 from ralnode.cli.client import NodeClient
-from ralnode.core.blocktable import COPY
+from ralnode.core.rows import COPY
 from ralnode.node.control.app import control_app
 from ralnode.node.control.fd_receiver import FdReceiver
 from ralnode.node.control.server import serve_control
@@ -131,7 +131,9 @@ def case(request, pool):
     shutil.rmtree(pool.folder / "watched" / made.top, ignore_errors=True)
     pool.run(made.node.keeper.change(lambda batch: (batch.erase(made.top), batch.empty_trash())))
     pool.until(
-        lambda node: node.engine.table.blocks.sizes.sum() < MB and not any(each.left_out() for each in node.watchers)
+        lambda node: (
+            node.engine.table.demand.wanted_bytes(1) < MB and not any(each.left_out() for each in node.watchers)
+        )
     )
 
 

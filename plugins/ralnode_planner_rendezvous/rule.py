@@ -1,0 +1,66 @@
+"""`Rule`: the terms on which nodes take blocks, worked out from a pool's demand alone. With them a block's key decides."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Blocks, Demand, Plan, PlanNode, View
+from ralnode_planner_rendezvous.choosing import Step, Terms
+from ralnode_planner_rendezvous.explaining import explanation
+from ralnode_planner_rendezvous.lookup import owners_everywhere
+from ralnode_planner_rendezvous.nodes import Nodes
+from ralnode_planner_rendezvous.phases import kinds_of, phases_of
+from ralnode_planner_rendezvous.points import points_max, synthetic
+from ralnode_planner_rendezvous.scheme import Scheme
+from ralnode_planner_rendezvous.solving import solve
+
+_SEED_SHIFT: Final = 32
+
+
+@dataclass(slots=True)
+class Rule:
+    """With room to spare all terms are open, and it places every block as `Scheme.of` does."""
+
+    name: str
+    version: int
+    priorities: tuple[int, ...]
+    fingerprint: tuple[object, ...]
+    """The steps as plain values, for `==`."""
+    nodes: Nodes = field(compare=False)
+    steps: tuple[Step, ...] = field(compare=False)
+
+    @classmethod
+    def of(cls, name: str, version: int, plan_nodes: tuple[PlanNode, ...], demand: Demand) -> Rule:
+        """Where an exact plan is affordable the terms are open: if they do not fit, that plan fills the nodes better."""
+        classes = _one_block_of_each(sorted(demand.size_bytes))
+        nodes, priorities = Nodes.of(View(b"", plan_nodes, classes)), tuple(np.unique(classes.priority)[::-1].tolist())
+        kinds = kinds_of(classes, nodes)
+        phases = phases_of(kinds, nodes)
+        if demand.block_count <= points_max(len(nodes)):
+            steps = tuple(Step(phase, Terms.open(nodes)) for phase in phases)
+        else:
+            sizes = [size_bytes for _, size_bytes in sorted(demand.size_bytes.items())]
+            steps = solve(nodes, phases, synthetic(classes, sizes, kinds, nodes)).steps
+        fingerprint = tuple((phase, terms.limits.tobytes(), terms.bias.tobytes()) for phase, terms in steps)
+        return cls(name, version, priorities, fingerprint, nodes, steps)
+
+    def plan(self, view: View) -> Plan:
+        return self._scheme(view.blocks).plan_for(view)
+
+    def explain(self, view: View, block: int) -> Sequence[str]:
+        return explanation(self._scheme(view.blocks), view, block)
+
+    def _scheme(self, blocks: Blocks) -> Scheme:
+        kinds = kinds_of(blocks, self.nodes, self.priorities)
+        return Scheme(self.nodes, blocks, kinds, self.steps, owners_everywhere(self.nodes, blocks, kinds, self.steps))
+
+
+def _one_block_of_each(classes: Sequence[tuple[int, int]]) -> Blocks:
+    """Make a block for each pair of copies and priority, with a key that follows from the pair."""
+    keys = np.array([(256 * copies + priority + 128) << _SEED_SHIFT for copies, priority in classes], np.uint64)
+    copies, priorities = zip(*classes, strict=True)
+    return Blocks(keys, np.ones(len(keys), np.uint32), np.array(copies, np.uint8), np.array(priorities, np.int8))

@@ -1,0 +1,68 @@
+"""Containers for a million small values, without a Python object for each. Pure."""
+
+from __future__ import annotations
+
+from array import array
+from typing import Final, TypeVar
+
+import numpy as np
+import numpy.typing as npt
+
+T = TypeVar("T", bound=np.generic)
+_PAGE_ITEMS: Final = 256
+
+
+class PackedList:
+    """A list of byte strings below 64 KiB. An item takes 6 bytes more than its length, where `bytes` take 50."""
+
+    def __init__(self) -> None:
+        self._pages: list[bytearray] = []
+        self._starts = array("I")
+        self._lengths = array("H")
+
+    def __len__(self) -> int:
+        return len(self._starts)
+
+    def __getitem__(self, index: int) -> bytes:
+        start = self._starts[index]
+        return bytes(self._pages[index // _PAGE_ITEMS][start : start + self._lengths[index]])
+
+    def __setitem__(self, index: int, value: bytes) -> None:
+        """Replace an item. The list grows as far as it has to, with empty items."""
+        while index >= len(self._starts):
+            self._append(value if index == len(self._starts) else b"")
+            if index < len(self._starts):
+                return
+        number, first = index // _PAGE_ITEMS, index - index % _PAGE_ITEMS
+        page, start, is_longer = self._pages[number], self._starts[index], len(value) > self._lengths[index]
+        self._lengths[index] = len(value)
+        if not is_longer:
+            page[start : start + len(value)] = value
+            return
+        self._starts[index] = len(page)
+        page += value
+        if 2 * len(page) > 3 * sum(self._lengths[first : first + _PAGE_ITEMS]):
+            self._repack(number)
+
+    def _append(self, value: bytes) -> None:
+        if not len(self._starts) % _PAGE_ITEMS:
+            self._pages[-1:] = [*map(bytearray, self._pages[-1:]), bytearray()]  # a copy has no spare room
+        self._starts.append(len(self._pages[-1]))
+        self._lengths.append(len(value))
+        self._pages[-1] += value
+
+    def _repack(self, number: int) -> None:
+        indexes = range(number * _PAGE_ITEMS, min(len(self), (number + 1) * _PAGE_ITEMS))
+        self._pages[number], start = bytearray().join([self[index] for index in indexes]), 0
+        for index in indexes:
+            self._starts[index] = start
+            start += self._lengths[index]
+
+
+def grown(column: npt.NDArray[T], length: int) -> npt.NDArray[T]:
+    """Return the column if it has this length, else a longer copy that ends in zeros."""
+    if len(column) >= length:
+        return column
+    longer = np.zeros(length + length // 8 + 16, column.dtype)
+    longer[: len(column)] = column
+    return longer

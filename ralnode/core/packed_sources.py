@@ -1,0 +1,126 @@
+"""`PackedSources`: a `Source` for each number, in about 50 bytes instead of 400. Pure."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from ralnode.api import NodeId, Root, Source
+from ralnode.core.packed import PackedList, grown
+from ralnode.core.roots import Numbers
+
+_LAYOUTS: Final = (struct.Struct("<BIHIBIq"), struct.Struct("<Bqqqqqq"))
+"""The index of the layout, the five sizes and counts, and the time. The first holds files of up to 4 GiB."""
+_SORTED_MAX: Final = 1024
+
+
+class Traits(NamedTuple):
+    """What the files of one folder mostly have in common. Equal ones are stored once."""
+
+    folder: str
+    """With its final slash."""
+    copies: int
+    priority: int
+    is_directory: bool
+    author: NodeId
+    entries: tuple[str, ...]
+    file_count: int
+    is_hidden: bool
+
+
+class PackedSources:
+    """Indexed by the numbers of `Roots`."""
+
+    def __init__(self, hidden_prefix: str) -> None:
+        self._hidden_prefix = hidden_prefix
+        self._records = PackedList()
+        self._traits_of = np.zeros(1, np.uint32)
+        """An index into `_traits`; 0 for a number without a source."""
+        self._traits = [Traits("", 0, 0, False, b"", (), 0, False)]
+        self._use_counts = [0]
+        self._indexes: dict[tuple[object, ...], int] = {}
+        self._free: list[int] = []
+
+    def get(self, number: int, root: Root) -> Source | None:
+        if number >= len(self._traits_of) or not (index := self._traits_of.item(number)):
+            return None
+        folder, copies, priority, is_directory, author, entries, file_count, _ = self._traits[index]
+        record = self._records[number]
+        layout = _LAYOUTS[record[0]]
+        _, size_bytes, leaf_count, leaf_bytes, interior_count, interior_bytes, added_ms = layout.unpack_from(record)
+        return Source(
+            root, folder + record[layout.size :].decode(), size_bytes, leaf_count, leaf_bytes, interior_count,
+            interior_bytes, copies, priority, is_directory, author, added_ms, entries, file_count,
+        )  # fmt: skip
+
+    def put(self, number: int, source: Source) -> None:
+        name, cut = source.name, source.name.rfind("/") + 1
+        values = (
+            source.size_bytes, source.leaf_count, source.leaf_bytes, source.interior_count, source.interior_bytes,
+            source.added_unix_ms,
+        )  # fmt: skip
+        try:
+            record = _LAYOUTS[0].pack(0, *values)
+        except struct.error:
+            record = _LAYOUTS[1].pack(1, *values)
+        self._records[number] = record + name[cut:].encode()
+        traits = (
+            name[:cut], source.copies, source.priority, source.is_directory, source.author, source.entries,
+            source.file_count, name.startswith(self._hidden_prefix),
+        )  # fmt: skip
+        index = self._indexes.get(traits) or self._add_traits(Traits(*traits))
+        self._use_counts[index] += 1
+        self._traits_of = grown(self._traits_of, number + 1)
+        self._use(number, index)
+
+    def remove(self, number: int) -> None:
+        self._records[number] = b""
+        self._use(number, 0)
+
+    def traits_among(self, numbers: Numbers) -> list[tuple[Traits, int]]:
+        """Return the distinct traits of these, each with how many have it."""
+        if not len(numbers):
+            return []
+        indexes = self._indexes_of(numbers)
+        if len(indexes) <= _SORTED_MAX:
+            found, counts = np.unique(indexes, return_counts=True)
+        else:
+            found = np.flatnonzero(counts := np.bincount(indexes)).astype(np.uint32)
+            counts = counts[found]
+        return [(self._traits[at], count) for at, count in zip(found.tolist(), counts.tolist(), strict=True) if at]
+
+    def map(self, numbers: Numbers, value_of: Callable[[Traits], object], kind: type) -> npt.NDArray[Any]:
+        """Return a value for each of these, worked out once for equal traits; zero for a number without a source."""
+        indexes = self._indexes_of(numbers)
+        values: npt.NDArray[Any] = np.zeros(len(self._traits), kind)
+        is_used = np.zeros(len(self._traits), bool)
+        is_used[indexes] = True
+        for at in (np.flatnonzero(is_used[1:]) + 1).tolist():
+            values[at] = value_of(self._traits[at])
+        return values[indexes]
+
+    def _indexes_of(self, numbers: Numbers) -> Numbers:
+        self._traits_of = grown(self._traits_of, int(numbers.max(initial=0)) + 1)
+        return self._traits_of[numbers]
+
+    def _add_traits(self, traits: Traits) -> int:
+        if not self._free:
+            self._free.append(len(self._traits))
+            self._traits.append(traits)
+            self._use_counts.append(0)
+        index = self._indexes[traits] = self._free.pop()
+        self._traits[index] = traits
+        return index
+
+    def _use(self, number: int, index: int) -> None:
+        if before := self._traits_of.item(number):
+            self._use_counts[before] -= 1
+            if not self._use_counts[before]:
+                del self._indexes[self._traits[before]]
+                self._traits[before] = self._traits[0]
+                self._free.append(before)
+        self._traits_of[number] = index
