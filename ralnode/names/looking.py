@@ -153,20 +153,31 @@ class ReadTransaction:
 
         The names of a folder are searched as one text, since SQLite knows the case of ASCII letters only.
         """
-        rows = "FROM rows INDEXED BY by_shown WHERE shown IS NOT NULL AND (parent, shown) >= (?, ?)"
-        start, end = (folder, ""), f"{folder}0" if folder else b""  # "0" comes after "/", and bytes after all text
-        while start:
-            query = (
-                f"SELECT parent, shown {rows} AND parent < ? ORDER BY parent, shown LIMIT 1 OFFSET {_SEARCHED_AT_ONCE}"
-            )
-            following = self.table.db.execute(query, (*start, end)).fetchone()
-            query = f"SELECT parent, group_concat(shown, '/') {rows} AND (parent, shown) < (?, ?) GROUP BY parent"
-            for parent, names in self.table.db.execute(query, (*start, *(following or (end, "")))).fetchall():
-                if is_within(parent, folder):
-                    if word in parent.casefold():
-                        yield parent, ""
-                    if word in names.casefold():
-                        yield from ((parent, name) for name in sorted(names.split("/")) if word in name.casefold())
+        for parent, names in self._names_by_folder(folder):
+            if is_within(parent, folder):
+                if word in parent.casefold():
+                    yield parent, ""
+                if word in names.casefold():
+                    yield from ((parent, name) for name in sorted(names.split("/")) if word in name.casefold())
+
+    def _names_by_folder(self, folder: str) -> Iterator[tuple[str, str]]:
+        """Yield in order the folders whose paths begin like this one, each with its names joined by "/"; a large one in parts."""
+        ask, rows = self.table.db.execute, "FROM rows INDEXED BY by_shown WHERE shown IS NOT NULL"
+        between = f"{rows} AND parent >= ? AND parent < ?"
+        part = f"SELECT shown {rows} AND parent = ? AND shown > ? ORDER BY shown LIMIT {_SEARCHED_AT_ONCE}"
+        start, end = folder, f"{folder}0" if folder else b""  # "0" comes after "/", and bytes after all text
+        while start != end:
+            query = f"SELECT parent {between} ORDER BY parent LIMIT 1 OFFSET {_SEARCHED_AT_ONCE}"
+            (following,) = ask(query, (start, end)).fetchone() or (end,)
+            if following == start:
+                last, following = "", f"{start}\x01"
+                query = f"SELECT group_concat(shown, '/'), max(shown) FROM ({part})"
+                while (found := ask(query, (start, last)).fetchone())[0]:
+                    yield start, found[0]
+                    last = found[1]
+            else:
+                query = f"SELECT parent, group_concat(shown, '/') {between} GROUP BY parent"
+                yield from ask(query, (start, following)).fetchall()
             start = following
 
     # --- time -------------------------------------------------------------------------------------------------------
