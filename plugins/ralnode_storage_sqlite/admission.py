@@ -144,7 +144,7 @@ class Admission:
         change = entry.change
         reservation = change.reservation if isinstance(change, PutBlocks) else None
         own_bytes = reservation.backing_bytes if reservation else 0
-        record_bytes = sum(carfile.record_bytes(block.key, len(block.data)) for block in change.blocks)
+        record_bytes = sum(carfile.record_bytes(key, len(data)) for key, data in change.blocks)
         cost = Cost(record_bytes, change.row_count)
         if isinstance(change, MoveBlocks):
             entry.bytes_in_flight = self._ledger.admit_move(cost)

@@ -47,7 +47,10 @@ class Damage(NamedTuple):
 
 def head(key: bytes, length: int) -> bytes:
     """What stands before the data of a record."""
-    return car.section_prefix(key, length)
+    return _length_prefix(len(key) + length) + key
+
+
+_length_prefix: Final = lru_cache(maxsize=64)(varint.encode)
 
 
 def head_bytes(key: bytes, length: int) -> int:

@@ -46,7 +46,7 @@ async def held_between(
     low, high = first.to_bytes(SHORT_BYTES, "big"), last.to_bytes(SHORT_BYTES, "big")
     async for head, page in _heads(index):
         if head:
-            groups = await index.short_keys(head, head + low, _behind(head + high))
+            groups = await index.short_keys(head, len(page[0]), head + low, _behind(head + high))
             gone = cid.short_keys(key for key in banned if key.startswith(head))
             groups = [group[~np.isin(group, gone)] for group in groups] if banned else groups
         else:
@@ -69,12 +69,12 @@ def _sorted(keys: Keys, kinds: npt.NDArray[np.uint8]) -> tuple[Keys, npt.NDArray
 
 
 async def _heads(index: Index) -> AsyncIterator[tuple[bytes, list[BlockKey]]]:
-    """Yield each head that many blocks have, and all other blocks in pages with an empty head."""
+    """Yield each head that many blocks have, with the first of them, and all other blocks in pages with an empty head."""
     start: BlockKey = b""
     while page := await index.keys_from(start, _MANY):
         head = cid.head(page[0])
         if len(page) == _MANY and page[-1].startswith(head) and len(page[0]) >= len(head) + SHORT_BYTES:
-            yield head, []
+            yield head, page
             start = _behind(head)
         else:
             next_head = cid.head(page[-1])

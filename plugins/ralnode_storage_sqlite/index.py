@@ -6,9 +6,10 @@ read never waits for a write or for another's hundred thousand keys.
 
 from __future__ import annotations
 
+import json
 import sqlite3
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -30,6 +31,10 @@ KEYS_PER_QUERY: Final = 1000
 
 RANGES_PER_QUERY: Final = 400
 SHORT_BYTES: Final = 8
+_JOINS_BYTES: Final = sqlite3.sqlite_version_info >= (3, 40)
+"""SQLite 3.34 ends a concatenation at its first zero byte."""
+_KINDS: Final = ("until > 0 AND file > 0", "file < 0", "until <= 0 AND file > 0")
+"""The conditions for `Entry.kind` 1, 2 and 3."""
 REBUILD: Final = "Stop the node and run `ralnode rebuild-index`"
 DAMAGED: Final = "index.db is damaged; run `ralnode rebuild-index`"
 """Why the store is read-only. The status shows it, and a restart alone would not help."""
@@ -154,14 +159,14 @@ class Index:
         rows = self._by_key(self._lookups, "file, offset, length, until", keys)
         return {row[0]: Entry(Place(*row[1:4]), row[4]) async for row in rows}
 
-    async def kinds(self, keys: Sequence[BlockKey]) -> AsyncIterator[tuple[Sequence[BlockKey], dict[BlockKey, int]]]:
-        """For a long list: piece by piece, the keys of the piece, and of those that are held 0 for one in a linked file, 1 for
-        cache and 2 for a copy."""
-        for piece in pieces(keys, KEYS_PER_QUERY):
-            rows = await self._rows(
-                self._scans, _by_key_sql("(file > 0) + (file > 0 AND until <= 0)", len(piece)), piece
-            )
-            yield piece, dict(rows)
+    async def kinds(self, keys: Sequence[BlockKey]) -> list[int]:
+        """Return for up to KEYS_PER_QUERY keys 0 if the block is not held, and else its `Entry.kind`."""
+        kinds = [0] * len(keys)
+        (row,) = await self._rows(self._scans, _kinds_sql(len(keys)), keys)
+        for kind, positions in enumerate(row, 1):
+            for position in json.loads(f"[{positions or ''}]"):
+                kinds[position] = kind
+        return kinds
 
     async def _by_key(
         self, connection: aiosqlite.Connection | None, columns: str, keys: Sequence[BlockKey]
@@ -179,15 +184,22 @@ class Index:
             found += [row[0] for row in await self._rows(self._scans, sql, piece)]
         return found
 
-    async def short_keys(self, head: bytes, first: BlockKey, behind: BlockKey) -> list[Keys]:
+    async def short_keys(self, head: bytes, key_bytes: int, first: BlockKey, behind: BlockKey) -> list[Keys]:
         """Return the short keys of the cache, the linked blocks and the copies in a range of keys with one head."""
-        # As hex, since SQLite 3.34 ends a concatenation at its first zero byte.
-        joined = f"group_concat(hex(substr(key, {len(head) + 1}, {SHORT_BYTES})), '')"
-        kinds = ("until > 0 AND file > 0", "file < 0", "until <= 0 AND file > 0")
-        columns = ", ".join(f"{joined} FILTER (WHERE {kind})" for kind in kinds)
-        sql = f"SELECT {columns} FROM blocks WHERE key >= ? AND key < ?"  # noqa: S608
+        joined = "CAST(group_concat(key, '') FILTER (WHERE {}) AS BLOB)"
+        if not _JOINS_BYTES:
+            joined = "group_concat(hex(key), '') FILTER (WHERE {})"
+        sql = f"SELECT {', '.join(map(joined.format, _KINDS))} FROM blocks WHERE key >= ? AND key < ?"  # noqa: S608
         (row,) = await self._rows(self._scans, sql, (first, behind))
-        return [np.frombuffer(bytes.fromhex(text or ""), ">u8").astype(np.uint64) for text in row]
+        layout = np.dtype({"names": ["short"], "formats": [">u8"], "offsets": [len(head)], "itemsize": key_bytes})
+        packed = (bytes.fromhex(each) if isinstance(each, str) else each or b"" for each in row)
+        try:
+            return [np.frombuffer(each, layout)["short"].astype(np.uint64) for each in packed]
+        except ValueError:
+            self.has_failed = True
+            raise InconsistentError(
+                f"{self.path} has a key of the wrong length. No block was deleted. {REBUILD}."
+            ) from None
 
     async def keys_from(self, key: BlockKey, limit: int) -> list[BlockKey]:
         rows = await self._rows(self._scans, "SELECT key FROM blocks WHERE key >= ? ORDER BY key LIMIT ?", (key, limit))
@@ -298,6 +310,14 @@ def _marks(count: int) -> str:
 
 def _by_key_sql(columns: str, count: int) -> str:
     return f"SELECT key, {columns} FROM blocks WHERE key IN ({_marks(count)})"  # noqa: S608
+
+
+@lru_cache(maxsize=8)
+def _kinds_sql(count: int) -> str:
+    """One row, with the positions of the keys of each kind: every row fetched would have to wait for the interpreter's lock."""
+    values = ",".join(f"({position},?)" for position in range(count))
+    columns = ", ".join(f"group_concat(column1) FILTER (WHERE {kind})" for kind in _KINDS)
+    return f"SELECT {columns} FROM (VALUES {values}) CROSS JOIN blocks ON key = column2"  # noqa: S608
 
 
 def _behind(prefix: bytes) -> bytes | None:

@@ -64,10 +64,11 @@ class Audit:
         work = asyncio.ensure_future(threads.read(self._check, home))
         try:
             self.failure = await asyncio.shield(work)
-            self._over.set()
-        finally:
+        except asyncio.CancelledError:
             self._is_stopped = True
             await asyncio.wait([work])  # its connection must not be the last to close
+            raise
+        self._over.set()
 
     def end(self) -> None:
         """Refuse those who still wait."""
@@ -93,13 +94,17 @@ class Audit:
 
 def adds_up(index: sqlite3.Connection) -> bool:
     """Whether all three tables know of the same blocks. They do not when the file and its WAL are of different times, or when
-    it was copied while it was written, or after a flipped bit in a place. Takes under a second for a million blocks."""
-    sums = "count(*), total(file), total(offset % 1000003)"  # small enough to be exact in any order
-    by_place = f"SELECT file, {sums} FROM blocks INDEXED BY blocks_by_place"  # noqa: S608
-    segments = index.execute(f"{by_place} WHERE file > 0 GROUP BY file").fetchall()
-    linked = index.execute(f"{by_place} WHERE file <= 0").fetchone()
+    it was copied while it was written, or after a flipped bit in a place. Takes half a second for a million blocks."""
+    checksum = "coalesce(sum((file * 1000003 + offset) % 2147483647), 0)"
+    by_place = f"SELECT count(*), {checksum} FROM blocks INDEXED BY blocks_by_place"  # noqa: S608
+    sums = {0: index.execute(f"{by_place} WHERE file <= 0").fetchone()}
+    file = 0
+    while (file := index.execute("SELECT min(file) FROM blocks WHERE file > ?", (file,)).fetchone()[0]) is not None:
+        if type(file) is not int or file in sums:
+            return False
+        sums[file] = index.execute(f"{by_place} WHERE file = ?", (file,)).fetchone()  # twice as fast as GROUP BY
     # Without a column that only the table has, SQLite reads the index again, even if told NOT INDEXED.
-    by_key = index.execute(f"SELECT {sums}, total(length) FROM blocks").fetchone()[:3]  # noqa: S608
+    by_key = index.execute(f"SELECT count(length), {checksum} FROM blocks").fetchone()  # noqa: S608
     counted = dict(index.execute("SELECT id, live_count FROM segments WHERE live_count != 0").fetchall())
-    are_equal = by_key == tuple(sum(row[column] for row in [*segments, linked]) for column in (1, 2, 3))
-    return are_equal and counted == {file: count for file, count, *_ in segments}
+    are_equal = by_key == tuple(map(sum, zip(*sums.values(), strict=True)))
+    return are_equal and counted == {file: count for file, (count, _) in sums.items() if file}

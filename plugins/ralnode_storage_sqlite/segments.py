@@ -11,7 +11,7 @@ import errno
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import groupby
+from itertools import groupby, islice
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
@@ -113,12 +113,13 @@ class SegmentWriter:
         """Fills the tail as far as it goes; returns the index of the first block left over."""
         segment, end, buffers = self._room_for(blocks[start], layout)
         first, stop = end - sum(map(len, buffers)), start
-        while stop < len(blocks) and (stop == start or end + _record_bytes(blocks[stop]) <= self.length_bytes):
-            key, data = blocks[stop]
-            head = carfile.head(key, len(data))
+        for key, data in islice(blocks, start, None):
+            head, size = carfile.head(key, len(data)), len(data)
+            if stop > start and end + len(head) + size > self.length_bytes:
+                break
             buffers += (head, data)
-            layout.places.append(Place(segment, end + len(head), len(data)))
-            end += len(head) + len(data)
+            end += len(head) + size
+            layout.places.append(Place(segment, end - size, size))
             stop += 1
         layout.runs.append(Run(segment, first, buffers))
         layout.ends[segment] = end

@@ -42,7 +42,7 @@ from ralnode_storage_sqlite.changes import (
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.finding import find, held_between
 from ralnode_storage_sqlite.home import Home
-from ralnode_storage_sqlite.index import DAMAGED, REBUILD, InconsistentError, pieces
+from ralnode_storage_sqlite.index import DAMAGED, KEYS_PER_QUERY, REBUILD, InconsistentError, pieces
 from ralnode_storage_sqlite.opening import Opened, open_store, start_store
 from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.probe import probe_reads
@@ -218,12 +218,13 @@ class SqliteStorage:
     async def held(self, keys: Sequence[BlockKey]) -> list[Held]:
         opened = self._open
         answers: list[Held] = []
-        async for piece, kinds in opened.parts.index.kinds(keys):
+        for piece in pieces(keys, KEYS_PER_QUERY):
+            kinds = await opened.parts.index.kinds(piece)
             if opened.losses.has_banned:
-                kinds = {key: kind for key, kind in kinds.items() if not opened.losses.is_banned(key)}
-            if kinds:
+                kinds = [0 if opened.losses.is_banned(key) else kind for key, kind in zip(piece, kinds, strict=True)]
+            if any(kinds):
                 await opened.parts.audit.passed()
-            answers += [_HELD[kinds.get(key)] for key in piece]
+            answers += map(_HELD.__getitem__, kinds)
         return answers
 
     async def find(self, keys: Keys) -> Sequence[BlockKey]:
@@ -290,14 +291,14 @@ class SqliteStorage:
             threads.stop()
 
 
-_HELD: Mapping[int | None, Held] = {None: Held.NO, 0: Held.LINKED, 1: Held.CACHED, 2: Held.COPY}
+_HELD: Final = (Held.NO, Held.CACHED, Held.LINKED, Held.COPY)
 
 
 def _sorted_pieces(keys: Sequence[BlockKey], size: int) -> Iterator[Sequence[BlockKey]]:
     """Neighbours in the index come together, so that a change touches few pages. A hundred thousand keys would hold up the event
     loop while they are sorted."""
     for part in pieces(keys, _SORTED_AT_ONCE):
-        yield from pieces(sorted(set(part)), size)
+        yield from pieces(sorted(dict.fromkeys(part)), size)
 
 
 def _call(loop: asyncio.AbstractEventLoop, progress: Callable[[int, int], None], done: tuple[int, int]) -> None:

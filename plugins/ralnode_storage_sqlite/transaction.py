@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -86,20 +86,21 @@ class Transaction:
         """Makes copies of cache, or the other way round: `until_of` tells the new `until` from the old one. Answers the keys of
         blocks of our own, which these are about."""
         own: set[BlockKey] = set()
-        changes: defaultdict[int, list[BlockKey]] = defaultdict(list)
         for piece in pieces(keys, KEYS_PER_QUERY):
-            marks = ",".join("?" * len(piece))
-            sql = f"SELECT key, length, until FROM blocks WHERE key IN ({marks}) AND file > 0"  # noqa: S608
-            for key, length, before in self.rows(sql, piece):
-                own.add(key)
-                if (until := until_of(before)) != before:
-                    self._count_cache(before, -length)
-                    self._count_cache(until, length)
-                    changes[until].append(key)
-        for until, changed in changes.items():
-            for piece in pieces(changed, KEYS_PER_QUERY):
-                marks = ",".join("?" * len(piece))
-                self.rows(f"UPDATE blocks SET until = ? WHERE key IN ({marks})", (until, *piece))  # noqa: S608
+            where = f"key IN ({','.join('?' * len(piece))}) AND +file > 0"
+            groups = self.rows(f"SELECT until, count(*), sum(length) FROM blocks WHERE {where} GROUP BY +until", piece)  # noqa: S608
+            if sum(count for _, count, _ in groups) == len(piece):
+                own.update(piece)
+            elif groups:
+                own.update(key for (key,) in self.rows(f"SELECT key FROM blocks WHERE {where}", piece))  # noqa: S608
+            changes = {before: until for before, _, _ in groups if (until := until_of(before)) != before}
+            for before, _, size_bytes in groups:
+                self._count_cache(before, -size_bytes)
+                self._count_cache(changes.get(before, before), size_bytes)
+            if changes:
+                cases = " ".join(f"WHEN {before:d} THEN {until:d}" for before, until in changes.items())
+                changed = f"+until IN ({','.join(map(str, changes))})"
+                self.rows(f"UPDATE blocks SET until = CASE until {cases} END WHERE {where} AND {changed}", piece)  # noqa: S608
         return own
 
     def oldest_cache(self, limit: int) -> list[tuple[BlockKey, Place]]:

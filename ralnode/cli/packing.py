@@ -32,6 +32,7 @@ Lend: TypeAlias = Callable[[int], str]
 LENT_BYTES_MIN: Final = 256 * KIB
 """Less is sent sooner than it is lent."""
 
+_GATHERED_BYTES: Final = 64 * KIB
 _TICK_SECONDS: Final = 0.02
 _COARSE_TICK_SECONDS: Final = 2.02
 """The kernel dates files in steps of up to 10 ms, and FAT in steps of 2 s."""
@@ -71,18 +72,27 @@ def pack(
     for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection))):
         files = [item for item in batch if item.kind == FILE]
         offsets = dict(zip([item.path for item in files], offsets_of(files), strict=True)) if files else {}
+        small = bytearray()  # sent together: a piece costs both sides more than a small file does
         for item in batch:
-            is_begun = False
+            is_begun, is_small = False, item.stamp.size_bytes < min(lent_bytes_min, _GATHERED_BYTES)
+            if small and (not is_small or len(small) >= _GATHERED_BYTES):
+                yield bytes(small)
+                small.clear()
             try:
                 for piece in _item(item, offsets.get(item.path, 0), lend, lent_bytes_min):
                     is_begun = True
-                    yield piece
+                    if is_small:
+                        small += piece
+                    else:
+                        yield piece
             except LocalError as error:
                 if selection is None or not item.path:
                     raise
                 selection.left_out.append(SkippedFile(item.pool_path, "failed", brief_reason(error, item.display_name)))
                 if is_begun:
-                    yield encode(Frame(Tag.FILE_END, b"withdrawn"))
+                    small += encode(Frame(Tag.FILE_END, b"withdrawn"))
+        if small:
+            yield bytes(small)
         if selection:
             selection.sent += (item for item in batch if selection.keeps_sent or item.kind == SYMLINK)
     yield from _end(selection)

@@ -7,7 +7,7 @@ arrive as `Leaf`; `make_leaf` cuts one from a chunk.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from ralnode.api.model import Block
@@ -50,6 +50,9 @@ def node_cid(profile: Profile, block: bytes) -> bytes:
 
 
 def make_leaf(profile: Profile, chunk: bytes) -> tuple[Leaf, Block]:
+    if profile.raw_leaves:
+        key = cids.raw_key(hashlib.sha256(chunk).digest())
+        return Leaf(key, len(chunk), len(chunk)), Block(key, chunk)
     block = encode_chunk(profile, chunk)
     cid = leaf_cid(profile, block)
     return Leaf(cid, len(block), len(chunk)), Block(cids.to_key(cid), block)
@@ -73,14 +76,21 @@ class FileBuilder:
 
     def __init__(self, profile: Profile) -> None:
         self._profile = profile
-        self._levels: list[list[Built]] = [[]]
+        self._levels: list[list[Built | Leaf]] = [[]]
         """Per level what has no parent yet; level 0 are leaves."""
 
     def add(self, leaf: Leaf) -> list[Block]:
         """Takes the next leaf; returns interior blocks that this completed, children before parents."""
         blocks: list[Block] = []
-        self._push(0, Built(*leaf), blocks)
+        self._push(0, leaf, blocks)
         return blocks
+
+    def add_all(self, leaves: Sequence[Leaf]) -> list[Block]:
+        """As `add` for each."""
+        if len(self._levels[0]) + len(leaves) < self._profile.max_links:
+            self._levels[0] += leaves
+            return []
+        return [block for leaf in leaves for block in self.add(leaf)]
 
     def finish(self) -> tuple[Built, list[Block]]:
         """The file and its last interior blocks. A trailing group is wrapped even if it is a single child, so that all
@@ -93,9 +103,9 @@ class FileBuilder:
             if self._levels[level]:
                 self._wrap(level, blocks)
             level += 1
-        return self._levels[level][0], blocks
+        return Built(*self._levels[level][0]), blocks
 
-    def _push(self, level: int, child: Built, blocks: list[Block]) -> None:
+    def _push(self, level: int, child: Built | Leaf, blocks: list[Block]) -> None:
         if level == len(self._levels):
             self._levels.append([])
         waiting = self._levels[level]
@@ -107,7 +117,8 @@ class FileBuilder:
         children = self._levels[level]
         self._levels[level] = []
         sizes = [child.content_bytes for child in children]
-        links = [Link(child.cid, b"", child.tsize) for child in children]
-        built, block = make_node(self._profile, links, unixfs.encode_file(sizes), sum(sizes))
-        blocks.append(block)
-        self._push(level + 1, built, blocks)
+        links = [(cid, tsize) for cid, tsize, _ in children]
+        data = pb.encode_nameless(links, unixfs.encode_file(sizes))
+        cid = node_cid(self._profile, data)
+        blocks.append(Block(cids.to_key(cid), data))
+        self._push(level + 1, Built(cid, len(data) + sum(tsize for _, tsize in links), sum(sizes)), blocks)

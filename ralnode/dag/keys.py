@@ -42,7 +42,11 @@ class KeyList(Sequence[bytes]):
 
     def __getitem__(self, index: int | slice) -> bytes | list[bytes]:
         if isinstance(index, slice):
-            return [self._at(position) for position in range(*index.indices(len(self)))]
+            start, stop, step = index.indices(len(self))
+            if self._ends is not None or step != 1:
+                return [self._at(position) for position in range(start, stop, step)]
+            packed = bytes(self._packed[start * KEY_BYTES : stop * KEY_BYTES])
+            return [packed[at : at + KEY_BYTES] for at in range(0, len(packed), KEY_BYTES)]
         if not -len(self) <= index < len(self):
             raise IndexError(index)
         return self._at(index % len(self))
@@ -64,7 +68,11 @@ class KeyList(Sequence[bytes]):
         for key in keys:
             self.append(key)
 
-    def extend_packed(self, packed: bytes) -> None:
+    def packed(self) -> bytes:
+        """Return all keys behind each other."""
+        return bytes(self._packed)
+
+    def extend_packed(self, packed: bytes | bytearray) -> None:
         """Appends keys of 36 bytes that lie behind each other."""
         if self._ends is not None:
             first = len(self._packed) + KEY_BYTES
@@ -125,12 +133,22 @@ class LeafKeys(Sequence[bytes]):
         sizes = np.array(self._sizes, dtype=np.uint32)
         return np.minimum(sizes, BLOCK_BYTES_MAX)
 
+    def known_sizes(self) -> list[int]:
+        """Return the sizes, of leaves that all have one."""
+        return self._sizes.tolist()
+
     def append(self, key: bytes, size_bytes: int | None) -> None:
         """A size that no block can have counts as unknown."""
         known = size_bytes is not None and 0 <= size_bytes <= BLOCK_BYTES_MAX
         self.keys.append(key)
         self._sizes.append(size_bytes if known and size_bytes is not None else _UNKNOWN)
         self.total_bytes += size_bytes if known and size_bytes is not None else 0
+
+    def extend_known(self, packed: bytes, sizes: Sequence[int]) -> None:
+        """Append keys of 36 bytes that lie behind each other, with sizes that blocks can have."""
+        self.keys.extend_packed(packed)
+        self._sizes.extend(sizes)
+        self.total_bytes += sum(sizes)
 
     def extend_packed(self, packed: bytes, sizes: npt.NDArray[np.int64]) -> None:
         """Appends keys of 36 bytes that lie behind each other, one size each."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from typing import Final, NamedTuple, TypeAlias
 
 import numpy as np
@@ -89,6 +89,18 @@ def link_size(cid_bytes: int, name_bytes: int, tsize: int) -> int:
 def encode(links: Iterable[Link], data: bytes) -> bytes:
     """A block; the links stay in the order given."""
     return b"".join((*map(encode_link, links), b"\x0a", varint.encode(len(data)), data))
+
+
+def encode_nameless(links: Iterable[tuple[bytes, int]], data: bytes) -> bytes:
+    """As `encode`, for the links of a file: (CID, tsize)."""
+    return b"".join([cid.join(_around(len(cid), tsize)) for cid, tsize in links]) + encode((), data)
+
+
+@lru_cache(maxsize=256)
+def _around(cid_bytes: int, tsize: int) -> tuple[bytes, bytes]:
+    """Return what stands before and behind the CID in a link without a name."""
+    behind = b"\x12\x00\x18" + varint.encode(tsize)
+    return encode_link(Link(bytes(cid_bytes), b"", tsize))[: -cid_bytes - len(behind)], behind
 
 
 def decode(block: bytes) -> Node:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from ralnode.dag.errors import DagError
+
+_ONE_BYTE: Final = {value: bytes((value,)) for value in range(0x80)}
 
 
 def encode(value: int) -> bytes:
     """The shortest form of `value` >= 0."""
     if value < 0x80:
-        return bytes((value,))
+        return _ONE_BYTE[value]
     out = bytearray()
     while value > 0x7F:
         out.append(value & 0x7F | 0x80)

@@ -137,22 +137,24 @@ class Assembly:
         output.blocks += part.blocks
         output.reused_bytes += part.content_bytes if part.is_resumed else 0
         file.slices += part.slices
-        for leaf in part.leaves:
-            file.dag.leaves.append(cids.to_key(leaf.cid), leaf.stored_bytes)
-            self._interior(file, file.builder.add(leaf), output)
-            file.leaf_count += 1
-            if not part.is_resumed:
-                self._count(file, leaf, output)
+        keys = b"".join([cids.to_key(leaf.cid) for leaf in part.leaves])
+        file.dag.leaves.extend_known(keys, [leaf.stored_bytes for leaf in part.leaves])
+        self._interior(file, file.builder.add_all(part.leaves), output)
+        if part.is_resumed:
+            file.leaf_count += len(part.leaves)
+        else:
+            self._count(file, part.leaves, output)
         if part.is_last:
             self._end(file, output)
 
-    def _count(self, file: _OpenFile, leaf: Leaf, output: Output) -> None:
+    def _count(self, file: _OpenFile, leaves: Sequence[Leaf], output: Output) -> None:
         """Slices are handed out with the checkpoint that they belong to, so that its blocks are durable before it is."""
-        file.waiting.append(leaf)
-        if len(file.waiting) == self._per_checkpoint:
-            number = file.leaf_count // self._per_checkpoint - 1
-            output.checkpoints.append(Checkpoint(file.item, number, file.waiting))
-            file.waiting = []
+        file.waiting += leaves
+        file.leaf_count += len(leaves)
+        while len(file.waiting) >= self._per_checkpoint:
+            number = (file.leaf_count - len(file.waiting)) // self._per_checkpoint
+            output.checkpoints.append(Checkpoint(file.item, number, file.waiting[: self._per_checkpoint]))
+            del file.waiting[: self._per_checkpoint]
             self._hand_out(file, output)
 
     def _end(self, file: _OpenFile, output: Output) -> None:

@@ -21,7 +21,8 @@ from typing import Final, TypeAlias, TypeVar
 
 from ralnode.api import LocalError, UsageError
 from ralnode.api.limits import COPIES_MAX, KIB, NAME_BYTES_MAX
-from ralnode.dag.errors import MissingBlockError
+from ralnode.dag.errors import MissingBlockError, PathError
+from ralnode.dag.path import encode_name
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.node.add.assemble import CHECKPOINT_BYTES, Assembly, LinkedRun, Output
 from ralnode.node.add.earlier import EarlierAdds
@@ -30,7 +31,7 @@ from ralnode.node.add.link import link_runs
 from ralnode.node.add.model import FILE, Added, AddOptions, Item, Made, Progress, Report, Stamp, UploadEntry, UploadFile
 from ralnode.node.add.pipeline import in_order
 from ralnode.node.add.resume import Checkpoints
-from ralnode.node.add.sources import Hash, Jobs, item_of, local_jobs, proven_jobs, uploaded_jobs
+from ralnode.node.add.sources import Hash, Jobs, local_jobs, proven_jobs, uploaded_jobs
 from ralnode.node.add.spooled import WHOLE_ENTRIES_MAX, SpooledFiles
 from ralnode.node.add.tree import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan
 from ralnode.node.blocks.listing import all_held, all_keys
@@ -325,8 +326,13 @@ def uploaded_totals(content_bytes: int, entry_count: int, profile: Profile = V1_
 
 
 def _asked_item(file: UploadFile) -> Item:
-    item = item_of(UploadEntry(file.path, FILE, file.size_bytes, origin=file.origin, lineage=file.lineage))
-    return replace(item, stamp=Stamp(file.size_bytes, file.mtime_ns, file.inode, file.ctime_ns))
+    """Raises UsageError for text that no name can be. Whether the pool can take the name is checked when the file comes."""
+    try:
+        path, _ = encode_name(file.path), encode_name(file.origin)
+    except PathError as error:
+        raise UsageError(f"cannot add {file.path[:200]!r}: {error}") from error
+    stamp = Stamp(file.size_bytes, file.mtime_ns, file.inode, file.ctime_ns)
+    return Item(tuple(path.split(b"/")) if path else (), FILE, stamp, file.origin, lineage=file.lineage)
 
 
 def _files(items: Sequence[Item]) -> list[Item]:

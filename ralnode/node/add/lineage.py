@@ -7,7 +7,6 @@ folder has no exact birth time: the folders of two FAT cards, or of one that was
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from hashlib import blake2b
 from typing import Final
 
@@ -27,7 +26,10 @@ def with_lineage(items: Iterable[Item]) -> Iterator[Item]:
         lineage, since_ms = folders[-1] if is_inherited else _identify(item, birth)
         if item.kind == DIRECTORY:
             folders.append((lineage, since_ms))
-        yield replace(item, lineage=lineage, since_ms=since_ms, birth_ns=birth)
+        yield Item(
+            item.path, item.kind, item.stamp, item.origin, item.local_path, item.target, item.is_executable, item.mode,
+            lineage, since_ms, birth,
+        )  # fmt: skip
 
 
 def is_coarse(time_ns: int) -> bool:

@@ -65,6 +65,7 @@ class Checkpoints:
         self.before = before
         self._storage = storage
         self._profile = profile
+        self._checkpoint_bytes = leaves_per_checkpoint(profile) * profile.chunk_bytes
         self._link = link
         self._kind = f"{'link' if link else 'keep'} {profile.tag} ".encode()
         self._folder: str | None = None
@@ -89,7 +90,7 @@ class Checkpoints:
         """The leaves of an unfinished file that are here, from its beginning; a whole number of checkpoints."""
         if self._rereads:
             return []
-        if not item.origin or item.stamp.size_bytes < leaves_per_checkpoint(self._profile) * self._profile.chunk_bytes:
+        if not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:
             return []
         key = self._file_hash(item.origin)
         head = (await self._storage.load_state(HEAD_PREFIX + key)).get(HEAD_PREFIX + key)
@@ -165,7 +166,7 @@ class Checkpoints:
             documents[PART_PREFIX + key + b"%08x" % checkpoint.number] = encode_leaves(checkpoint.leaves)
 
     async def _parts_to_drop(self, item: Item) -> Mapping[bytes, bytes | None]:
-        if not item.origin or item.stamp.size_bytes < leaves_per_checkpoint(self._profile) * self._profile.chunk_bytes:
+        if not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:
             return {}
         key = self._file_hash(item.origin)
         parts = await self._storage.load_state(PART_PREFIX + key)

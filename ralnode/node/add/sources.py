@@ -147,8 +147,9 @@ async def uploaded_jobs(
 def item_of(entry: UploadEntry) -> Item:
     """Raises UsageError for a name, kind or size that cannot be."""
     try:
-        check_path(escape_path(encode_name(entry.path)) or "x")
-        path = tuple(encode_name(part) for part in entry.path.split("/")) if entry.path else ()
+        raw = encode_name(entry.path)
+        check_path(escape_path(raw) or "x")
+        path = tuple(raw.split(b"/")) if raw else ()
         target, _ = encode_name(entry.target), encode_name(entry.origin)
     except (PathError, ValueError) as error:
         raise UsageError(f"cannot add {entry.path[:200]!r}: {error}") from error

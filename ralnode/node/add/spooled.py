@@ -5,6 +5,7 @@ from __future__ import annotations
 import marshal
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import fields as fields_of
+from io import BytesIO
 from itertools import islice
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, overload
@@ -93,7 +94,7 @@ class SpooledFiles(Sequence[Made]):
         """Return the keys of all blocks of some parts, in the order of the store's index."""
         if self._failed:
             dags = (made.dag for part in parts for made in self.files_of(part) if made.dag is not None)
-            pieces = (b"".join((*dag.leaves, *dag.interior)) for dag in dags)
+            pieces = (dag.leaves.keys.packed() + dag.interior.packed() for dag in dags)
         else:
             pieces = (self._spool.read(record) for part in parts for record in part.keys)
         packed = bytearray()
@@ -101,12 +102,11 @@ class SpooledFiles(Sequence[Made]):
             packed += piece
         np.frombuffer(packed, f"S{KEY_BYTES}").sort()
         keys = KeyList()
-        keys.extend_packed(packed)  # type: ignore[arg-type]
+        keys.extend_packed(packed)
         return keys
 
     def _read(self, rows: Record, keys: Record) -> Iterator[Made]:
-        packed = self._spool.read(keys)
-        each = (packed[start : start + KEY_BYTES] for start in range(0, len(packed), KEY_BYTES))
+        each = BytesIO(self._spool.read(keys))
         return (_made(row, each) for row in marshal.loads(self._spool.read(rows)))  # noqa: S302 - written by this process
 
     def __len__(self) -> int:
@@ -143,21 +143,19 @@ def _row(made: Made, keys: list[bytes]) -> tuple[Any, ...]:
     )  # fmt: skip
     shape = None
     if dag is not None:
-        keys += (*dag.leaves, *dag.interior)
-        sizes = list(map(dag.leaves.size, range(len(dag.leaves))))
+        keys += dag.leaves.keys.packed(), dag.interior.packed()
+        sizes = dag.leaves.known_sizes()
         shape = sizes, len(dag.interior), dag.interior_bytes, dag.content_bytes
     content = same and (int(same.kind), *_content_fields(same))
     return item.path, item.kind, tuple(item.stamp), fields, made.built and tuple(made.built), shape, content
 
 
-def _made(row: tuple[Any, ...], keys: Iterator[bytes]) -> Made:
+def _made(row: tuple[Any, ...], keys: BytesIO) -> Made:
     path, kind, stamp, fields, built, shape, content = row
     dag = None
     if shape is not None:
         dag = Dag(interior_bytes=shape[2], content_bytes=shape[3])
-        for size_bytes, key in zip(shape[0], keys, strict=False):
-            dag.leaves.append(key, size_bytes)
-        for key in islice(keys, shape[1]):
-            dag.interior.append(key)
+        dag.leaves.extend_known(keys.read(len(shape[0]) * KEY_BYTES), shape[0])
+        dag.interior.extend_packed(keys.read(shape[1] * KEY_BYTES))
     same = content and Content(Kind(content[0]), *content[1:])
     return Made(Item(path, kind, Stamp(*stamp), *fields), built and Built(*built), dag, same)

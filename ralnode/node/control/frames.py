@@ -16,7 +16,7 @@ from __future__ import annotations
 import json
 import struct
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass
 from enum import IntEnum
 from typing import Final, NamedTuple
 
@@ -43,6 +43,10 @@ class Tag(IntEnum):
     FAILURE = 5
     LEFT_OUT = 6
     UNREADABLE = 7
+
+
+_TAGS: Final = {tag.value: tag for tag in Tag}
+_LAST_TAGS: Final = frozenset((Tag.END, Tag.FAILURE))
 
 
 class Frame(NamedTuple):
@@ -87,7 +91,7 @@ class Entry:
         """Raises UsageError for anything that is not a harmless entry (see `check_path`)."""
         try:
             table = json.loads(payload)
-            found = cls(**{field.name: table[field.name] for field in fields(cls) if field.name in table})
+            found = cls(**{name: table[name] for name in cls.__slots__ if name in table})
         except (ValueError, TypeError, KeyError) as error:
             raise UsageError(f"malformed entry in the stream: {error}") from error
         _check(found)
@@ -152,7 +156,7 @@ class FrameReader:
                     return
                 start = at + _HEAD.size
                 at = start + length
-                self.ended = tag in (Tag.END, Tag.FAILURE)
+                self.ended = tag in _LAST_TAGS
                 yield Frame(tag, bytes(memoryview(self._buffer)[start:at]))
         finally:
             del self._buffer[:at]
@@ -161,9 +165,9 @@ class FrameReader:
         if self.ended:
             raise UsageError("malformed stream: something follows its end")
         number, length = _HEAD.unpack_from(self._buffer, at)
-        if number not in Tag.__members__.values() or length > FRAME_BYTES_MAX:
+        if number not in _TAGS or length > FRAME_BYTES_MAX:
             raise UsageError(f"malformed stream: frame {number} of {length} bytes")
-        return Tag(number), length
+        return _TAGS[number], length
 
 
 def check_path(path: str) -> None:
@@ -171,7 +175,7 @@ def check_path(path: str) -> None:
     parts = path.split("/")
     if path and (len(path.encode("utf-8", "surrogateescape")) > PATH_BYTES_MAX or len(parts) > DEPTH_MAX):
         raise UsageError(f"the path {path[:80]!r}… is too long")
-    if path and any(part in ("", ".", "..") or "\0" in part for part in parts):
+    if path and ("\0" in path or not {"", ".", ".."}.isdisjoint(parts)):
         raise UsageError(f"{path!r} is not a plain relative path")
 
 
@@ -188,8 +192,8 @@ def _check(entry: Entry) -> None:
         entry.birth_ns,
     )
     if (
-        not all(isinstance(text, str) for text in texts)
-        or not all(type(number) is int for number in numbers)
+        set(map(type, texts)) != {str}
+        or set(map(type, numbers)) != {int}
         or not (entry.mode is None or type(entry.mode) is int)
         or (type(entry.is_executable) is not bool)
     ):

@@ -1,0 +1,155 @@
+"""An add that is published in parts ends as one that is published whole, and loses nothing when it stops half-way."""
+
+import asyncio
+import shutil
+import tempfile
+from pathlib import Path
+
+import pytest
+from home_nodes import Home, whole
+
+from ralnode.api import Held, LocalError, OccupiedError, RefusedError
+from ralnode.cli.client import NodeClient
+from ralnode.cli.packing import pack, survey
+from ralnode.names.adding_parts import LargeAdd
+from ralnode.names.rows import Kind
+from ralnode.node.add.excludes import Excludes
+from ralnode.node.add.tree import Selection
+from ralnode.node.control.app import control_app
+from ralnode.node.control.server import serve_control
+from ralnode.node.process.logs import logger
+
+pytestmark = pytest.mark.slow
+FILES = {f"{folder}/{number}": f"{folder} {number} " * 20 for folder in ("a", "a-b", "b/c/d") for number in range(5)}
+COUNTS = ("file_count", "new_count", "changed_count", "same_count", "missing_count", "removed_count", "leaf_count")
+
+
+class Lab:
+    def __init__(self, node, client, folder):
+        self.node, self._client, self.top = node, client, folder / "source"
+
+    def write(self, files, top=None):
+        for name, text in files.items():
+            (path := (top or self.top) / name).parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text)
+
+    async def add(self, name, *, in_parts=True, top=None, excludes=(), **params):
+        top = top or self.top
+
+        def send():
+            found = survey(top, lambda items: [0] * len(items), hidden=False)
+            selection = Selection(Excludes.of(excludes))
+            body = pack(top, lambda items: [0] * len(items), lambda _: "", hidden=False, selection=selection)
+            query = {"name": name, "origin": str(top), "chunk_size": 64, "content_bytes": found.content_bytes}
+            query |= {"entry_count": found.entry_count if in_parts else 0, **params}
+            return list(self._client.upload("/v1/add", query, body))[-1]["result"]
+
+        answer = await asyncio.to_thread(send)
+        return [answer[what] for what in COUNTS]
+
+    async def rows(self, name):
+        rows = await self.node.writes.names.look(lambda names: list(names.everything(name)))
+        return {path.removeprefix(f"{name}/"): (row.content, row.facts) for path, row in rows}
+
+    async def texts(self, name):
+        files = [path for path, (content, _) in (await self.rows(name)).items() if content.kind is Kind.FILE]
+        return {path: (await whole(self.node, f"{name}/{path}")).decode() for path in files}
+
+
+@pytest.fixture
+async def lab(monkeypatch):
+    for name, value in {
+        "node.add.ingest.WHOLE_ENTRIES_MAX": 1,
+        "node.add.spooled.PART_ENTRIES": 2,
+        "node.add.spooled._STRETCH_BLOCKS": 20,
+        "node.add.sources.JOB_ITEMS": 3,
+        "node.write.transaction._SPOOLED_KEYS": 4,
+        "names.adding_parts._PAGE_ENTRIES": 3,
+    }.items():
+        monkeypatch.setattr(f"ralnode.{name}", value)
+    with tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp") as text:
+        folder = Path(text)
+        async with (
+            Home(folder).node("attic") as node,
+            serve_control(control_app(node, logger("control"), lambda _: None), folder / "sock"),
+        ):
+            made = Lab(node, NodeClient([folder / "sock"]), folder)
+            made.write(FILES)
+            yield made
+
+
+def fail_at_part(monkeypatch, number):
+    write = LargeAdd.write
+
+    def failing(self, *arguments):
+        if self.part_count == number:
+            raise LocalError("the disk is away. Nothing was changed")
+        return write(self, *arguments)
+
+    monkeypatch.setattr(LargeAdd, "write", failing)
+    return lambda: monkeypatch.setattr(LargeAdd, "write", write)
+
+
+async def test_parts_come_to_the_same_as_one_change(lab):
+    async def add_both(**options):
+        assert await lab.add("parts", **options) == await lab.add("whole", in_parts=False, **options)
+        assert await lab.rows("parts") == await lab.rows("whole")
+
+    (lab.top / "b/empty").mkdir()
+    (lab.top / "b/c").chmod(0o700)
+    (lab.top / "link").symlink_to("a/0")
+    await add_both()
+    assert await lab.texts("parts") == FILES
+    lab.write({"a/1": "changed", "a/new": "new", "z/z": "new too"})
+    (lab.top / "a/2").unlink()
+    shutil.rmtree(lab.top / "b/c")
+    await add_both()
+    (lab.top / "a-b/0").unlink()
+    await add_both(mirror=True, excludes=["a-b/"])
+    assert {"a-b/0", "a/2"} & (await lab.texts("parts")).keys() == {"a-b/0"}
+    await add_both(mirror=True)
+    assert not any(path.startswith("b/c") for path in await lab.rows("parts"))
+    lab.write({"a/1": "a third"})
+    await add_both(keep_both=True)
+    lab.write({"a/0": "other", "x/y": "other too", "x/z": "more"}, other := lab.top.with_name("other"))
+    await add_both(top=other, replace=True)
+    assert sorted(await lab.texts("parts")) == ["a/0", "x/y", "x/z"]
+
+
+@pytest.mark.parametrize(("place", "error"), [({}, OccupiedError), ({"to": "inner"}, RefusedError)])
+async def test_a_refusal_in_the_last_part_comes_before_the_first_is_published(lab, place, error):
+    await lab.add("x", **place)
+    before = await lab.rows("")
+    lab.write({**FILES, "0 first": "new", "b/c/d/4": "other"}, other := lab.top.with_name("other"))
+    with pytest.raises(error):
+        await lab.add("x", top=other, **place)
+    assert await lab.rows("") == before
+
+
+async def test_an_add_that_stops_between_parts_says_so_and_is_completed_by_the_next(lab, monkeypatch):
+    mend = fail_at_part(monkeypatch, 2)
+    with pytest.raises(LocalError, match=r"away\. \d+ of 15 files were added before that$"):
+        await lab.add("x")
+    some = await lab.texts("x")
+    assert some and some.items() < FILES.items()
+    assert len(await lab.node.storage.copies()) == sum(
+        content.leaf_count + content.interior_count for content, _ in (await lab.rows("x")).values()
+    )
+    mend()
+    assert (await lab.add("x"))[:4] == [15, 15 - len(some), 0, len(some)]
+    assert await lab.texts("x") == FILES
+    roots = [content.root for content, _ in (await lab.rows("x")).values()]
+    assert set(await lab.node.storage.held(roots)) == {Held.COPY}
+    assert not lab.node.writes.committer.uncommitted.are_needed(await lab.node.storage.copies()).any()
+
+
+async def test_a_replacement_removes_nothing_before_its_last_part(lab, monkeypatch):
+    lab.write({"old/1": "one", "old/2": "two"}, other := lab.top.with_name("other"))
+    await lab.add("x", top=other)
+    mend = fail_at_part(monkeypatch, 2)
+    with pytest.raises(LocalError):
+        await lab.add("x", replace=True)
+    assert {"old/1", "old/2"} < (await lab.texts("x")).keys()
+    mend()
+    await lab.add("x", replace=True)
+    assert await lab.texts("x") == FILES
