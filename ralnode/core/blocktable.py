@@ -46,7 +46,7 @@ class Figures(NamedTuple):
 
 
 class BlockTable:
-    """See the module. Rows that it hands out are read at once, and not changed."""
+    """See the module. Rows that it hands out do not follow later changes."""
 
     def __init__(self, roots: Roots | None = None) -> None:
         self.roots = Roots() if roots is None else roots
@@ -149,8 +149,8 @@ class BlockTable:
         for shard, at, places in self._shards.locate(fresh.keys):
             rows = shard.rows
             named[places], are_new[places] = rows.files[at], False
-            rows.held[at] = np.where(is_certain | (rows.held[at] == ABSENT), fresh.held[places], rows.held[at])
-            self._shards.held_changed(shard)
+            counts = is_certain | (rows.held[at] == ABSENT)
+            self._shards.set_held(shard, at[counts], fresh.held[places[counts]])
             copies = np.maximum(rows.copies[at], fresh.copies[places])
             self._set_options(shard, at, Options(copies, np.maximum(rows.priority[at], fresh.priority[places])))
         if are_new.any():
@@ -430,14 +430,13 @@ class BlockTable:
     def set_held(self, keys: Keys, state: int) -> None:
         """Blocks of no known file are passed over."""
         for shard, at, _ in self._shards.locate(keys):
-            shard.rows.held[at] = state
-            self._shards.held_changed(shard)
+            self._shards.set_held(shard, at, state)
 
     def fill_held(self, keys: Keys, held: States) -> None:
         """Take what the store had of these blocks a moment ago, for those that count as absent."""
         for shard, at, places in self._shards.locate(keys):
-            shard.rows.held[at] = np.where(shard.rows.held[at] == ABSENT, held[places], shard.rows.held[at])
-            self._shards.held_changed(shard)
+            counts = shard.rows.held[at] == ABSENT
+            self._shards.set_held(shard, at[counts], held[places[counts]])
 
     def parts(self) -> list[Rows]:
         """Return all rows, in parts that are each ascending."""
@@ -497,10 +496,11 @@ class BlockTable:
         Unless it `is_whole`, it adds to the plan in force.
         """
         self.totals, self._planned_version = totals, version
-        left = {id(each.rows): each for each in placed}
+        left = {_identity(each.rows): each for each in placed}
         for shard in self._shards.all():
-            if (each := left.pop(id(shard.rows), None)) is not None:
-                self._shards.replace(shard, replace(shard.rows, rank=each.rank, owners=each.owners), each.totals)
+            if (each := left.pop(_identity(shard.rows), None)) is not None:
+                tally = each.tally if each.rows.held is shard.rows.held else None
+                self._shards.replace(shard, replace(shard.rows, rank=each.rank, owners=each.owners), each.totals, tally)
             elif is_whole:
                 count = len(shard.rows)
                 owners = tuple(np.full(count, UNPLACED, column.dtype) for column in placed[0].owners)
@@ -513,6 +513,11 @@ class BlockTable:
     def is_planned(self) -> bool:
         """Whether the plan in force was made for these very blocks."""
         return self._planned_version == self.version and self.is_swept
+
+
+def _identity(rows: Rows) -> tuple[int, int, int]:
+    """Return what is equal for two `Rows` that are both alive only if a plan for one is a plan for the other."""
+    return id(rows.keys), id(rows.copies), id(rows.priority)
 
 
 def _with_places(rows: Rows, at: Indexes, placed: Placed, places: Indexes) -> Rows:

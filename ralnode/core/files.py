@@ -84,7 +84,7 @@ class Files:
         new, altered, expired, erased = list[int](), list[int](), list[int](), list[int]()
         for source in changed.sources:
             number = self.roots.add(source.root)
-            before = self._unpacked.get(source.root) or self._packed.get(number, source.root)
+            before = self._packed.get(number, source.root)
             self._put(number, source, before)
             if before is None:
                 new.append(number)

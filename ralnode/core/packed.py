@@ -29,10 +29,11 @@ class PackedList:
 
     def __setitem__(self, index: int, value: bytes) -> None:
         """Replace an item. The list grows as far as it has to, with empty items."""
-        while index >= len(self._starts):
-            self._append(value if index == len(self._starts) else b"")
-            if index < len(self._starts):
-                return
+        if (gap := index - len(self._starts)) >= 0:
+            for _ in range(gap):
+                self._append(b"")
+            self._append(value)
+            return
         number, first = index // _PAGE_ITEMS, index - index % _PAGE_ITEMS
         page, start, is_longer = self._pages[number], self._starts[index], len(value) > self._lengths[index]
         self._lengths[index] = len(value)
@@ -47,9 +48,10 @@ class PackedList:
     def _append(self, value: bytes) -> None:
         if not len(self._starts) % _PAGE_ITEMS:
             self._pages[-1:] = [*map(bytearray, self._pages[-1:]), bytearray()]  # a copy has no spare room
-        self._starts.append(len(self._pages[-1]))
+        page = self._pages[-1]
+        self._starts.append(len(page))
         self._lengths.append(len(value))
-        self._pages[-1] += value
+        page += value
 
     def _repack(self, number: int) -> None:
         indexes = range(number * _PAGE_ITEMS, min(len(self), (number + 1) * _PAGE_ITEMS))

@@ -1,4 +1,4 @@
-"""`PackedSources`: a `Source` for each number, in about 50 bytes instead of 400. Pure."""
+"""`PackedSources`: a `Source` for each number, in 25 bytes and its name instead of 400. Pure."""
 
 from __future__ import annotations
 
@@ -13,8 +13,11 @@ from ralnode.api import NodeId, Root, Source
 from ralnode.core.packed import PackedList, grown
 from ralnode.core.roots import Numbers
 
-_LAYOUTS: Final = (struct.Struct("<BIHIBIq"), struct.Struct("<Bqqqqqq"))
-"""The index of the layout, the five sizes and counts, and the time. The first holds files of up to 4 GiB."""
+_SHORT: Final = struct.Struct("<BIHHHI")
+"""For a file of up to 1 GiB in raw leaves: interior nodes, bytes, leaves, bytes of the root, and the time in two parts."""
+_LONG: Final = struct.Struct("<B6q")
+_IS_LONG: Final = 255
+"""The first byte of a record of `_LONG`. The file's name follows either."""
 _SORTED_MAX: Final = 1024
 
 
@@ -50,31 +53,28 @@ class PackedSources:
             return None
         folder, copies, priority, is_directory, author, entries, file_count, _ = self._traits[index]
         record = self._records[number]
-        layout = _LAYOUTS[record[0]]
-        _, size_bytes, leaf_count, leaf_bytes, interior_count, interior_bytes, added_ms = layout.unpack_from(record)
+        if record[0] == _IS_LONG:
+            _, size_bytes, leaf_count, leaf_bytes, interior_count, interior_bytes, added_ms = _LONG.unpack_from(record)
+            name = record[_LONG.size :]
+        else:
+            interior_count, size_bytes, leaf_count, interior_bytes, high, low = _SHORT.unpack_from(record)
+            leaf_bytes, added_ms, name = size_bytes, high << 32 | low, record[_SHORT.size :]
         return Source(
-            root, folder + record[layout.size :].decode(), size_bytes, leaf_count, leaf_bytes, interior_count,
+            root, folder + name.decode(), size_bytes, leaf_count, leaf_bytes, interior_count,
             interior_bytes, copies, priority, is_directory, author, added_ms, entries, file_count,
         )  # fmt: skip
 
     def put(self, number: int, source: Source) -> None:
         name, cut = source.name, source.name.rfind("/") + 1
-        values = (
-            source.size_bytes, source.leaf_count, source.leaf_bytes, source.interior_count, source.interior_bytes,
-            source.added_unix_ms,
-        )  # fmt: skip
-        try:
-            record = _LAYOUTS[0].pack(0, *values)
-        except struct.error:
-            record = _LAYOUTS[1].pack(1, *values)
-        self._records[number] = record + name[cut:].encode()
+        self._records[number] = _pack(source) + name[cut:].encode()
         traits = (
             name[:cut], source.copies, source.priority, source.is_directory, source.author, source.entries,
             source.file_count, name.startswith(self._hidden_prefix),
         )  # fmt: skip
         index = self._indexes.get(traits) or self._add_traits(Traits(*traits))
         self._use_counts[index] += 1
-        self._traits_of = grown(self._traits_of, number + 1)
+        if number >= len(self._traits_of):
+            self._traits_of = grown(self._traits_of, number + 1)
         self._use(number, index)
 
     def remove(self, number: int) -> None:
@@ -124,3 +124,17 @@ class PackedSources:
                 self._traits[before] = self._traits[0]
                 self._free.append(before)
         self._traits_of[number] = index
+
+
+def _pack(source: Source) -> bytes:
+    size_bytes, added_ms = source.size_bytes, source.added_unix_ms
+    if source.leaf_bytes == size_bytes and source.interior_count < _IS_LONG:
+        try:
+            return _SHORT.pack(
+                source.interior_count, size_bytes, source.leaf_count, source.interior_bytes, added_ms >> 32, added_ms & 0xFFFFFFFF
+            )  # fmt: skip
+        except struct.error:
+            pass
+    return _LONG.pack(
+        _IS_LONG, size_bytes, source.leaf_count, source.leaf_bytes, source.interior_count, source.interior_bytes, added_ms
+    )  # fmt: skip

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import struct
 from array import array
+from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final, TypeAlias
 
@@ -36,7 +37,7 @@ class Roots:
     def __init__(self) -> None:
         self._roots = PackedList()
         self._roots[UNKNOWN] = b""
-        self._buckets: dict[int, bytearray] = {}
+        self._buckets = defaultdict[int, bytearray](bytearray)
         self._free = array("I")
         self._set_counts = np.zeros(1, np.uint8)
 
@@ -66,12 +67,13 @@ class Roots:
 
     def add(self, root: Root) -> int:
         """Return the number of a root, a new one if need be. The caller puts it into a set."""
-        if number := self.number_of(root):
+        code = hash(root)
+        bucket, tag = self._buckets[code & _BUCKET_MASK], code >> 16 & 0xFFFFFFFF
+        if _TAG.pack(tag) in bucket and (number := self.number_of(root)):
             return number
-        number, code = self._free.pop() if self._free else len(self._roots), hash(root)
+        number = self._free.pop() if self._free else len(self._roots)
         self._roots[number] = root
-        bucket = self._buckets.setdefault(code & _BUCKET_MASK, bytearray())
-        bucket += _ENTRY.pack(code >> 16 & 0xFFFFFFFF, number)
+        bucket += _ENTRY.pack(tag, number)
         return number
 
     def retain(self, numbers: Numbers) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import numpy as np
@@ -28,6 +28,8 @@ States: TypeAlias = npt.NDArray[np.uint8]
 Indexes: TypeAlias = npt.NDArray[np.int64]
 Owners: TypeAlias = tuple[npt.NDArray[Any], ...]
 """For each copy the position of the node that has it by the plan; negative for nobody. Empty if the planner does not say."""
+Tally: TypeAlias = npt.NDArray[np.int64]
+"""Of rows, indexed by [count or bytes, whether planned here, how it is held]."""
 
 _PLAIN_COLUMNS: Final = 7
 
@@ -51,7 +53,7 @@ def options_of(copies: npt.ArrayLike, priority: npt.ArrayLike) -> Options:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Rows:
-    """22 bytes a block with two copies. Only `held` is ever changed in place, so a planner's thread may read the rest."""
+    """20 to 22 bytes a block with two copies. No column is ever changed, so other threads may read them."""
 
     keys: Keys
     sizes: npt.NDArray[np.uint32]
@@ -121,12 +123,27 @@ class Rows:
                 counts += owners < 0 if place < 0 else owners == place
         return counts
 
+    def tally(self) -> Tally:
+        codes = (self.held | (self.rank > 0).view(np.uint8) << 2).astype(np.intp)
+        sums = np.bincount(codes, minlength=8), np.bincount(codes, self.sizes, 8)  # whole numbers below 2^53: exact
+        return np.array(sums, np.int64).reshape(2, 2, 4)
+
+    def compact(self) -> Rows:
+        """Return the rows with copies and priority stored once where all have the same."""
+        return replace(self, copies=_compact(self.copies), priority=_compact(self.priority))
+
     def ascending(self) -> Rows:
         return self if (self.keys[1:] > self.keys[:-1]).all() else self[np.argsort(self.keys, kind="stable")]
 
     def merged(self, other: Rows) -> Rows:
         """Return both in one. Both are ascending, and have no key in common."""
         return Rows.of(interleaved(self.columns, other.columns))
+
+
+def _compact(column: npt.NDArray[Any]) -> npt.NDArray[Any]:
+    if len(column) > 1 and column.strides[0] and column.min() == column.max():
+        return np.broadcast_to(column[0], len(column))
+    return column
 
 
 NO_ROWS: Final = Rows.of(

@@ -7,16 +7,15 @@ among them. A small pool has only the recent shard.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import Final, TypeAlias
+from dataclasses import dataclass, replace
+from typing import Final
 
 import numpy as np
-import numpy.typing as npt
 
 from ralnode.api import Keys
 from ralnode.core.keysets import NO_KEYS
 from ralnode.core.roots import Numbers
-from ralnode.core.rows import NO_ROWS, Indexes, Rows
+from ralnode.core.rows import NO_ROWS, Indexes, Rows, States, Tally
 from ralnode.core.totals import Totals
 
 SHARD_ROWS_MAX: Final = 65_536
@@ -27,9 +26,6 @@ _BULK_FACTOR: Final = 16
 _BULK_ROWS_MAX: Final = 262_144
 """While many rows come at once, the recent shard holds so many such batches, and rows: a move then takes a thousand along."""
 _TIDIED_MAX: Final = 8
-
-Tally: TypeAlias = npt.NDArray[np.int64]
-"""Indexed by [count or bytes, whether planned here, how it is held]."""
 
 
 @dataclass(slots=True, eq=False)
@@ -94,26 +90,34 @@ class Shards:
         """Move some of what a bulk of rows has left in the recent shard."""
         self._move_on(len(self.recent.rows) - RECENT_ROWS_MAX // 2, _TIDIED_MAX)
 
-    def replace(self, shard: Shard, rows: Rows, totals: Totals | None = None) -> None:
+    def replace(self, shard: Shard, rows: Rows, totals: Totals | None = None, tally: Tally | None = None) -> None:
+        """Give a shard other rows, with their `totals` and `tally` if these are known."""
         self.count += len(rows) - len(shard.rows)
-        shard.rows, shard.totals, shard.last_file = rows, totals, None
-        self.held_changed(shard)
+        shard.rows, shard.totals, shard.last_file = rows if shard is self.recent else rows.compact(), totals, None
+        self._set_tally(shard, tally)
 
-    def held_changed(self, shard: Shard) -> None:
-        if shard.tally is not None:
-            self._tally -= shard.tally
-        shard.tally = shard.missing_files = shard.urgency = None
-        self._untallied.add(shard)
+    def set_held(self, shard: Shard, at: Indexes, held: States | int) -> None:
+        column = shard.rows.held.copy()
+        column[at] = held
+        shard.rows = replace(shard.rows, held=column)
+        self._set_tally(shard, None)
 
     def tally(self) -> Tally:
         """Return the sum over all shards. Each has its own afterwards."""
         while self._untallied:
             shard = self._untallied.pop()
-            codes = (shard.rows.held | (shard.rows.rank > 0).view(np.uint8) << 2).astype(np.intp)
-            sums = np.bincount(codes, minlength=8), np.bincount(codes, shard.rows.sizes, 8)  # below 2^53: exact
-            shard.tally = np.array(sums, np.int64).reshape(2, 2, 4)
-            self._tally += shard.tally
+            self._set_tally(shard, shard.rows.tally())
         return self._tally
+
+    def _set_tally(self, shard: Shard, tally: Tally | None) -> None:
+        if shard.tally is not None:
+            self._tally -= shard.tally
+        shard.tally, shard.missing_files, shard.urgency = tally, None, None
+        if tally is None:
+            self._untallied.add(shard)
+        else:
+            self._untallied.discard(shard)
+            self._tally += tally
 
     def drop_empty(self) -> None:
         kept = [shard for shard in self.main if len(shard.rows)]

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 
 from ralnode.api import Blocks, Demand, Plan
 from ralnode.core.keysets import interleaved
-from ralnode.core.rows import Owners, Rows, States
+from ralnode.core.rows import Owners, Rows, States, Tally
 from ralnode.core.totals import Totals
 
 
@@ -20,13 +21,16 @@ class Placed(NamedTuple):
     rank: States
     owners: Owners
     totals: Totals | None
+    tally: Tally
     gained: tuple[int, int]
     """Blocks and bytes that it gives this node, and the plan before it did not."""
 
     @classmethod
     def of(cls, rows: Rows, rank: States, owners: Owners, totals: Totals | None = None) -> Placed:
         sizes = rows.sizes[(rank > 0) & (rows.rank == 0)]
-        return cls(rows, rank, owners, totals, (len(sizes), int(sizes.sum(dtype=np.int64))))
+        return cls(
+            rows, rank, owners, totals, replace(rows, rank=rank).tally(), (len(sizes), int(sizes.sum(dtype=np.int64)))
+        )
 
 
 class Snapshot(NamedTuple):

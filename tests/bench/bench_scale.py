@@ -1,6 +1,6 @@
 """Measures how cost grows with the number of files, on three real nodes. Chunks of 64 bytes stand for terabytes.
 
-One node takes the files and restarts, two others join, one of them is lost, and the folder is renamed and removed.
+One node takes the files and restarts, two others join, all restart, one is lost, and the folder is renamed and removed.
 Each step counts until the pool is healthy and quiet again. A stall is the longest wait for `/healthz`, so other load on
 the machine inflates it. With Syncthing installed, it scans the same files beside the run of 100,000.
 """
@@ -17,7 +17,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
@@ -35,8 +35,9 @@ SAMPLE_FOLDERS = 20
 PROBE_SECONDS = 0.1
 PEAK_MIB_MAX = 450
 STALL_SECONDS_MAX = 0.1
+STEPS = ("add", "alone", "join", "repair", "reorganise")
 SYNCTHING_FILES = 100_000
-GRACE = 'repair_grace = "2s"\nrepair_grace_last_copy = "2s"'
+GRACE = 'repair_grace = "30s"\nrepair_grace_last_copy = "30s"'
 
 
 class Trial:
@@ -46,47 +47,57 @@ class Trial:
         self.figures: list[Figure] = []
         self._top, self._count, self._blocks = top, count, blocks
         self._title = f"{count:,} files of {blocks} block{'s' * (blocks > 1)}"
-        self._first = Node(top / "first", new_join_code(), GRACE)
+        if not (code := top / "join-code").exists():
+            code.write_text(new_join_code())
+        self._first = Node(top / "first", code.read_text(), GRACE)
         peer = f'{GRACE}\nknown_peers = ["127.0.0.1:{self._first.ports.transport}"]'
         self._second, self._third = (Node(top / name, self._first.code, peer) for name in ("second", "third"))
 
-    def run(self, *, is_alone: bool) -> None:
-        for number in range(self._count):
+    def run(self, steps: Collection[str]) -> None:
+        for number in range(0 if (self._top / "files").exists() else self._count):
             write_file(self._top, number, self._blocks * FILE_BYTES)
-        self._add()
-        with self._first.run() as first:
-            self._restart(first)
-            self._add_single_files(first)
-            self._search(first)
-            if not is_alone:
-                self._join_and_repair(first)
-            self._reorganise(first)
-        if self._count == SYNCTHING_FILES and shutil.which("syncthing"):
+        if "add" in steps:
+            self._add()
+        if "alone" in steps:
+            with self._first.run() as first:
+                self._restart("restart", first, [self._first])
+                self._add_single_files(first)
+                self._search(first)
+        if "join" in steps:
+            self._join()
+        if "repair" in steps:
+            self._restart_and_repair(reorganises="reorganise" in steps)
+        elif "reorganise" in steps:
+            with self._first.run() as first:
+                self._settle(first, [self._first])
+                self._reorganise(first)
+        if "add" in steps and self._count == SYNCTHING_FILES and shutil.which("syncthing"):
             self.figures += syncthing_scan(self._top).figures(f"{self._title}: Syncthing's first scan")
 
     def _add(self) -> None:
         with self._first.run() as first:
             first.wait_until(lambda: self._first.status() is not None)
             with self._step("add", self._first, first):
-                self._cli(self._first, "add", str(self._top / "files" / FOLDER), "--chunk-size", str(FILE_BYTES))
+                folder = (self._top / "files" / FOLDER).resolve()
+                chunk_bytes = next(folder.rglob("*.jpg")).stat().st_size // self._blocks
+                self._cli(self._first, "add", str(folder), "--chunk-size", str(chunk_bytes))
                 self._settle(first, [self._first])
             self._note("add: written", first.written_mib(), "MiB")
 
-    def _restart(self, first: Measured) -> None:
-        with self._step("restart", self._first, first, cpu_bar=30, is_new=True):
+    def _restart(self, what: str, first: Measured, nodes: list[Node]) -> None:
+        with self._step(what, self._first, first, cpu_bar=30, is_new=True):
             first.wait_until(self._can_read, PROBE_SECONDS)
-            self._note("restart: until the first read", time.monotonic() - first.started_at, "s", 5)
-            self._settle(first, [self._first])
+            self._note(f"{what}: until the first read", time.monotonic() - first.started_at, "s", 5)
+            self._settle(first, nodes)
 
     def _add_single_files(self, first: Measured) -> None:
         cpu = []
-        for number in range(NEW_FILES):
-            (file := self._top / f"new-{number}").write_bytes(random.randbytes(FILE_BYTES))
+        for _ in range(NEW_FILES):
+            (file := self._top / f"new-{random.getrandbits(32)}").write_bytes(random.randbytes(FILE_BYTES))
             idle_share, before, began = first.cpu_share(2), first.cpu_seconds(), time.monotonic()
             self._cli(self._first, "add", str(file))
             first.wait_until_quiet()
             cpu.append(first.cpu_seconds() - before - idle_share * (time.monotonic() - began))
-        self._count += NEW_FILES
         self._note("one more file: CPU", statistics.median(cpu), "s", 0.02)
 
     def _search(self, first: Measured) -> None:
@@ -96,24 +107,36 @@ class Trial:
             raise SystemExit(f"the search found {len(found['entries'])} files instead of one")
         self._note("search: CPU", first.cpu_seconds() - before, "s", 0.3)
 
-    def _join_and_repair(self, first: Measured) -> None:
+    def _join(self) -> None:
+        nodes = [self._first, self._second, self._third]
         with ExitStack() as stack:
-            second = stack.enter_context(self._second.run())
-            with self._step("a second node joins", self._second, second, is_new=True):
-                self._settle(second, [self._first, self._second])
-            third = stack.enter_context(self._third.run())
-            self._settle(third, [self._first, self._second, self._third])
-            with self._step("repair after a loss", self._first, first):
+            self._settle(first := stack.enter_context(self._first.run()), nodes[:1])
+            with self._step("serving two nodes that join", self._first, first):
+                second, third = (stack.enter_context(node.run()) for node in nodes[1:])
+                with self._step("joining", self._second, second, is_new=True):
+                    self._settle(third, nodes)
+
+    def _restart_and_repair(self, *, reorganises: bool) -> None:
+        nodes = [self._first, self._second, self._third]
+        with ExitStack() as stack:
+            first, second, third = (stack.enter_context(node.run()) for node in nodes)
+            self._restart("three nodes restart", first, nodes)
+            with self._step("repair after a loss", self._second, second):
                 third.process.kill()
-                self._settle(first, [self._first, self._second])
+                self._settle(second, nodes[:2])
             self._read_back(self._second)
+            if reorganises:
+                self._reorganise(first)
 
     def _read_back(self, node: Node) -> None:
-        folders = sorted((self._top / "files" / FOLDER).iterdir())
+        folders, count = sorted((self._top / "files" / FOLDER).iterdir()), 0
         for folder in random.sample(folders, min(SAMPLE_FOLDERS, len(folders))):
             self._cli(node, "get", f"{FOLDER}/{folder.name}", "-o", str(copy := self._top / f"copy-{folder.name}"))
             if any(file.read_bytes() != (copy / file.name).read_bytes() for file in folder.iterdir()):
                 raise SystemExit(f"{folder.name} reads back changed")
+            count += sum(1 for _ in folder.iterdir())
+            shutil.rmtree(copy)
+        self._note("read back equal", count, "files")
 
     def _reorganise(self, first: Measured) -> None:
         steps = {"rename": ("mv", FOLDER, "Moved"), "remove": ("rm", "-y", "Moved"), "purge": ("rm", "-y", "--trash")}
@@ -147,7 +170,7 @@ class Trial:
             return (
                 status is not None
                 and status.health is (Health.HEALTHY if len(nodes) > 1 else Health.TOO_FEW_MACHINES)
-                and sum(entry.file_count for entry in status.entries) == self._count
+                and sum(entry.file_count for entry in status.entries if entry.is_folder) == self._count
                 and sum(each.liveness is Liveness.ALIVE for each in status.nodes) == len(nodes)
             )
 
@@ -187,15 +210,19 @@ def main() -> int:
     sizes = "one run for each; a million takes hours (default: %(default)s)"
     parser.add_argument("--files", type=int, nargs="+", default=[10_000, 100_000], metavar="COUNT", help=sizes)
     parser.add_argument("--blocks", type=int, default=10, help="of each file (default: %(default)s)")
-    parser.add_argument("--alone", action="store_true", help="leave out joining, repair and reading back")
+    parser.add_argument("--steps", nargs="+", choices=STEPS, default=STEPS, help="default: all, in this order")
+    kept = "keep files and nodes in this folder, so that a later run can take the next steps"
+    parser.add_argument("--keep", type=Path, metavar="FOLDER", help=kept)
     parser.add_argument("--json", action="store_true", help="print the figures as a list")
     arguments, figures = parser.parse_args(), []
     if min(arguments.files) < 10 or arguments.blocks < 1:
         parser.error("it takes at least 10 files of one block")
+    if arguments.keep and (len(arguments.files) > 1 or not arguments.keep.is_dir()):
+        parser.error("--keep takes a folder that exists, and one number of --files")
     for count in arguments.files:
         with tempfile.TemporaryDirectory() as top:
-            trial = Trial(Path(top), count, arguments.blocks)
-            trial.run(is_alone=arguments.alone)
+            trial = Trial((arguments.keep or Path(top)).resolve(), count, arguments.blocks)
+            trial.run(arguments.steps)
             figures += trial.figures
     return report(figures)
 

@@ -27,7 +27,7 @@ NODE_CONFIG = """\
 [node]
 name = "{home.name}"
 data_dir = "{home}/data"
-capacity = "100 GiB"
+capacity = "20 GiB"
 disk_floor = "64 MiB"
 listen_host = "127.0.0.1"
 transport_port = {ports.transport}
@@ -80,7 +80,7 @@ class Node:
         self._config, self._socket = home / "ralnode.toml", home / "node.sock"
         self.client = NodeClient([self._socket])
         self.program = [*program(), "--config", str(self._config), "--socket", str(self._socket)]
-        home.mkdir()
+        home.mkdir(exist_ok=True)
         self._config.touch(0o600)
         self._config.write_text(NODE_CONFIG.format(home=home, ports=self.ports, code=code, setting=setting))
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-WAIT_SECONDS_MAX = 1800.0
+WAIT_SECONDS_MAX = 4 * 3600.0
 QUIET_CPU_SHARE = 0.025
 
 
