@@ -5,20 +5,17 @@ Asked of the node that would be changed, since only that node knows what its sto
 
 from __future__ import annotations
 
-from functools import partial
-
 from ralnode.api import RefusedError, Usage, UsageError
 from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_duration, format_size
 from ralnode.core.engine import Engine
-from ralnode.names.looking import ReadTransaction
+from ralnode.names import totals
 from ralnode.node.blocks.capacity import refusal as capacity_refusal
 from ralnode.node.commands.answers import ChangePreview
 from ralnode.node.commands.leaving import lacking_room, live_nodes
 from ralnode.node.commands.lookup import find_dead_node
 from ralnode.node.commands.params import PreviewParams
 from ralnode.node.node import Node
-from ralnode.node.tree.history import keep_times
 
 
 async def preview(node: Node, params: PreviewParams) -> ChangePreview:
@@ -41,15 +38,17 @@ async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
     if is_in_dag and now:
         return ChangePreview(path, (f"Deletes {path} from all machines, at once.",), ("This cannot be undone.",))
     if now:  # also what is in the trash already
-        rows = await node.namespace.look(partial(ReadTransaction.versions_below, path=path))
-        if not rows:
+        count, size_bytes = await node.namespace.look(lambda names: totals.version_totals(names.table, path))
+        if not count:
             await node.namespace.stat(path)  # raises, unless it is an empty folder
-        size_bytes = sum({row.content.root: row.content.size_bytes for row in rows}.values())
         line = f"Deletes {path} with all its versions ({format_size(size_bytes)}) from all machines, at once."
         return ChangePreview(path, (line,), ("This cannot be undone.",))
-    rows = () if is_in_dag else await node.namespace.below((await node.namespace.stat(path)).path)
-    what = path if is_in_dag else f"{path} ({format_size(sum(row.content.size_bytes for row in rows))})"
-    kept = await node.namespace.look(partial(keep_times, path=path, rows=rows))
+    what = path
+    if not is_in_dag:
+        await node.namespace.stat(path)
+        _, size_bytes = await node.namespace.look(lambda names: totals.shown_totals(names.table, path))
+        what = f"{path} ({format_size(size_bytes)})"
+    kept = await node.namespace.look(lambda names: totals.keep_times(names.table, path))
     if not min(kept):
         return ChangePreview(path, (f"Deletes {what}.",), (undo_sentence(kept),))
     return ChangePreview(path, (f"Moves {what} to the trash. {undo_sentence(kept)}",))

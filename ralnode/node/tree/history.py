@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -15,7 +15,7 @@ from ralnode.names.checksums import digest_of
 from ralnode.names.looking import ReadTransaction, Version
 from ralnode.names.policy import Policies
 from ralnode.names.restoring import Restored, restore_as_of, restore_deleted
-from ralnode.names.rows import DAY_MS, NEVER, Kind, Row
+from ralnode.names.rows import DAY_MS, NEVER, Kind
 from ralnode.names.writing import WriteBatch
 from ralnode.node.namespace.times import parse_time
 from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
@@ -141,12 +141,6 @@ class History:
         ):
             raise await self._namespace.reader.unknown(path)
         return await self._namespace.remove(work)
-
-
-def keep_times(looking: ReadTransaction, path: str, rows: Sequence[Row]) -> tuple[int, ...]:
-    """Return the different values of `keep` of the files among these rows; without files, that of the path."""
-    policies, paths = Policies(looking.table), [row.path for row in rows if row.content.kind is not Kind.FOLDER]
-    return tuple(sorted({policies.at(each).keep_seconds for each in paths or [path]}))
 
 
 def _restore_answer(path: str, done: Restored, *, trash_later: bool) -> BroughtBackAnswer:
