@@ -257,7 +257,8 @@ class DeleteBlocks(Change):
         held = transaction.entries(self._keys)
         staged = [key for key, entry in held.items() if abs(entry.until) > transaction.minute]
         transaction.mark(staged, abs)
-        transaction.remove([(key, held[key].place) for key in held.keys() - set(staged)])
+        going = [(key, entry.place) for key, entry in held.items() if abs(entry.until) <= transaction.minute]
+        transaction.remove(going, may_be_cache=any(entry.until > 0 for entry in held.values()))
         transaction.give_up_damaged(self._keys)
         return len(held)
 

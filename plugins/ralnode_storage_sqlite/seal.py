@@ -88,7 +88,7 @@ class Audit:
                 index.set_progress_handler(lambda: self._is_stopped, _INSTRUCTIONS)
                 index.execute("BEGIN")
                 return "" if adds_up(index) else CONTRADICTS
-        except (sqlite3.Error, OSError) as error:
+        except Exception as error:  # whatever it is, those who wait need an answer
             return f"index.db cannot be read ({error})"
 
 

@@ -116,14 +116,16 @@ class Transaction:
             "INSERT INTO blocks(key, file, offset, length) VALUES(?, ?, ?, ?)", sorted((key, *at) for key, at in rows)
         )
 
-    def remove(self, rows: Sequence[tuple[BlockKey, Place]], *, keeps_bytes: bool = False) -> None:
+    def remove(
+        self, rows: Sequence[tuple[BlockKey, Place]], *, keeps_bytes: bool = False, may_be_cache: bool = True
+    ) -> None:
         """Forgets blocks that are held at just these places, and notes the bytes that can be given back."""
         self._count_removal()
         self._count_all(rows, -1)
         for piece in pieces(sorted(key for key, _ in rows), KEYS_PER_QUERY):
             marks = ",".join("?" * len(piece))
-            sql = f"SELECT until, length FROM blocks WHERE key IN ({marks}) AND until > 0"  # noqa: S608
-            for until, length in self.rows(sql, piece):
+            sql = f"SELECT until, sum(length) FROM blocks WHERE key IN ({marks}) AND +until > 0 GROUP BY +until"  # noqa: S608
+            for until, length in self.rows(sql, piece) if may_be_cache else ():
                 self._count_cache(until, -length)
             self.rows(f"DELETE FROM blocks WHERE key IN ({marks})", piece)  # noqa: S608
         if not keeps_bytes:
@@ -165,6 +167,8 @@ class Transaction:
     def give_up_damaged(self, keys: Sequence[BlockKey]) -> None:
         """Forgets that these blocks were found damaged, and notes that the bytes can be given back; unless a block lies there:
         after a rebuild the same one may verify, and an old index may not know what has come into its place."""
+        if not self.rows("SELECT 1 FROM quarantine LIMIT 1"):
+            return
         marks = ",".join("?" * len(keys))
         last_end = (
             "SELECT offset + length FROM blocks WHERE file = bad.file AND offset < bad.offset + bad.length"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import marshal
+import zlib
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import fields as fields_of
 from io import BytesIO
@@ -64,7 +65,9 @@ class SpooledFiles(Sequence[Made]):
             self.parts.append(Part([], []))
             self._part_count = 0
         keys: list[bytes] = []
-        self.parts[-1].rows.append(self._spool.append(marshal.dumps([_row(made, keys) for made in files])))
+        self.parts[-1].rows.append(
+            self._spool.append(zlib.compress(marshal.dumps([_row(made, keys) for made in files]), 1))
+        )
         self.parts[-1].keys.append(self._spool.append(b"".join(keys)))
         self._count += len(files)
         self._part_count += len(files)
@@ -107,7 +110,7 @@ class SpooledFiles(Sequence[Made]):
 
     def _read(self, rows: Record, keys: Record) -> Iterator[Made]:
         each = BytesIO(self._spool.read(keys))
-        return (_made(row, each) for row in marshal.loads(self._spool.read(rows)))  # noqa: S302 - written by this process
+        return (_made(row, each) for row in marshal.loads(zlib.decompress(self._spool.read(rows))))  # noqa: S302 - written by this process
 
     def __len__(self) -> int:
         return self._count
