@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from heapq import merge
 from itertools import islice
-from typing import Final
+from typing import Any, Final
 
 from ralnode.core.files import HIDDEN
 from ralnode.names.deleted import TOGETHER_MS, Deleted, list_deleted, trash_bytes
@@ -165,7 +165,8 @@ class ReadTransaction:
         ask, rows = self.table.db.execute, "FROM rows INDEXED BY by_shown WHERE shown IS NOT NULL"
         between = f"{rows} AND parent >= ? AND parent < ?"
         part = f"SELECT shown {rows} AND parent = ? AND shown > ? ORDER BY shown LIMIT {_SEARCHED_AT_ONCE}"
-        start, end = folder, f"{folder}0" if folder else b""  # "0" comes after "/", and bytes after all text
+        start: Any = folder
+        end = f"{folder}0" if folder else b""  # "0" comes after "/", and bytes after all text
         while start != end:
             query = f"SELECT parent {between} ORDER BY parent LIMIT 1 OFFSET {_SEARCHED_AT_ONCE}"
             (following,) = ask(query, (start, end)).fetchone() or (end,)

@@ -23,7 +23,8 @@ from ralnode.names.checking import damage_in
 from ralnode.names.checksums import DamagedError, digest_of
 from ralnode.names.keys import KEYS, keys_in
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.merging import frames_for, merge, merge_whole, read_news
+from ralnode.names.merging import News, frames_for, merge, merge_whole, read_news
+from ralnode.names.overflow import Overflow
 from ralnode.names.policy import Policies
 from ralnode.names.room import Room, has_more_rows_than, too_many_rows
 from ralnode.names.row_writer import Touched
@@ -154,7 +155,16 @@ class Names:
 
         `asked`: the counters that it was given. If they were empty, its news also mend this table.
         """
-        news = read_news(data, now_ms)
+        news, overflow = read_news(data, now_ms), Overflow(self.table.folder)
+        try:
+            return self._merge(news, len(data), now_ms, asked, overflow)
+        except BaseException:
+            overflow.close()
+            raise
+
+    def _merge(
+        self, news: News, news_bytes: int, now_ms: int, asked: Mapping[Writer, int] | None, overflow: Overflow
+    ) -> NamesChanged:
         with self._transaction():
             if asked and lacking.beyond(asked, self.table.seen()):
                 raise PeerError("the names were asked for before this table was repaired; they will be asked for again")
@@ -163,7 +173,10 @@ class Names:
             if asked and lacking.beyond(theirs, asked) and not lacking.beyond(theirs, self.table.seen()):
                 news = replace(news, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
             writing = self._writing(now_ms)
-            room = Room(self.table, self.capacity_bytes(), len(data))
+            room = Room(self.table, self.capacity_bytes(), news_bytes)
+            if self.told_max is not None:
+                rows = news.rows
+                news = replace(news, rows=lambda text="": overflow.draining(rows(text), writing.touched))
             if asked is None or asked:
                 merge(writing, news, room)
             else:
@@ -174,7 +187,7 @@ class Names:
             writing.rows.finish()
             self._look_whether_found()
             lacking.look_whether_found(self.table)
-            return self._changed(writing.touched)
+            return overflow.added_to(self._changed(writing.touched), writing.touched)
 
     def note_checked(self) -> NamesChanged:
         """Record that `check_all` has passed, which lifts what `Table.is_checked` holds back."""

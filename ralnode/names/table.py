@@ -77,6 +77,7 @@ class Table:
         """
         self.is_checked = True
         """False until `check_all` has passed. Meanwhile the table must send no news and free no block."""
+        self.folder = Path(place).parent
         self._wal = None if str(place) == MEMORY else Path(f"{place}-wal")
         try:
             if not is_reader and str(place) != MEMORY:

@@ -14,7 +14,7 @@ from named_files import Machine, MakeMachine, file
 from ralnode.api import Address, NodeId, Peer, PeerError
 from ralnode.core import dagcbor
 from ralnode.core.events import NamesPulled, PullNames
-from ralnode.names import spool
+from ralnode.names import overflow, spool
 from ralnode.node.loop.inbox import Inbox
 from ralnode.node.loop.tasks import Tasks
 from ralnode.node.namespace import sync as module
@@ -56,6 +56,7 @@ async def sides(make_machine: MakeMachine) -> AsyncIterator[tuple[Side, Side]]:
     """The first asks the second."""
     one, two = Side(make_machine("one")), Side(make_machine("two"))
     one.wire.answer = lambda body: two.pulling.answer(bytes(32), body)
+    one.machine.names.told_max = two.machine.names.told_max = None  # these machines take each change in one event
     yield one, two
     for side in (one, two):
         await side.tasks.close()
@@ -144,6 +145,21 @@ async def test_long_news_go_through_files_that_have_no_name(sides: tuple[Side, S
     assert await one.pull() == ""
     assert max(counts) == 2 and not open_spools(tmp_path)
     assert await one.machine.paths() == await two.machine.paths()
+
+
+async def test_the_engine_hears_of_contents_that_waited_on_the_disk(sides, monkeypatch, tmp_path) -> None:
+    one, two = sides
+    await fill(two, monkeypatch)
+    monkeypatch.setattr(overflow, "_IN_MEMORY_MAX", 100)
+    events: list[Any] = []
+    one.machine.names.told_max = 1000
+    monkeypatch.setattr(one.machine.keeper._contents, "_tell", events.append)
+    roots = {file(str(each)).root for each in range(1200)}
+    assert await one.pull() == ""
+    assert {source.root for event in events for source in event.sources} == roots
+    await two.machine.keeper.change(lambda batch: batch.erase("d"))
+    assert await one.pull() == ""
+    assert {root for event in events for root in event.erased} == roots and not open_spools(tmp_path)
 
 
 async def test_a_pull_that_breaks_off_leaves_nothing(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
