@@ -24,7 +24,8 @@ WHOLE_ENTRIES_MAX: Final = 10_000
 """An add of no more entries stays in memory, at about 4 KB each, and is published in one step."""
 PART_ENTRIES: Final = 8192
 """Published in one step. Each step rewrites much of the index of contents, so smaller ones write more."""
-_PART_BLOCKS: Final = 1 << 17
+_PART_BLOCKS: Final = 1 << 15
+"""Or so many blocks, which take memory too."""
 _STRETCH_BLOCKS: Final = 1 << 19
 """Made copies in one pass over the store's index: 18 MiB of keys."""
 _content_fields: Final = attrgetter(*(field.name for field in fields_of(Content)[1:]))
