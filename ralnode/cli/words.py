@@ -26,7 +26,7 @@ class CliCommand:
 
 
 CLI_COMMANDS: Final = (
-    CliCommand("add", "Add files or folders to the cluster.", FILES),
+    CliCommand("add", "Add files or folders to the pool.", FILES),
     CliCommand("watch", "Keep folders of this machine stored in the pool.", FILES),
     CliCommand("get", "Fetch a file or folder from the pool.", FILES),
     CliCommand("cat", "Write a file, or part of it, to standard output.", FILES),

@@ -65,6 +65,8 @@ class BlockTable:
         """Files that have gone or got other options, until `sweep` has been through all shards."""
         self._stale_shared: Keys = NO_KEYS
         """Their blocks whose rows may name another file."""
+        self._is_half_swept, self._restart_count = False, 0
+        """Each time that a sweep has to begin again its steps double, so it ends however fast files go."""
         self._unused = {False: deque[Keys](), True: deque[Keys]()}
         """Blocks of dropped files, by whether a user has erased them; others may have some of them."""
         self._counts, self._bytes = Counter[tuple[int, int]](), Counter[tuple[int, int]]()
@@ -227,12 +229,13 @@ class BlockTable:
         work = 0
         for shard in self._shards.main:
             if shard.is_stale:
-                if work >= SWEPT_MAX:
+                if work >= SWEPT_MAX << self._restart_count:
+                    self._is_half_swept = True
                     return
                 work += _REWRITE_COST if self._sweep(shard) else 1
         self._shards.drop_empty()
         self._stale.discard(self._stale.numbers())
-        self._stale_shared = NO_KEYS
+        self._stale_shared, self._is_half_swept, self._restart_count = NO_KEYS, False, 0
 
     @property
     def is_tidy(self) -> bool:
@@ -244,6 +247,8 @@ class BlockTable:
 
     def _begin_sweep(self, shared: Keys) -> None:
         self.version += 1
+        self._restart_count += self._is_half_swept
+        self._is_half_swept = False
         self._stale_shared = extended(self._stale_shared, shared)
         for shard in self._shards.main:
             shard.is_stale = True

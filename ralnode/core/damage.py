@@ -43,6 +43,7 @@ class Damaged(Mapping[Root, Damage]):
         """`lost`: blocks that no peer has. `unlisted`: contents whose interior nodes none has. `offline`: nodes, each with
         the blocks that it is known to have."""
         self._table, self._lost, self._has_unlisted, self._offline = table, lost, bool(len(unlisted)), offline
+        self._knows_shares = any(share is not None for _, share in offline)
         self.numbers = distinct(unlisted)
         """Of the contents, ascending; they hold until the files change."""
         if len(lost):
@@ -62,14 +63,14 @@ class Damaged(Mapping[Root, Damage]):
 
     def __getitem__(self, root: Root) -> Damage:
         """Also for a content that has gone since."""
-        if root not in self._table:
+        if root not in self._table or not self._knows_shares:
             return self._guess()
         leaves = self._table.leaves_of(root)
         return self._remedy(leaves[within(leaves, self._lost)])
 
     def overall(self) -> Damage:
         """Return what brings back all of them."""
-        if self._has_unlisted or all(share is None for _, share in self._offline):
+        if self._has_unlisted or not self._knows_shares:
             return self._guess()
         return self._remedy(self._lost[self._table.has(self._lost)])
 

@@ -64,7 +64,7 @@ from ralnode.core.idlers import Idlers
 from ralnode.core.interiors import Interiors
 from ralnode.core.keysets import distinct
 from ralnode.core.letting_go import LettingGo
-from ralnode.core.listing import Listing
+from ralnode.core.listing import ASKED_FILES_MAX, Listing
 from ralnode.core.losses import Losses
 from ralnode.core.membership import LIVE, Membership
 from ralnode.core.peerclocks import PeerClocks
@@ -180,6 +180,8 @@ class Engine:
         """Outdated nodes that count as dead, as gossip really sees them."""
         self._former: NodeInfo | None = None
         """This node's record from before the start, while the contents are loaded: its figures still stand."""
+        self._checked_version = 0
+        """Of a large table when all of it was known after the start. Plans for earlier ones say nothing."""
         self._unchanged_since = (0, 0.0)
         """A version of the table, and when it was first seen."""
         self._sweep_at = float("inf")
@@ -242,6 +244,11 @@ class Engine:
     def is_listed(self) -> bool:
         """Whether it is known of each file of which blocks it is made."""
         return not (self._interiors.count or self._listing.is_busy)
+
+    @property
+    def is_loading(self) -> bool:
+        """Whether, after a start, the blocks of many files are not known yet."""
+        return self._files.is_loading or len(self._listing.unchecked) > ASKED_FILES_MAX
 
     def nodes(self) -> Sequence[NodeInfo]:
         """All nodes with a record, this one included, sorted by name."""
@@ -423,6 +430,7 @@ class Engine:
             default_copies=self.options.default_copies,
             plan_changes=self._plan_changes.all(),
             checking=self._checking(),
+            names_from=self._names_awaited(),
             is_settling=now.seconds < self._settled_at,
             alarm=self._alarm(now),
         )
@@ -479,9 +487,16 @@ class Engine:
             warning=self._warning_of(info, now) or twin or self._upgrade_advice(info),
         )
 
+    def _names_awaited(self) -> list[str]:
+        if self._files.seen:
+            return []
+        others = self._membership.live_others()
+        return sorted(self._name(each) for each in others if self._marks.get(each) not in (None, b"", self._files.mark))
+
     def _checking(self) -> Activity | None:
         """Until this node knows what it has, and has a plan to compare that with."""
-        if not self._listing.is_checking and self._planning.made is not None:
+        made = self._planning.made
+        if not self._listing.is_checking and made is not None and made.version >= self._checked_version:
             return None
         done, left = self._listing.checked_count, len(self._listing.unchecked) + self._files.is_loading
         return Activity("Checking this node's files", max(done, int(not left)), max(done + left, 1))
@@ -958,11 +973,13 @@ class Engine:
         if self._former is not None:  # a step up or down in the room would move blocks
             self._room.offered_bytes, self._former = self._former.room_bytes, None
         self._note_checked(now, was_checking=True)
+        self._checked_version = self._table.version
         self._planning.soon(now)
         return self._usage_measured(ev.UsageMeasured(self.usage), now)
 
     def _note_checked(self, now: Instant, *, was_checking: bool) -> None:
         if was_checking and not self._listing.is_checking:
+            self._checked_version = self._table.version if self._planning.is_large else 0
             self._announcing.record_soon(now, 0.0)
             self._fetch_again = True
 

@@ -16,7 +16,7 @@ from ralnode.core.events import ContentsChanged, GivenKey, NamesChanged
 from ralnode.core.keysets import Flags
 from ralnode.core.packed_sources import PackedSources
 from ralnode.core.roots import Numbers, Roots, RootSet
-from ralnode.core.rows import Options, options_of
+from ralnode.core.rows import Indexes, Options, options_of
 
 HIDDEN: Final = ".ralnode "
 """Names at the top that begin so are not shown to people. They hold the keys for programs (`names/keys.py`), and the parts of adds that
@@ -194,14 +194,11 @@ class Files:
         """As `entries_with`."""
         return {name for traits, _ in self._packed.traits_among(numbers) for name in traits.entries}
 
-    def by_entry(self, numbers: Numbers, positions: Mapping[str, int]) -> tuple[Numbers, Numbers]:
+    def by_entry(self, numbers: Numbers, positions: Mapping[str, int]) -> tuple[Indexes, Indexes]:
         """Pair these with the top-level names that have them: (indexes into `numbers`, the `positions` of the names)."""
-        places, entries = [numbers[:0]], [numbers[:0]]
-        for at in range(max((len(traits.entries) for traits, _ in self._packed.traits_among(numbers)), default=0)):
-            found = self._packed.map(numbers, lambda each, at=at: _position(each.entries, at, positions) + 1, np.uint32)  # type: ignore[misc]
-            places.append(np.flatnonzero(found).astype(np.uint32))
-            entries.append(found[places[-1]] - 1)
-        return np.concatenate(places), np.concatenate(entries)
+        return self._packed.expand(
+            numbers, lambda each: [positions[name] for name in each.entries if name in positions]
+        )
 
     def authors_at(self, numbers: Numbers) -> list[NodeId]:
         return [traits.author for traits, _ in self._packed.traits_among(numbers)]
@@ -223,10 +220,6 @@ class Files:
     def options_at(self, numbers: Numbers) -> Options:
         copies: npt.NDArray[np.int64] = self._packed.map(numbers, lambda each: each.copies, np.int64)
         return options_of(copies, self._packed.map(numbers, lambda each: each.priority, np.int64))
-
-
-def _position(names: Sequence[str], at: int, positions: Mapping[str, int]) -> int:
-    return positions.get(names[at], -1) if at < len(names) else -1
 
 
 def _trash_bytes(source: Source) -> int:

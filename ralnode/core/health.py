@@ -37,7 +37,7 @@ from ralnode.core.membership import LIVE
 from ralnode.core.reports import DISK_FULL, Copies
 from ralnode.core.room import storable_bytes
 from ralnode.core.roots import Numbers
-from ralnode.core.sentence import Outlook, sentence
+from ralnode.core.sentence import Outlook, listed, sentence
 
 _COPYING_BYTES_PER_SECOND: Final = 10_000
 """Less than this is gossip, not copying: no time left can be told from it."""
@@ -86,6 +86,8 @@ class Facts:
     plan_changes: tuple[PlanChange, ...] = ()
     checking: Activity | None = None
     """How far this node is with that after its start."""
+    names_from: Sequence[str] = ()
+    """While this node knows no names at all: the machines that have some."""
     is_settling: bool = False
     """This node has just started: others may answer any moment."""
     alarm: str = ""
@@ -189,6 +191,8 @@ class StatusMaker:
         if not facts.checking and (why := doubt(health, me, planned, facts.copies, facts.disagreeing_seconds)):
             health, told = Health.CHECKING, why
             entries = tuple(replace(entry, health=health) for entry in entries)
+        if facts.names_from:
+            health, told = Health.CHECKING, f"Waiting for the list of files from {listed(facts.names_from, 'and')}."
         if facts.alarm:
             health = health if health is Health.UNAVAILABLE else Health.AT_RISK
             told = f"{facts.alarm} {told}" if entries else facts.alarm

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
+from itertools import chain
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -12,6 +13,7 @@ import numpy.typing as npt
 from ralnode.api import NodeId, Root, Source
 from ralnode.core.packed import PackedList, grown
 from ralnode.core.roots import Numbers
+from ralnode.core.rows import Indexes
 
 _SHORT: Final = struct.Struct("<BIHHHI")
 """For a file of up to 1 GiB in raw leaves: interior nodes, bytes, leaves, bytes of the root, and the time in two parts."""
@@ -102,6 +104,15 @@ class PackedSources:
         for at in (np.flatnonzero(is_used[1:]) + 1).tolist():
             values[at] = value_of(self._traits[at])
         return values[indexes]
+
+    def expand(self, numbers: Numbers, values_of: Callable[[Traits], list[int]]) -> tuple[Indexes, Indexes]:
+        """As `map`, for any number of values each: (indexes into `numbers`, values)."""
+        used, kinds = np.unique(self._indexes_of(numbers), return_inverse=True)
+        lists = [values_of(self._traits[at]) for at in used.tolist()]
+        lengths = np.array([len(each) for each in lists], np.int64)
+        counts, values = lengths[kinds], np.fromiter(chain.from_iterable(lists), np.int64)
+        places = np.repeat(np.arange(len(numbers)), counts)
+        return places, values[np.arange(len(places)) + (lengths.cumsum()[kinds] - counts.cumsum())[places]]
 
     def _indexes_of(self, numbers: Numbers) -> Numbers:
         self._traits_of = grown(self._traits_of, int(numbers.max(initial=0)) + 1)

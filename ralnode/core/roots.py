@@ -26,6 +26,8 @@ UNKNOWN: Final = 0
 """The number of every root that has none. No set contains it."""
 _BUCKET_MASK: Final = 4095
 """A million roots make buckets of 2 KB, which `find` searches faster than Python could probe a table."""
+_FREE_PARTS: Final = 16
+"""Numbers are used again only when one in so many is free: the leaves of a file with a high number are found faster."""
 _ENTRY: Final = struct.Struct("<II")
 """Of a bucket: 32 further bits of a root's hash, and its number."""
 _TAG: Final = struct.Struct("<I")
@@ -71,7 +73,7 @@ class Roots:
         bucket, tag = self._buckets[code & _BUCKET_MASK], code >> 16 & 0xFFFFFFFF
         if _TAG.pack(tag) in bucket and (number := self.number_of(root)):
             return number
-        number = self._free.pop() if self._free else len(self._roots)
+        number = self._free.pop() if len(self._free) > len(self._roots) // _FREE_PARTS else len(self._roots)
         self._roots[number] = root
         bucket += _ENTRY.pack(tag, number)
         return number

@@ -331,7 +331,7 @@ class Names:
             latest_ms=latest_ms,
             expired_ms=expired_ms,
             is_lost=lost_ms > max(0, latest_ms - KEEP_MS),
-            is_incomplete=bool(wanted or options_lost),
+            is_incomplete=bool(wanted or options_lost) or not self.table.is_checked,
             differing_count=differing_count,
         )
 

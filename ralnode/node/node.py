@@ -343,7 +343,7 @@ class Node:
             self.core_loop.turn([FeatureActivated(PATH_POLICY)])  # the record that said so was lost with the index
         self.is_open = True
         self.engine.events.extend(EventLine(clock().unix_ms, "error", text) for text in repairs)
-        if everything.is_incomplete and not everything.is_lost:
+        if everything.is_incomplete and not everything.is_lost and names.table.is_checked:
             self.say(
                 "warning",
                 "part of the list of files is missing on this machine: names.db was damaged, or is older than the blocks. "
@@ -462,7 +462,7 @@ class Node:
 
         folder, me, name = self.data.path, self.identity.id, self.settings.name
         lost_ms = clock().unix_ms if self.storage.usage().block_count and not self._format1.is_due else 0
-        table = open_table(folder, me + secrets.token_bytes(4), name, say)
+        table = open_table(folder, me + secrets.token_bytes(4), name, say, may_defer=not self._format1.is_due)
         return Names.in_folder(folder, me, name, secrets.token_bytes(4), lost_ms, table=table)
 
     def _first_names(self, names: Names) -> tuple[NamesChanged, bool]:

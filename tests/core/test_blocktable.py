@@ -321,3 +321,16 @@ def test_of_files_that_were_written_here_the_last_one_knows_how_a_block_is_held(
     for number, state in enumerate(states):
         table.put(file(str(number)), leaves({1}), np.array([state], np.uint8), is_certain=True)
     assert table.all_rows().held.tolist() == states[-1:]
+
+
+def test_a_sweep_ends_although_a_file_goes_before_each_of_its_steps(monkeypatch) -> None:
+    shrink_limits(monkeypatch)
+    table = BlockTable()
+    for number in range(100):
+        put(table, file(str(number)), range(1 + number, 400, 100))
+    states = []
+    for number in range(12):
+        drop(table, b"%d" % number)
+        table.sweep()
+        states.append(table.is_swept)
+    assert not states[0] and any(states)

@@ -112,8 +112,6 @@ def test_contents_come_back_from_their_packed_form_as_they_were_told(history) ->
         assert len(files.roots) <= 13, "numbers are used again"
         numbers = files.known.numbers()
         assert files.entries_at(numbers) == {name for each in expected.values() for name in each["entries"]}
-        places, entries = files.by_entry(numbers, {"b": 7})
-        assert set(files.roots.at(numbers[places])) == {
-            root for root, each in expected.items() if "b" in each["entries"]
-        }
-        assert set(entries.tolist()) <= {7}
+        places, entries = files.by_entry(numbers, {"a": 0, "b": 1})
+        found = zip(files.roots.at(numbers[places]), ("ab"[at] for at in entries), strict=True)
+        assert sorted(found) == sorted((root, name) for root, each in expected.items() for name in each["entries"])

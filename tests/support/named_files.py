@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from ralnode.api import Instant, NodeId
-from ralnode.core.events import Event, NamesChanged
+from ralnode.core.events import ContentsChanged, Event, NamesChanged
 from ralnode.core.files import Files
 from ralnode.names.rows import Content, Kind
 from ralnode.names.store import Names
@@ -31,8 +31,8 @@ class Machine:
     listener: Callable[[NamesChanged], None] = lambda _event: None
 
     def tell(self, event: Event) -> None:
-        assert isinstance(event, NamesChanged)
-        self.told.append(event)
+        assert isinstance(event, NamesChanged | ContentsChanged)
+        self.told += [event] if isinstance(event, NamesChanged) else []
         self.files.take(event)
         self.listener(event)
 

@@ -90,7 +90,7 @@ def command(
     max_links: MaxLinks = None,
     raw_leaves: RawLeaves = None,
 ) -> None:
-    """Add files or folders to the cluster.
+    """Add files or folders to the pool.
 
     The node on this machine stores the files and copies them to the others. If interrupted, run the same command again to
     resume. With --link the node reads the file where it is and stores only its share of the copies; it needs permission
@@ -100,7 +100,7 @@ def command(
     from nodes whose addresses you give (repeat --from for several), or over HTTP from a trustless gateway (--from http://ADDRESS:8080). That of
     a Kubo serves only its own machine by default.
 
-    Add the same folder again to bring the cluster up to date: files that have changed get a new version, and the versions before are
+    Add the same folder again to bring the pool up to date: files that have changed get a new version, and the versions before are
     kept for 30 days, or as set with `ralnode set --keep`. If the folder was made anew, older files of the same names move aside.
 
     What .ralignore files name is left out. Files that cannot be stored are listed, the others are added, and the exit code is not 0.

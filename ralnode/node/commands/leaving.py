@@ -88,7 +88,7 @@ def check_room(engine: Engine, room_bytes: int, *, one_copy: bool) -> None:
 def lacking_room(engine: Engine, room_bytes: int) -> tuple[str, bool]:
     """(what would have no place then; empty when all copies have one, whether at least one copy of everything has)."""
     made = engine.made
-    if engine.files.is_loading:
+    if engine.is_loading:
         raise UnavailableError(
             f"{engine.me.name} is still loading its list of files. Nothing was changed; try again in a minute"
         )

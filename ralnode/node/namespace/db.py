@@ -32,6 +32,7 @@ from ralnode.names.writing import WriteBatch
 from ralnode.node.namespace.telling import Teller
 
 T = TypeVar("T")
+_REPAIR_POLL_SECONDS: Final = 0.2
 _AT_ONCE_MAX: Final = 256
 """Changes that wait for the disk together."""
 _INSTRUCTIONS: Final = 1_000_000
@@ -142,11 +143,16 @@ class NamespaceDb:
         return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
 
     async def load(self) -> None:
-        """Tell all contents to an engine that is loading. Changes go on in between."""
+        """Tell all contents to an engine that is loading. Changes go on in between. If some cannot be read, wait for `repair`."""
         position: Position | None = START
         while position is not None:
             async with self._lock:
                 position = await self._contents.tell_next(position)
+        while True:
+            async with self._lock:
+                if not self._contents.has_failed:
+                    return
+            await asyncio.sleep(_REPAIR_POLL_SECONDS)
 
     async def between_changes(self, work: Callable[[], None]) -> None:
         """Call `work` while no change is half told."""

@@ -9,9 +9,12 @@ from tables import shrink_limits
 
 from ralnode.api import Health
 from ralnode.core import engine
+from ralnode.core.files import Files
 from ralnode.core.rows import COPY
 from ralnode.dag import cid
 from ralnode.dag.profile import Profile
+from ralnode.names.checksums import DamagedError
+from ralnode.names.store import Names
 from ralnode.node import node as node_module
 from ralnode.node.blocks import index, list_cache, list_file
 from ralnode.node.namespace import telling
@@ -73,7 +76,8 @@ async def filled(home, top):
 
 
 async def assert_whole(node, state):
-    await until(lambda: node.engine.is_listed() and node.status().health is Health.TOO_FEW_MACHINES)
+    await until(lambda: node.status().stored_health is not Health.CHECKING)
+    assert node.status().stored_health is Health.TOO_FEW_MACHINES
     table = node.engine.table
     assert (table.files_sum, table.all_rows().keys.tolist()) == state
     assert table.count(COPY) == COUNT * BLOCKS
@@ -159,3 +163,22 @@ async def test_a_large_removal_deletes_its_blocks_alone_and_the_saved_lists_shri
         assert await whole(a, "twin") == content("other", 5)[:128]
         await add_album(a, tmp_path, "new")
         await until(lambda: saved_count(home) <= COUNT + 1)
+
+
+async def test_contents_that_cannot_be_read_at_first_keep_the_node_checking_until_the_repair(
+    home, tmp_path, monkeypatch
+):
+    state, calls, sources_after = await filled(home, tmp_path), [], Names.sources_after
+
+    def failing_once(self, *arguments):
+        calls.append(arguments)
+        if len(calls) == 3:
+            raise DamagedError("a page cannot be read")
+        return sources_after(self, *arguments)
+
+    known, end_loading = [], Files.end_loading
+    monkeypatch.setattr(Names, "sources_after", failing_once)
+    monkeypatch.setattr(Files, "end_loading", lambda self: known.append(len(self)) or end_loading(self))
+    async with home.node("a") as a:
+        await assert_whole(a, state)
+    assert known == [COUNT]

@@ -1,0 +1,69 @@
+"""Real nodes before they have all names: while a large table is being checked, and during the first pull."""
+
+import asyncio
+import sqlite3
+import threading
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from home_nodes import Home, add, know_each_other, until, whole
+
+from ralnode.api import Health
+from ralnode.api.problems import NAMES_MISSING
+from ralnode.names import salvage
+from ralnode.names.table import FILE
+from ralnode.node.namespace import db
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+async def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
+    """Return a home with a stopped node `a`, whose table counts as large."""
+    (tmp_path / "album").mkdir()
+    for name in ("one", "two"):
+        (tmp_path / "album" / name).write_text(name)
+    made = Home(tmp_path / "home")
+    async with made.node("a") as a:
+        await add(a, tmp_path / "album")
+    monkeypatch.setattr(salvage, "_CHECKED_AT_ONCE_BYTES_MAX", 0)
+    return made
+
+
+@pytest.fixture
+def may_check(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
+    event, check_all = threading.Event(), db.check_all
+    monkeypatch.setattr(db, "check_all", lambda connection: event.wait(100) and check_all(connection))
+    yield event
+    event.set()
+
+
+async def test_an_unchecked_table_is_read_but_sends_no_news_and_frees_no_block(home: Home, may_check) -> None:
+    async with home.node("a") as a, home.node("b", **{"node.known_peers": f"127.0.0.1:{a.transport.port}"}) as b:
+        assert await whole(a, "album/one") == b"one"
+        assert a.engine.files.is_lost and not a.problems.current()
+        news = asyncio.create_task(a.keeper.news_for({}))
+        await until(lambda: know_each_other(a, b) and b.pulling.is_busy)
+        assert (b.status().health, b.status().sentence) == (Health.CHECKING, "Waiting for the list of files from a.")
+        assert not news.done()
+        may_check.set()
+        await until(lambda: "album" in b.engine.files.entries)
+        assert await news and not a.engine.files.is_lost
+    assert not (home.path / "a" / salvage.UNCHECKED_FILE).exists()
+
+
+async def test_damage_that_the_later_check_finds_is_repaired(home: Home) -> None:
+    with closing(sqlite3.connect(home.path / "a" / FILE)) as table, table:
+        table.execute("UPDATE rows SET born = 1 WHERE name = 'two'")
+    async with home.node("a") as a:
+        await until(lambda: [each.kind for each in a.problems.current()] == [NAMES_MISSING])
+        assert await whole(a, "album/one") == b"one" and a.engine.files.is_lost
+        assert any((home.path / "a").glob("names-damaged-*"))
+
+
+async def test_after_a_start_that_failed_the_table_is_checked_first(home: Home, may_check) -> None:
+    (home.path / "a" / salvage.UNCHECKED_FILE).touch()
+    async with home.node("a") as a:
+        assert a.keeper.is_checked.is_set() and not (home.path / "a" / salvage.UNCHECKED_FILE).exists()
