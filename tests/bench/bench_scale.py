@@ -18,10 +18,12 @@ import tempfile
 import threading
 import time
 from collections.abc import Collection, Iterator
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
-from many_files import FILE_BYTES, Node, figure, syncthing_scan, write_file
+from filling import fill
+from many_files import CAPACITY_BYTES, FILE_BYTES, Node, figure, syncthing_scan, write_file
 from measured import Measured
 from pairs import Figure, report
 
@@ -30,12 +32,16 @@ from ralnode.cliapi.process import new_join_code
 
 FOLDER = "Camera"
 NEW_FILES = 5
+MORE_FILES = 12_000
 SAMPLE_FOLDERS = 20
 """Of 500 files each."""
 PROBE_SECONDS = 0.1
 PEAK_MIB_MAX = 450
 STALL_SECONDS_MAX = 0.1
+SMALL_BYTES_PER_FILE, SMALL_BYTES_MIN = 2300, 100 << 20
+"""The third node's capacity with `--shortcut`."""
 STEPS = ("add", "alone", "join", "repair", "reorganise")
+OWN_FILES = ("identity.key", "NODE", "boot.json", "node.json", "*lock")
 SYNCTHING_FILES = 100_000
 GRACE = 'repair_grace = "30s"\nrepair_grace_last_copy = "30s"'
 
@@ -43,7 +49,8 @@ GRACE = 'repair_grace = "30s"\nrepair_grace_last_copy = "30s"'
 class Trial:
     """One pool of so many files of so many blocks."""
 
-    def __init__(self, top: Path, count: int, blocks: int) -> None:
+    def __init__(self, top: Path, count: int, blocks: int, *, has_shortcut: bool) -> None:
+        self._has_shortcut = has_shortcut
         self.figures: list[Figure] = []
         self._top, self._count, self._blocks = top, count, blocks
         self._title = f"{count:,} files of {blocks} block{'s' * (blocks > 1)}"
@@ -51,7 +58,9 @@ class Trial:
             code.write_text(new_join_code())
         self._first = Node(top / "first", code.read_text(), GRACE)
         peer = f'{GRACE}\nknown_peers = ["127.0.0.1:{self._first.ports.transport}"]'
-        self._second, self._third = (Node(top / name, self._first.code, peer) for name in ("second", "third"))
+        self._second = Node(top / "second", self._first.code, peer)
+        small = SMALL_BYTES_PER_FILE * count + SMALL_BYTES_MIN
+        self._third = Node(top / "third", self._first.code, peer, small if has_shortcut else CAPACITY_BYTES)
 
     def run(self, steps: Collection[str]) -> None:
         for number in range(0 if (self._top / "files").exists() else self._count):
@@ -63,6 +72,7 @@ class Trial:
                 self._restart("restart", first, [self._first])
                 self._add_single_files(first)
                 self._search(first)
+                self._add_more(first)
         if "join" in steps:
             self._join()
         if "repair" in steps:
@@ -75,14 +85,34 @@ class Trial:
             self.figures += syncthing_scan(self._top).figures(f"{self._title}: Syncthing's first scan")
 
     def _add(self) -> None:
+        folder = (self._top / "files" / FOLDER).resolve()
+        chunk_bytes = next(folder.rglob("*.jpg")).stat().st_size // self._blocks
         with self._first.run() as first:
             first.wait_until(lambda: self._first.status() is not None)
-            with self._step("add", self._first, first):
-                folder = (self._top / "files" / FOLDER).resolve()
-                chunk_bytes = next(folder.rglob("*.jpg")).stat().st_size // self._blocks
-                self._cli(self._first, "add", str(folder), "--chunk-size", str(chunk_bytes))
-                self._settle(first, [self._first])
-            self._note("add: written", first.written_mib(), "MiB")
+            if not self._has_shortcut:
+                self._add_folder("add", first, folder, chunk_bytes)
+                return
+        with ProcessPoolExecutor(1) as process:  # which gives its memory back
+            process.submit(fill, self._first.config, folder, chunk_bytes).result()
+        with (
+            self._first.run() as first,
+            self._step("first start, without saved lists", self._first, first, is_new=True),
+        ):
+            self._settle(first, [self._first])
+
+    def _add_folder(self, what: str, first: Measured, folder: Path, chunk_bytes: int) -> None:
+        before_mib = first.written_mib()
+        with self._step(what, self._first, first):
+            self._cli(self._first, "add", str(folder), "--chunk-size", str(chunk_bytes))
+            self._settle(first, [self._first])
+        self._note(f"{what}: written", first.written_mib() - before_mib, "MiB")
+
+    def _add_more(self, first: Measured) -> None:
+        """Add a folder to the full pool: that is when adding takes the most memory."""
+        for number in range(count := min(MORE_FILES, self._count // 10)):
+            write_file(self._top / "more", number, self._blocks * FILE_BYTES)
+        folder = (self._top / "more" / "files" / FOLDER).rename(self._top / f"more-{random.getrandbits(32)}")
+        self._add_folder(f"{count:,} more files", first, folder, FILE_BYTES)
 
     def _restart(self, what: str, first: Measured, nodes: list[Node]) -> None:
         with self._step(what, self._first, first, cpu_bar=30, is_new=True):
@@ -103,17 +133,22 @@ class Trial:
     def _search(self, first: Measured) -> None:
         before = first.cpu_seconds()
         found = self._first.client.command("find", {"path": "", "words": "img 0000007"})
-        if len(found["entries"]) != 1:
-            raise SystemExit(f"the search found {len(found['entries'])} files instead of one")
+        if not found["entries"]:
+            raise SystemExit("the search has found nothing")
         self._note("search: CPU", first.cpu_seconds() - before, "s", 0.3)
 
     def _join(self) -> None:
         nodes = [self._first, self._second, self._third]
+        if self._has_shortcut and not (self._second.home / "data").exists():
+            shutil.copytree(
+                self._first.home / "data", self._second.home / "data", ignore=shutil.ignore_patterns(*OWN_FILES)
+            )
         with ExitStack() as stack:
-            self._settle(first := stack.enter_context(self._first.run()), nodes[:1])
-            with self._step("serving two nodes that join", self._first, first):
-                second, third = (stack.enter_context(node.run()) for node in nodes[1:])
-                with self._step("joining", self._second, second, is_new=True):
+            first, second = (stack.enter_context(node.run()) for node in nodes[:2])
+            self._settle(second, nodes[:2])
+            with self._step("serving a node that joins", self._first, first):
+                third = stack.enter_context(self._third.run())
+                with self._step("joining", self._third, third, is_new=True):
                     self._settle(third, nodes)
 
     def _restart_and_repair(self, *, reorganises: bool) -> None:
@@ -170,7 +205,7 @@ class Trial:
             return (
                 status is not None
                 and status.health is (Health.HEALTHY if len(nodes) > 1 else Health.TOO_FEW_MACHINES)
-                and sum(entry.file_count for entry in status.entries if entry.is_folder) == self._count
+                and sum(entry.file_count for entry in status.entries if entry.name == FOLDER) == self._count
                 and sum(each.liveness is Liveness.ALIVE for each in status.nodes) == len(nodes)
             )
 
@@ -211,6 +246,8 @@ def main() -> int:
     parser.add_argument("--files", type=int, nargs="+", default=[10_000, 100_000], metavar="COUNT", help=sizes)
     parser.add_argument("--blocks", type=int, default=10, help="of each file (default: %(default)s)")
     parser.add_argument("--steps", nargs="+", choices=STEPS, default=STEPS, help="default: all, in this order")
+    shortcut = "for a million files: fill the first node directly, copy the second, and give the third a small share, whose loss cache repairs"
+    parser.add_argument("--shortcut", action="store_true", help=shortcut)
     kept = "keep files and nodes in this folder, so that a later run can take the next steps"
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help=kept)
     parser.add_argument("--json", action="store_true", help="print the figures as a list")
@@ -221,7 +258,9 @@ def main() -> int:
         parser.error("--keep takes a folder that exists, and one number of --files")
     for count in arguments.files:
         with tempfile.TemporaryDirectory() as top:
-            trial = Trial((arguments.keep or Path(top)).resolve(), count, arguments.blocks)
+            trial = Trial(
+                (arguments.keep or Path(top)).resolve(), count, arguments.blocks, has_shortcut=arguments.shortcut
+            )
             trial.run(arguments.steps)
             figures += trial.figures
     return report(figures)

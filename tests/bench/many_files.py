@@ -22,12 +22,13 @@ from ralnode_command_demo.processes import free_ports
 
 FILE_BYTES = 64
 FILES_PER_FOLDER = 500
+CAPACITY_BYTES = 30 << 30
 
 NODE_CONFIG = """\
 [node]
 name = "{home.name}"
 data_dir = "{home}/data"
-capacity = "20 GiB"
+capacity = "{capacity_bytes} B"
 disk_floor = "64 MiB"
 listen_host = "127.0.0.1"
 transport_port = {ports.transport}
@@ -75,14 +76,16 @@ class Cost(NamedTuple):
 class Node:
     """A node's folder and configuration, which outlast its processes."""
 
-    def __init__(self, home: Path, code: str, setting: str) -> None:
+    def __init__(self, home: Path, code: str, setting: str, capacity_bytes: int = CAPACITY_BYTES) -> None:
         self.home, self.code, self.ports = home, code, free_ports(1)[0]
-        self._config, self._socket = home / "ralnode.toml", home / "node.sock"
+        self.config, self._socket = home / "ralnode.toml", home / "node.sock"
         self.client = NodeClient([self._socket])
-        self.program = [*program(), "--config", str(self._config), "--socket", str(self._socket)]
+        self.program = [*program(), "--config", str(self.config), "--socket", str(self._socket)]
         home.mkdir(exist_ok=True)
-        self._config.touch(0o600)
-        self._config.write_text(NODE_CONFIG.format(home=home, ports=self.ports, code=code, setting=setting))
+        self.config.touch(0o600)
+        self.config.write_text(
+            NODE_CONFIG.format(home=home, ports=self.ports, code=code, setting=setting, capacity_bytes=capacity_bytes)
+        )
 
     def run(self) -> AbstractContextManager[Measured]:
         return running([*self.program, "run"], self.home)
