@@ -246,6 +246,11 @@ class Engine:
         return not (self._interiors.count or self._listing.is_busy)
 
     @property
+    def is_freeing(self) -> bool:
+        """Whether blocks of files that have gone are still to be deleted, or to become cache."""
+        return (self._has_dropped and not self._files.is_lost) or bool(self._letting_go.leaving_count)
+
+    @property
     def is_loading(self) -> bool:
         """Whether, after a start, the blocks of many files are not known yet."""
         return self._files.is_loading or len(self._listing.unchecked) > ASKED_FILES_MAX

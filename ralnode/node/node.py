@@ -664,6 +664,7 @@ class Node:
 
     async def _check_write(self, path: str, asked: PolicyChange) -> None:
         self.check_clock()
+        self.writes.admission.check_block_count()
         await self.policies.prepare(path, asked)
 
     # --- changes to this node ---------------------------------------------------------------------------------------

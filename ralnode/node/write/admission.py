@@ -14,7 +14,8 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Final, Protocol
 
-from ralnode.api import Block, Demand, Held, Keys, Reservation, Storage, StorageFullError
+from ralnode.api import Block, Demand, Held, Keys, RefusedError, Reservation, Storage, StorageFullError
+from ralnode.api import limits as api_limits
 from ralnode.api.limits import MIB
 from ralnode.api.measures import host_rooms
 from ralnode.api.quantities import format_size
@@ -36,6 +37,8 @@ _PATIENCE_SECONDS: Final = 600.0
 """Without room for so long a write fails: nobody takes what is here."""
 _SETTLED_SECONDS: Final = 60.0
 """So long a write waits for machines to come back before it is refused."""
+_LISTED_COPIES_MAX: Final = 200_000
+"""A larger store is not looked through each time that a write waits for room."""
 _FREEING_SECONDS: Final = 30.0
 """The longest that the blocks of evicted trash may take to become free."""
 
@@ -156,6 +159,14 @@ class Admission:
         return is_aborting or bool(self._engine.left_out(clock())) or self._spiller.has_leftovers()
 
     # --- before any block -------------------------------------------------------------------------------------------
+
+    def check_block_count(self) -> None:
+        """Raise RefusedError if the pool has as many blocks as the memory of a node is meant for."""
+        if len(self._engine.table) >= api_limits.POOL_BLOCKS_MAX:
+            raise RefusedError(
+                f"a pool holds at most {api_limits.POOL_BLOCKS_MAX:,} blocks, and this one has {len(self._engine.table):,}. "
+                "Nothing was changed. Delete files for good (ralnode rm --now, ralnode rm --trash), or start a second pool"
+            )
 
     async def check_quotas(self, destination: Destination, new_bytes: int) -> None:
         """Raise QuotaError if this much new content exceeds a quota of its destination."""
@@ -369,6 +380,8 @@ class Admission:
 
     async def _is_freeing(self) -> bool:
         """Tell whether files that have just gone still have copies in the store."""
+        if self._storage.usage().block_count > _LISTED_COPIES_MAX:
+            return self._engine.is_freeing
         if not self._engine.is_listed():
             return False
         keys, now = self._engine.table.of_no_file(await self._storage.copies()), time.monotonic()

@@ -7,7 +7,7 @@ import pytest
 from home_nodes import Home, add, know_each_other, until, whole
 from tables import shrink_limits
 
-from ralnode.api import Health
+from ralnode.api import Health, RefusedError, limits
 from ralnode.core import engine
 from ralnode.core.files import Files
 from ralnode.core.rows import COPY
@@ -182,3 +182,15 @@ async def test_contents_that_cannot_be_read_at_first_keep_the_node_checking_unti
     async with home.node("a") as a:
         await assert_whole(a, state)
     assert known == [COUNT]
+
+
+async def test_past_the_limit_of_blocks_writes_are_refused_until_files_have_gone(home, tmp_path, monkeypatch):
+    state = await filled(home, tmp_path)
+    monkeypatch.setattr(limits, "POOL_BLOCKS_MAX", COUNT * BLOCKS)
+    async with home.node("a") as a:
+        await assert_whole(a, state)
+        with pytest.raises(RefusedError, match="at most 160 blocks"):
+            await add(a, tmp_path / "note", 10)
+        await a.tree.remove("album/000", for_good=True)
+        await until(lambda: len(a.engine.table) < COUNT * BLOCKS and not a.engine.is_freeing)
+        assert await add(a, tmp_path / "note") == "note"
