@@ -9,6 +9,7 @@ from typing import Any, Final, TypeAlias
 
 from ralnode.api import Root, Source
 from ralnode.core.files import HIDDEN
+from ralnode.names.checksums import DamagedError
 from ralnode.names.policy import Policies
 from ralnode.names.rows import NEVER, Kind, entry_of, joined, node_of
 from ralnode.names.table import Table
@@ -36,6 +37,7 @@ _IN_ORDER: Final = (
     "ORDER BY r.writer, r.number LIMIT ?"
 )
 """Rows as `_BY_ENTRY` would give them if they are alone with their content, their number, and whether they are not."""
+_TYPES: Final = (bytes, int, str, str, int, int, int, int, int, int, int, str, int, int)
 _ROOT, _PARENT, _NAME, _WRITER, _ENTRY, _COPIES, _PRIORITY, _SHOWN_COUNT = 0, 2, 3, 10, 11, 12, 13, 14
 
 
@@ -65,6 +67,9 @@ class _SourceMaker:
 
     def make(self, rows: Sequence[Sequence[Any]]) -> Source:
         """Describe a content by one row of each entry that has it; the last one names it."""
+        for row in rows:
+            if tuple(map(type, row[: len(_TYPES)])) != _TYPES:  # a large table is read before it has been checked
+                raise DamagedError("a row has a field of the wrong type")
         root, kind, parent, name, size, leaves, leaf_bytes, interiors, interior_bytes, born, writer = rows[-1][:11]
         copies, priority = self._options(rows[0])
         entries, file_count = [], 0

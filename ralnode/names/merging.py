@@ -463,8 +463,10 @@ class _Merge:
         rows = self._writing.rows
         where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {_PORTION}"
         for place, (_, _, seen, _), runs in zip(self._places, self._news.writers, held, strict=True):
-            for first, last in gaps((run for run in runs if run[0] <= seen), 1, min(seen, NEVER)):
+            for start, last in gaps((run for run in runs if run[0] <= seen), 1, min(seen, NEVER)):
+                first = start
                 while gone := list(self._table.rows(where, writer=place, first=first, last=last)):
+                    first = max(first, gone[-1].id.number) + 1
                     for row in gone:
                         self._note(row)
                         rows.touch(row.path, row.content.root)

@@ -467,10 +467,11 @@ class Node:
 
     def _first_names(self, names: Names) -> tuple[NamesChanged, bool]:
         """Return what the engine starts with, and whether the contents are to be loaded afterwards. Blocking."""
-        sources, following = names.sources_after(START, PART_CONTENTS_MAX)
-        if following is not None or self._lists.exists():
-            return names.outline(), True
-        return replace(names.outline(), sources=tuple(sources)), False
+        if names.table.is_checked and not self._lists.exists():
+            sources, following = names.sources_after(START, PART_CONTENTS_MAX)
+            if following is None:
+                return replace(names.outline(), sources=tuple(sources)), False
+        return names.outline(), True
 
     def _make_core(self) -> None:
         node, settings = self.config.node, self.settings
@@ -544,6 +545,7 @@ class Node:
         if is_loading:
             await self.keeper.load()
             await self._lists.recall(lambda event: self.core_loop.turn([event]))
+            await self.keeper.is_checked.wait()  # until then, what was loaded may be damaged
             await self.keeper.between_changes(lambda: self.core_loop.turn([Loaded()]))
         await self._lists.run()
 

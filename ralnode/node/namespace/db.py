@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import sqlite3
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -69,7 +69,7 @@ class NamespaceDb:
         self._reader = Workers("names read")
         self._teller = Workers("names told")
         self._checker = Workers("names check")
-        self._under_way: set[asyncio.Task[NamesChanged]] = set()
+        self._under_way: set[asyncio.Task[Any]] = set()
         self._lock = asyncio.Lock()
         self._waiting: list[_Work] = []
         self._news = asyncio.Event()
@@ -264,12 +264,15 @@ class NamespaceDb:
                 await self._contents.tell(changed)
                 return replace(changed, untold=(), untold_erased=())
 
-        task = asyncio.create_task(run())
+        return await self._shielded(run())
+
+    async def _shielded(self, work: Coroutine[Any, Any, T]) -> T:
+        task = asyncio.create_task(work)
         self._under_way.add(task)
         task.add_done_callback(self._ended)
         return await asyncio.shield(task)
 
-    def _ended(self, task: asyncio.Task[NamesChanged]) -> None:
+    def _ended(self, task: asyncio.Task[Any]) -> None:
         self._under_way.discard(task)
         if not task.cancelled():
             task.exception()  # whoever waits has it
@@ -292,11 +295,15 @@ class NamespaceDb:
         """
         if not self.is_damaged.is_set():
             await self.is_checked.wait()
-        async with self._lock:
-            if self.is_damaged.is_set():
-                raise PeerError("its list of files is damaged, and is being repaired")
-            if changed := await self._changing(partial(self._names.compare, seen)):
-                await self._contents.tell(changed)
+
+        async def compare() -> None:
+            async with self._lock:
+                if self.is_damaged.is_set():
+                    raise PeerError("its list of files is damaged, and is being repaired")
+                if changed := await self._changing(partial(self._names.compare, seen)):
+                    await self._contents.tell(changed)
+
+        await self._shielded(compare())
         await self._reading(self._teller, lambda: self._names.tell(seen, self._telling, write))
 
     async def agrees_with(self, data: bytes | Spool) -> bool | None:

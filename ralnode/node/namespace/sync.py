@@ -100,14 +100,17 @@ class NamespaceSync:
         """A new node meets all peers at once, and needs the whole table from only one."""
         self._whole_at: dict[NodeId, float] = {}
         self._pull_count = 0
-        self._too_large: tuple[NamesTooLargeError, float] | None = None
-        """Why the last merge was refused, and when to try again."""
+        self._too_large: dict[NodeId | None, tuple[NamesTooLargeError, float]] = {}
+        """Why the last merge of a peer's names was refused, and when to try again."""
 
     def too_large(self) -> NamesTooLargeError | None:
-        """Return why the names of others were refused, unless the capacity has been raised since."""
-        if self._too_large and self._too_large[0].capacity_bytes >= self._keeper.capacity_bytes:
-            return self._too_large[0]
-        return None
+        """Return why the names of others were refused lately, unless the capacity has been raised since."""
+        self._too_large = {
+            peer: (error, retry_at)
+            for peer, (error, retry_at) in self._too_large.items()
+            if error.capacity_bytes >= self._keeper.capacity_bytes and time.monotonic() < retry_at + _WHOLE_SECONDS
+        }
+        return next((error for error, _ in self._too_large.values()), None)
 
     @property
     def is_busy(self) -> bool:
@@ -156,16 +159,16 @@ class NamespaceSync:
         return await self._merge_from(peer, seen)
 
     async def _merge_from(self, peer: Peer, seen: Mapping[bytes, int]) -> bool | None:
-        if (refusal := self.too_large()) and self._too_large and time.monotonic() < self._too_large[1]:
-            raise NamesTooLargeError(refusal.needed_bytes, refusal.capacity_bytes)
+        if self.too_large() and (refused := self._too_large.get(peer.id)) and time.monotonic() < refused[1]:
+            raise NamesTooLargeError(refused[0].needed_bytes, refused[0].capacity_bytes)
         with closing(self._keeper.new_spool()) as spool:
             try:
                 await self._fetch(peer, seen, spool)
                 await self._keeper.merge(spool, seen)
             except NamesTooLargeError as error:
-                self._too_large = (error.with_traceback(None), time.monotonic() + _WHOLE_SECONDS)
+                self._too_large[peer.id] = (error.with_traceback(None), time.monotonic() + _WHOLE_SECONDS)
                 raise
-            self._too_large = None
+            self._too_large.pop(peer.id, None)
             return await self._keeper.agrees_with(spool)
 
     async def _fetch(self, peer: Peer, seen: Mapping[bytes, int], spool: Spool) -> None:

@@ -54,10 +54,16 @@ async def test_an_unchecked_table_is_read_but_sends_no_news_and_frees_no_block(h
     assert not (home.path / "a" / salvage.UNCHECKED_FILE).exists()
 
 
-async def test_damage_that_the_later_check_finds_is_repaired(home: Home) -> None:
+@pytest.mark.parametrize(
+    "damage", ["born = 1", "parent = CAST(parent AS BLOB)", "root = 'text'", "root = x'ff'", "size = 0.5"]
+)
+async def test_damage_that_the_later_check_finds_is_repaired(home: Home, may_check, damage: str) -> None:
     with closing(sqlite3.connect(home.path / "a" / FILE)) as table, table:
-        table.execute("UPDATE rows SET born = 1 WHERE name = 'two'")
+        table.execute(f"UPDATE rows SET {damage} WHERE name = 'two'")
     async with home.node("a") as a:
+        await until(lambda: len(a.engine.files) or a.keeper.is_damaged.is_set())
+        assert a.engine.is_loading
+        may_check.set()
         await until(lambda: [each.kind for each in a.problems.current()] == [NAMES_MISSING])
         assert await whole(a, "album/one") == b"one" and a.engine.files.is_lost
         assert any((home.path / "a").glob("names-damaged-*"))
