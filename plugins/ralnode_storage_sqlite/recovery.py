@@ -24,7 +24,7 @@ from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.rebuild import Rebuild
 from ralnode_storage_sqlite.scanning import Progress, Scan, count_links, forget_lost_damage
 from ralnode_storage_sqlite.schema import Say
-from ralnode_storage_sqlite.seal import adds_up
+from ralnode_storage_sqlite.seal import damage_in
 from ralnode_storage_sqlite.segments import segment_ids, segment_path
 
 _SAY_SECONDS: Final = 10.0
@@ -81,7 +81,7 @@ def _doubt(home: Home, disk: Disk, say: Say, *, is_sealed: bool) -> str:
             if sizes and schema.has_first_generation(index) and home.generation() is None:
                 home.note(schema.generation(index))  # or an upgrade would hash every block again
             if sizes:
-                return _disagreement(home, index, sizes) or ("" if is_sealed else _damage(index))
+                return _disagreement(home, index, sizes) or ("" if is_sealed else damage_in(index))
             home.check_disk_is_there(_live_count(index))
             return ""
     except sqlite3.Error as error:
@@ -106,12 +106,6 @@ def _disagreement(home: Home, index: sqlite3.Connection, sizes: Mapping[int, int
     if noted.removals < generation.removals and any(sizes.get(row[0], 0) < row[1] for row in _live_ends(index)):
         return "index.db is newer than the segments"  # what they lack may still lie where it was moved from
     return ""
-
-
-def _damage(index: sqlite3.Connection) -> str:
-    if index.execute("PRAGMA quick_check(1)").fetchone()[0] != "ok":
-        return "index.db is damaged"
-    return "" if adds_up(index) else "index.db contradicts itself"
 
 
 def _live_count(index: sqlite3.Connection) -> int:

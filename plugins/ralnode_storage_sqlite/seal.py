@@ -20,7 +20,6 @@ from ralnode_storage_sqlite.threads import Threads
 
 SEALED_BYTES_MIN: Final = 16 * MIB
 """A smaller index is checked in a fraction of a second."""
-CONTRADICTS: Final = "index.db contradicts itself; the next start reads all blocks again"
 _INSTRUCTIONS: Final = 2_000_000
 """SQLite instructions between two looks whether the store is closing: some milliseconds."""
 
@@ -87,9 +86,17 @@ class Audit:
             with closing(schema.connect(home.index, read_only=True)) as index:
                 index.set_progress_handler(lambda: self._is_stopped, _INSTRUCTIONS)
                 index.execute("BEGIN")
-                return "" if adds_up(index) else CONTRADICTS
+                damage = damage_in(index)
+                return damage and f"{damage}; the next start reads all blocks again"
         except Exception as error:  # whatever it is, those who wait need an answer
             return f"index.db cannot be read ({error})"
+
+
+def damage_in(index: sqlite3.Connection) -> str:
+    """Read the whole index, and say what is wrong with it; empty if nothing is."""
+    if index.execute("PRAGMA quick_check(1)").fetchone()[0] != "ok":
+        return "index.db is damaged"
+    return "" if adds_up(index) else "index.db contradicts itself"
 
 
 def adds_up(index: sqlite3.Connection) -> bool:

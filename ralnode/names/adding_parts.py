@@ -85,7 +85,11 @@ class LargeAdd:
         if self._was_there and self._may_be_refused(names) and (is_first or "/" in place.path):
             part.check(has_others=False)
         outcome = part.write(self.part_count, is_first=is_first)
-        if is_first and "/" not in place.path and not (self._was_there and names.origin(place.path)):
+        if (
+            is_first
+            and "/" not in place.path
+            and not (self._was_there and (self._is_other or names.origin(place.path)))
+        ):
             writing.set_origin(place.path, place.origin)
         self._note(part, outcome)
         return outcome

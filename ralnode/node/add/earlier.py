@@ -120,6 +120,16 @@ class EarlierAdds:
         except LocalError:
             self._state = {}
 
+    def forget_refilled(self) -> None:
+        """Drop the entries of refilled directories, after `compare` and before an add in parts. Blocking; raises LocalError.
+
+        Else the next try would find this one's first part among them, and take the other new files for edits of the old.
+        """
+        if self._refilled:
+            self._index.update(
+                self._key, (), [entry.path for entry in self._entries() if self._is_refilled(entry.path)]
+            )
+
     def newcomers(self, files: Sequence[Made]) -> dict[str, int]:
         """Return `Place.newcomers` for some files, after `compare`. Blocking."""
         is_indexed = bool(self._state)

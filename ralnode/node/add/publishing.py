@@ -143,6 +143,7 @@ class _InParts:
                 await self._writes.names.change(check)
         if self._added.earlier is not None:
             await asyncio.to_thread(self._added.earlier.compare, self._added)
+            await asyncio.to_thread(self._added.earlier.forget_refilled)
 
     async def _write(self, part: Part, not_kept: Keys) -> None:
         added, earlier = self._added, self._added.earlier

@@ -153,3 +153,32 @@ async def test_a_replacement_removes_nothing_before_its_last_part(lab, monkeypat
     mend()
     await lab.add("x", replace=True)
     assert await lab.texts("x") == FILES
+
+
+async def test_a_replacement_of_a_folder_without_an_origin_is_completed_by_the_next_try(lab, monkeypatch):
+    await lab.node.tree.make_folder("x")
+    await lab.node.tree.make_folder("x/old")
+    mend = fail_at_part(monkeypatch, 2)
+    with pytest.raises(LocalError):
+        await lab.add("x", replace=True)
+    mend()
+    await lab.add("x", replace=True)
+    assert "old" not in await lab.rows("x")
+
+
+async def test_old_files_of_a_refilled_folder_move_aside_although_the_add_stops_between_parts(lab, monkeypatch):
+    camera = lab.top / "camera"
+    lab.write({f"{number}": f"old {number}" for number in range(8)}, camera)
+    await lab.add("camera", top=camera)
+    lab.write({f"{number}": f"new {number}" for number in range(8)}, card := lab.top / "card")
+    for file in card.iterdir():
+        (camera / file.name).unlink()
+        file.rename(camera / file.name)
+    mend = fail_at_part(monkeypatch, 2)
+    with pytest.raises(LocalError):
+        await lab.add("camera", top=camera)
+    mend()
+    await lab.add("camera", top=camera)
+    assert sorted((await lab.texts("camera")).values()) == [
+        f"{age} {number}" for age in ("new", "old") for number in range(8)
+    ]

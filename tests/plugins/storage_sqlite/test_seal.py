@@ -79,3 +79,18 @@ async def test_blocks_are_listed_by_an_sqlite_that_cannot_join_zero_bytes(open_s
     store, blocks = await open_store(), make_blocks(450, 10)
     await store.put(blocks)
     assert (await store.copies()).tolist() == sorted(cid.short_keys(keys_of(blocks)).tolist())
+
+
+async def test_a_page_that_no_sum_covers_is_checked_under_the_seal_too(folder, open_store):
+    with closing(sqlite3.connect(folder / "index.db")) as index:
+        ((page,),) = index.execute("SELECT rootpage FROM sqlite_master WHERE name = 'quarantine'")
+        ((page_bytes,),) = index.execute("PRAGMA page_size")
+    with (folder / "index.db").open("r+b") as file:
+        file.seek((page - 1) * page_bytes)
+        file.write(bytes(page_bytes))
+    seal.seal(Home(folder, bytes(32), None))
+    store = await open_store()
+    with pytest.raises(StorageError, match=r"index\.db"):
+        await store.held(keys_of(BLOCKS))
+    await store.close()
+    assert await (await open_store()).held(keys_of(BLOCKS)) == [Held.COPY] * 3
