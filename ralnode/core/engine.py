@@ -95,8 +95,8 @@ _TIDY_SECONDS: Final = 2.0
 _RETRY_SECONDS: Final = 60.0
 _LOOK_SECONDS: Final = 86_400.0
 """Between two looks for copies that no file has."""
-_FIRST_LOOK_SECONDS: Final = 600.0
-"""After a start that has just read all that the store has."""
+_FIRST_LOOK_SECONDS_PER_BLOCK: Final = 60e-6
+"""After a start that has just read all that the store has: a minute for every million blocks."""
 _COMPLAINTS_MAX: Final = 3
 _COMPLAINTS_SECONDS: Final = 600.0
 _SETTLING_SECONDS: Final = 30.0
@@ -970,7 +970,7 @@ class Engine:
 
     def _held_listed(self, event: ev.HeldListed, now: Instant) -> list[Effect]:
         self._listing.take_held(event)
-        self._look_at = now.seconds + _FIRST_LOOK_SECONDS
+        self._look_at = now.seconds + _FIRST_LOOK_SECONDS_PER_BLOCK * len(self._table)
         return []
 
     def _loaded(self, _event: ev.Loaded, now: Instant) -> list[Effect]:
