@@ -93,11 +93,11 @@ def encode(links: Iterable[Link], data: bytes) -> bytes:
 
 def encode_nameless(links: Iterable[tuple[bytes, int]], data: bytes) -> bytes:
     """As `encode`, for the links of a file: (CID, tsize)."""
-    return b"".join([cid.join(_around(len(cid), tsize)) for cid, tsize in links]) + encode((), data)
+    return b"".join([cid.join(around_cid(len(cid), tsize)) for cid, tsize in links]) + encode((), data)
 
 
 @lru_cache(maxsize=256)
-def _around(cid_bytes: int, tsize: int) -> tuple[bytes, bytes]:
+def around_cid(cid_bytes: int, tsize: int) -> tuple[bytes, bytes]:
     """Return what stands before and behind the CID in a link without a name."""
     behind = b"\x12\x00\x18" + varint.encode(tsize)
     return encode_link(Link(bytes(cid_bytes), b"", tsize))[: -cid_bytes - len(behind)], behind

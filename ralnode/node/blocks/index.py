@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
-from typing import Final
+from itertools import pairwise
+from typing import Final, TypeAlias
 
 import numpy as np
 
@@ -17,9 +18,11 @@ from ralnode.api import Block, NotFoundError, Root, Source, Storage
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
 from ralnode.core.block_lists import Leaves
 from ralnode.core.events import Listed
+from ralnode.core.rows import States
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.errors import DagError
+from ralnode.dag.flat import flat_leaves
 from ralnode.dag.keys import LeafKeys
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag, run
 from ralnode.node.blocks.leaf_cache import DagCache
@@ -35,6 +38,9 @@ STRANGE_REVISITS_MAX: Final = 1 << 15
 _PORTION_FILES: Final = 1000
 _PORTION_LEAVES: Final = 50_000
 """Their root blocks take 2.5 MB."""
+
+_Plain: TypeAlias = dict[Root, tuple[list[bytes], int, int]]
+"""Files that `flat_leaves` has read: what it returns, and the bytes of all leaves."""
 
 
 class DagIndex:
@@ -70,30 +76,27 @@ class DagIndex:
         found, asked = {root for root, state in zip(flat, states.tolist(), strict=True) if state}, set(flat)
         return found | {each.root for each in sources if each.root not in asked and await self.has_interior(each)}
 
-    async def whole_dags(self, sources: Sequence[Source]) -> dict[Root, Dag]:
-        """Walk those files whose interior nodes are all here. Roots that link to leaves alone are read together."""
-        flat = [each for each in sources if each.interior_count == 1 and cids.is_hash(each.root)]
-        flat = [each for each in flat if self._cache.get(each.root) is None]
-        blocks = await self._storage.get_many([cids.to_key(source.root) for source in flat]) if flat else []
-        link_count = sum(source.leaf_count for source in flat)
-        dags = await aside(link_count, partial(_walk_flat, flat, blocks))
-        absent = {source.root for source, block in zip(flat, blocks, strict=True) if block is None}
-        for source in sources:
-            if source.root not in dags and source.root not in absent and await self.has_interior(source):
-                dags[source.root] = await self.dag(source)
-        return dags
-
     async def list_blocks(self, sources: Sequence[Source]) -> list[Listed]:
         """Return the blocks of these files, in any order, and which of them are here. Pass one of `portions`.
 
         A file has no `leaves` while interior nodes are missing, since leaves cannot be told from others then.
         """
         larger = [source for source in sources if source.interior_count]
-        dags = await self.whole_dags(larger)
+        flat = [each for each in larger if each.interior_count == 1 and cids.is_hash(each.root)]
+        blocks = await self._storage.get_many([cids.to_key(source.root) for source in flat]) if flat else []
+        link_count = sum(source.leaf_count for source in flat)
+        plain, dags = await aside(link_count, partial(_read_roots, flat, blocks))
+        done = {*plain, *dags}
+        absent = {source.root for source, block in zip(flat, blocks, strict=True) if block is None}
+        for source in larger:
+            if source.root not in done and source.root not in absent and await self.has_interior(source):
+                dags[source.root] = await self.dag(source)
+        states = await states_of(self._storage, [key for keys, _, _ in plain.values() for key in keys])
         return [
             *await self._list_single([source for source in sources if not source.interior_count]),
+            *await aside(link_count, partial(_list_plain, plain, states)),
             *await list_files(self._storage, list(dags.items())),
-            *(Listed(source.root, None, NOTHING) for source in larger if source.root not in dags),
+            *(Listed(each.root, None, NOTHING) for each in larger if each.root not in dags and each.root not in plain),
         ]
 
     async def _list_single(self, sources: Sequence[Source]) -> list[Listed]:
@@ -152,15 +155,40 @@ def portions(sources: Iterable[Source]) -> Iterator[list[Source]]:
         yield portion
 
 
-def _walk_flat(sources: Sequence[Source], blocks: Sequence[bytes | None]) -> dict[Root, Dag]:
-    """Walk files from their root blocks alone. Leave out those that need more, or do not match their records."""
+def _read_roots(sources: Sequence[Source], blocks: Sequence[bytes | None]) -> tuple[_Plain, dict[Root, Dag]]:
+    """Read files from their root blocks alone. Leave out those that need more, or do not match their records."""
+    plain: _Plain = {}
     dags = {}
     for source, block in zip(sources, blocks, strict=True):
+        key = cids.to_key(source.root)
+        if block is None:
+            continue
+        if cids.codec_of(key) == cids.DAG_PB and (found := flat_leaves(block, source.leaf_count, source.leaf_bytes)):
+            plain[source.root] = (*found, source.leaf_bytes)
+            continue
         with suppress(KeyError, DagError):
-            dag = run(enumerate_dag(source.root, bounds_of(source)), {cids.to_key(source.root): block}.__getitem__)
+            dag = run(enumerate_dag(source.root, bounds_of(source)), {key: block}.__getitem__)
             if (len(dag.leaves), len(dag.interior)) == (source.leaf_count, 1):
                 dags[source.root] = dag
-    return dags
+    return plain, dags
+
+
+def _list_plain(files: _Plain, states: States) -> list[Listed]:
+    if not files:
+        return []
+    lists, chunks, totals = zip(*files.values(), strict=True)
+    counts, chunk_bytes = np.array([len(keys) for keys in lists]), np.array(chunks)
+    keys = np.frombuffer(b"".join([key[4:12] for each in lists for key in each]), ">u8").astype(np.uint64)
+    owners, sizes = np.repeat(np.arange(len(counts)), counts), np.repeat(chunk_bytes, counts).astype(np.uint32)
+    sizes[counts.cumsum() - 1] = np.array(totals) - (counts - 1) * chunk_bytes
+    order = np.lexsort((keys, owners))
+    order = order[np.append(True, (np.diff(keys[order]) != 0) | (np.diff(owners) != 0))]
+    keys, sizes, states, ends = keys[order], sizes[order], states[order], np.bincount(owners[order]).cumsum().tolist()
+    interior = cids.short_keys(files)
+    return [
+        Listed(root, Leaves(keys[start:end], sizes[start:end]), states[start:end], interior[at : at + 1])
+        for at, (root, (start, end)) in enumerate(zip(files, pairwise([0, *ends]), strict=True))
+    ]
 
 
 def untrusted_bounds(capacity_bytes: int) -> Bounds:

@@ -15,10 +15,12 @@ from ralnode.api.limits import KIB, MIB, PUT_BATCH_BYTES
 from ralnode.core.rows import ABSENT, COPY, LINKED
 from ralnode.dag import cid as cids
 from ralnode.dag.errors import DagError
+from ralnode.dag.flat import flat_leaves
 from ralnode.dag.profile import V0_2015, V1_2025, Profile
 from ralnode.dag.walk import Dag, enumerate_dag, run
 from ralnode.node.blocks.index import DagIndex, portions
 from ralnode.node.blocks.leaf_cache import DagCache
+from ralnode.node.blocks.listing import list_files
 from ralnode.node.blocks.read_groups import find_blocks
 from ralnode.testing.content import Blocks, build_file, build_tree, content
 from ralnode.testing.memory_storage import MemoryStorage
@@ -274,3 +276,34 @@ async def test_dag_larger_than_the_cache_stays_only_while_it_is_used() -> None:
     cache.put(b"small", small)
     await asyncio.sleep(0)
     assert cache.get(b"small") is small
+
+
+async def test_plain_files_are_listed_from_their_roots_as_a_walk_lists_them(storage) -> None:
+    blocks, sources = {}, []
+    for data, chunk_bytes in (
+        (content("a", 1000), 200),
+        (content("b", 1001), 200),
+        (bytes(900), 100),
+        (content("c", 20), 16),
+    ):
+        sources.append(await described(build_file(blocks, data, Profile(chunk_bytes=chunk_bytes)).cid, blocks))
+        assert flat_leaves(blocks[sources[-1].root], sources[-1].leaf_count, len(data))
+    await put(storage, blocks, [key for at, key in enumerate(blocks) if at % 3 or cids.codec_of(key) != cids.RAW])
+    index = DagIndex(storage)
+    quick = await index.list_blocks(sources)
+    walked = await list_files(storage, [(source.root, await index.dag(source)) for source in sources])
+    plain = [
+        [(each.root, *map(list, (*each.leaves, each.held, each.interior))) for each in some] for some in (quick, walked)
+    ]
+    assert plain[0] == plain[1]
+
+
+def test_a_root_that_differs_in_any_byte_but_a_digest_is_left_to_the_walk() -> None:
+    blocks = {}
+    block = blocks[build_file(blocks, content("a", 500), Profile(chunk_bytes=200)).cid]
+    keys, _ = flat_leaves(block, 3, 500)
+    digests = {block.index(key) + at for key in keys for at in range(4, 36)}
+    for at in set(range(len(block))) - digests:
+        assert flat_leaves(block[:at] + bytes([block[at] ^ 1]) + block[at + 1 :], 3, 500) is None
+    assert not any(flat_leaves(block[:end], 3, 500) for end in range(len(block)))
+    assert not any(flat_leaves(block, *record) for record in ((2, 500), (4, 700), (3, 499), (1 << 60, 500)))
