@@ -66,14 +66,18 @@ class LargeAdd:
                 f"To remove all of {place.path}: ralnode rm {place.path}"
             )
         if not self._may_be_refused(names):
-            return False
+            return place.mirrors or place.replaces  # other adds move aside what is in their way
         self._unchecked_count = 0 if "/" in place.path else sum(1 for _ in names.below(place.path))
         return True
 
     def check(self, writing: WriteBatch, files: Sequence[NewFile], *, is_last: bool) -> None:
         """Raise RefusedError if a part would replace what it must not. Changes nothing."""
         self._unchecked_count -= len(files)
-        _Part(writing, files, self._place).check(has_others=is_last and self._unchecked_count > 0)
+        part = _Part(writing, files, self._place)
+        if self._may_be_refused(ReadTransaction(writing.table)):
+            part.check(has_others=is_last and self._unchecked_count > 0)
+        if self._place.mirrors or self._place.replaces:
+            part.check_kinds()
 
     def write(self, writing: WriteBatch, files: Sequence[NewFile], newcomers: dict[str, int]) -> Outcome:
         """Give the files of the next part their paths, and return what came of these. Raises as `adding.add`."""
@@ -187,6 +191,13 @@ class _Part(_Add):
         before = {name: self._before[name].content.root for name, _ in self._named if name in self._before}
         is_refused = has_others and "/" not in self._path
         _check(self._writing, self._place, {} if is_refused else before, self._named)
+
+    def check_kinds(self) -> None:
+        """Raise OccupiedError where a file has become a folder, or the reverse. The top one gives way by itself."""
+        if self._table.kind_at(self._path) in (None, Kind.FOLDER):
+            for name, file in self._named:
+                if name not in self._rows or self._rows[name].content.kind is not file.content.kind:
+                    self._writing.check_free(name, file.content.kind, self._rows.get(name))
 
     def write(self, number: int, *, is_first: bool) -> Outcome:
         _check_known(self._writing, self._named)

@@ -270,17 +270,23 @@ class ReadTransaction:
             ends = {row.ended for row in versions}
             births = {row.born for row in versions}
             for earlier, row in zip([None, *versions], versions, strict=False):
-                machine = self.table.machine_of(row.id.writer)
                 is_change = row.born in ends or bool(earlier and earlier.was_rewritten and earlier.ended < row.born)
-                before = "" if is_change else self._moved("r.ended = :time", row, row.born)
-                what = "changed" if is_change else "renamed" if before else "added"
                 is_mode_change = earlier is not None and _is_mode_change(earlier, row)
-                found.append((row.born, Version(row, what, machine, before, is_mode_change)))
+                found.append((row.born, Version(row, "changed" if is_change else "added", "", "", is_mode_change)))
                 became_rows = row.content.kind is Kind.DAG and row.ended in all_births
                 if row.ended != NEVER and row.ended not in births and not (became_rows or row.was_rewritten):
-                    after = self._moved("r.born = :time", row, row.ended)
-                    found.append((row.ended, Version(row, "renamed" if after else "deleted", "", after)))
-        return [version for _, version in sorted(found, key=lambda each: each[0], reverse=True)[:limit]]
+                    found.append((row.ended, Version(row, "deleted", "", "")))
+        return [self._explained(each) for _, each in sorted(found, key=lambda each: each[0], reverse=True)[:limit]]
+
+    def _explained(self, version: Version) -> Version:
+        """Add who wrote a version, and whether it is a rename. That reads all rows with its content."""
+        row, what = version.row, version.what
+        if what == "deleted":
+            machine, other = "", self._moved("r.born = :time", row, row.ended)
+        else:
+            machine = self.table.machine_of(row.id.writer)
+            other = self._moved("r.ended = :time", row, row.born) if what == "added" else ""
+        return Version(row, "renamed" if other else what, machine, other, version.is_mode_change)
 
     def _moved(self, condition: str, row: Row, time: int) -> str:
         """From where, or to where, a row went in the change of that time."""

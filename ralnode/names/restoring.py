@@ -6,6 +6,7 @@ A file that came later goes to the trash only on request, and never if it may be
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from ralnode.api import OccupiedError, RefusedError
@@ -32,6 +33,15 @@ def restore_deleted(batch: WriteBatch, path: str) -> Restored:
     """Bring back what was last deleted at and below a path."""
     rows = ReadTransaction(batch.table).deleted_last(path)
     _bring_back(batch, rows)
+    where, values = within(path)
+    times = {row.ended for row in rows}
+    folders = list(
+        batch.table.rows(f"r.kind = {Kind.FOLDER} AND r.until < {NEVER} AND {where} ORDER BY r.parent", **values)
+    )
+    for folder in folders:  # the empty ones that went with them
+        if folder.ended in times and not batch.table.exists(folder.path):
+            with suppress(OccupiedError):  # a file has taken the name of a folder above
+                batch.bring_back([(folder.path, folder)])
     return Restored(rows)
 
 

@@ -182,3 +182,24 @@ async def test_old_files_of_a_refilled_folder_move_aside_although_the_add_stops_
     assert sorted((await lab.texts("camera")).values()) == [
         f"{age} {number}" for age in ("new", "old") for number in range(8)
     ]
+
+
+@pytest.mark.parametrize("becomes_file", [True, False])
+async def test_a_name_of_another_kind_is_refused_before_the_first_part(lab, becomes_file):
+    await lab.add("x")
+    before = await lab.rows("")
+    shutil.rmtree(lab.top / "b/c")
+    lab.write({"a/0": "changed", "b/c" if becomes_file else "b/c/d/4/inner": "new"})
+    with pytest.raises(OccupiedError, match="Nothing was changed"):
+        await lab.add("x", mirror=True)
+    assert await lab.rows("") == before
+
+
+async def test_empty_folders_come_back_from_the_trash_with_their_folder(lab):
+    for name in ("empty", "b/deep/er", "gone earlier"):
+        (lab.top / name).mkdir(parents=True)
+    await lab.add("x")
+    await lab.node.tree.remove("x/gone earlier")
+    await lab.node.tree.remove("x")
+    await lab.node.api.command("undelete", {"path": "x"})
+    assert (await lab.rows("x")).keys() - FILES.keys() == {"empty", "b/deep/er"}
