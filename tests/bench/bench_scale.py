@@ -22,7 +22,7 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
-from filling import fill
+from filling import fill, thin
 from many_files import CAPACITY_BYTES, FILE_BYTES, Node, figure, syncthing_scan, write_file
 from measured import Measured
 from pairs import Figure, report
@@ -38,8 +38,9 @@ SAMPLE_FOLDERS = 20
 PROBE_SECONDS = 0.1
 PEAK_MIB_MAX = 450
 STALL_SECONDS_MAX = 0.1
-SMALL_BYTES_PER_FILE, SMALL_BYTES_MIN = 2300, 100 << 20
+SMALL_BYTES_PER_FILE, SMALL_BYTES_MIN = 3000, 100 << 20
 """The third node's capacity with `--shortcut`."""
+LOST_SHARE = 0.015
 STEPS = ("add", "alone", "join", "repair", "reorganise")
 OWN_FILES = ("identity.key", "NODE", "boot.json", "node.json", "*lock")
 SYNCTHING_FILES = 100_000
@@ -94,11 +95,6 @@ class Trial:
                 return
         with ProcessPoolExecutor(1) as process:  # which gives its memory back
             process.submit(fill, self._first.config, folder, chunk_bytes).result()
-        with (
-            self._first.run() as first,
-            self._step("first start, without saved lists", self._first, first, is_new=True),
-        ):
-            self._settle(first, [self._first])
 
     def _add_folder(self, what: str, first: Measured, folder: Path, chunk_bytes: int) -> None:
         before_mib = first.written_mib()
@@ -139,10 +135,9 @@ class Trial:
 
     def _join(self) -> None:
         nodes = [self._first, self._second, self._third]
-        if self._has_shortcut and not (self._second.home / "data").exists():
-            shutil.copytree(
-                self._first.home / "data", self._second.home / "data", ignore=shutil.ignore_patterns(*OWN_FILES)
-            )
+        if self._has_shortcut:
+            self._copy_nodes()
+            return
         with ExitStack() as stack:
             first, second = (stack.enter_context(node.run()) for node in nodes[:2])
             self._settle(second, nodes[:2])
@@ -151,11 +146,20 @@ class Trial:
                 with self._step("joining", self._third, third, is_new=True):
                     self._settle(third, nodes)
 
+    def _copy_nodes(self) -> None:
+        """Give the others the first node's blocks and names. The second then loses some, and has to fetch them."""
+        for node in (self._second, self._third):
+            shutil.copytree(self._first.home / "data", node.home / "data", ignore=shutil.ignore_patterns(*OWN_FILES))
+        with self._second.run() as second:  # which makes its key
+            second.wait_until(lambda: self._second.status() is not None)
+        thin(self._second.config, LOST_SHARE)
+
     def _restart_and_repair(self, *, reorganises: bool) -> None:
         nodes = [self._first, self._second, self._third]
         with ExitStack() as stack:
             first, second, third = (stack.enter_context(node.run()) for node in nodes)
-            self._restart("three nodes restart", first, nodes)
+            with self._step("three nodes restart, the second", self._second, second, is_new=True):
+                self._restart("three nodes restart, the first", first, nodes)
             with self._step("repair after a loss", self._second, second):
                 third.process.kill()
                 self._settle(second, nodes[:2])
@@ -209,8 +213,9 @@ class Trial:
                 and sum(each.liveness is Liveness.ALIVE for each in status.nodes) == len(nodes)
             )
 
-        process.wait_until(lambda: all(map(is_settled, nodes)))
-        process.wait_until_quiet()
+        process.wait_until(lambda: all(map(is_settled, nodes)), 2)
+        if not (self._has_shortcut and self._third in nodes):  # that one lets go of most blocks, for a long time
+            process.wait_until_quiet()
 
     def _can_read(self) -> bool:
         with suppress(RalnodeError):
@@ -246,7 +251,7 @@ def main() -> int:
     parser.add_argument("--files", type=int, nargs="+", default=[10_000, 100_000], metavar="COUNT", help=sizes)
     parser.add_argument("--blocks", type=int, default=10, help="of each file (default: %(default)s)")
     parser.add_argument("--steps", nargs="+", choices=STEPS, default=STEPS, help="default: all, in this order")
-    shortcut = "for a million files: fill the first node directly, copy the second, and give the third a small share, whose loss cache repairs"
+    shortcut = "for a million files: fill the first node directly and copy it; the second loses 1.5 %% of its blocks, the third has a small share"
     parser.add_argument("--shortcut", action="store_true", help=shortcut)
     kept = "keep files and nodes in this folder, so that a later run can take the next steps"
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help=kept)

@@ -8,11 +8,16 @@ import secrets
 import time
 from pathlib import Path
 
-from ralnode.api import Block, Storage
+import numpy as np
+
+from ralnode.api import Block, Keys, Storage
+from ralnode.core.block_lists import BlockLists, Leaves
 from ralnode.dag.build import FileBuilder, make_leaf
+from ralnode.dag.cid import short_keys
 from ralnode.dag.profile import Profile
 from ralnode.names.rows import Content, Kind
 from ralnode.names.store import Names
+from ralnode.node.blocks import list_file
 from ralnode.node.identity.offline_store import store_alone
 from ralnode.node.settings.config import load as load_config
 from ralnode.node.settings.plugin_find import Where
@@ -33,18 +38,22 @@ async def _fill(path: Path, folder: Path, profile: Profile) -> None:
     config, by_prefix = load_config(environ, path=path), [list[Block]() for _ in range(256)]
     async with store_alone(config, load(Where(environ)), environ) as (identity, storage):
         names = Names.in_folder(config.node.data_dir, identity.id, config.node.name, secrets.token_bytes(4))
+        end = 0
         for each in sorted(folder.iterdir()):
-            rows = [
-                (str(file.relative_to(folder.parent)), _content(file, profile, by_prefix))
+            files = {
+                str(file.relative_to(folder.parent)): _build(file, profile, by_prefix)
                 for file in sorted(each.iterdir())
-            ]
-            names.change(lambda batch, rows=rows: [batch.put(*row, b"") for row in rows], int(time.time() * 1000))
+            }
+            rows = [(path, content, b"") for path, (content, _) in files.items()]
+            names.change(lambda batch, rows=rows: [batch.put(*row) for row in rows], int(time.time() * 1000))
+            frame = list_file.encode(BlockLists.of([(content.root, *keys) for content, keys in files.values()]))
+            end = list_file.write_frame(config.node.data_dir / list_file.FILE, end, frame)
         names.close()
         while by_prefix:
             await _put(storage, by_prefix.pop(0))
 
 
-def _content(file: Path, profile: Profile, by_prefix: list[list[Block]]) -> Content:
+def _build(file: Path, profile: Profile, by_prefix: list[list[Block]]) -> tuple[Content, tuple[Leaves, Keys]]:
     data, builder = file.read_bytes(), FileBuilder(profile)
     leaves = [
         make_leaf(profile, data[at : at + profile.chunk_bytes]) for at in range(0, len(data), profile.chunk_bytes)
@@ -55,10 +64,28 @@ def _content(file: Path, profile: Profile, by_prefix: list[list[Block]]) -> Cont
     for block in (*interior, *(block for _, block in leaves)):
         by_prefix[block.key[4]].append(block)
     interior_bytes = sum(len(block.data) for block in interior)
-    return Content(Kind.FILE, built.cid, len(data), built.tsize, len(leaves), len(data), len(interior), interior_bytes)
+    content = Content(
+        Kind.FILE, built.cid, len(data), built.tsize, len(leaves), len(data), len(interior), interior_bytes
+    )
+    sizes = np.array([len(block.data) for _, block in leaves], np.uint32)
+    listed = Leaves.of(short_keys(block.key for _, block in leaves), sizes)
+    return content, (listed, short_keys(block.key for block in interior))
 
 
 async def _put(storage: Storage, blocks: list[Block]) -> None:
     blocks.sort(key=lambda block: block.key[4:])
     for start in range(0, len(blocks), BLOCKS_AT_ONCE):
         await storage.put(blocks[start : start + BLOCKS_AT_ONCE])
+
+
+def thin(config: Path, share: float) -> None:
+    """Delete so much of a stopped node's blocks."""
+
+    async def delete() -> None:
+        environ = {"HOME": str(config.parent)}
+        async with store_alone(load_config(environ, path=config), load(Where(environ)), environ) as (_, storage):
+            keys, _ = await storage.held_between(0, int(share * 2**64))
+            for start in range(0, len(keys), BLOCKS_AT_ONCE):
+                await storage.delete(await storage.find(keys[start : start + BLOCKS_AT_ONCE]))
+
+    asyncio.run(delete())
