@@ -238,7 +238,6 @@ class NamespaceDb:
                 found = await self._changing(reopen)
             finally:
                 self._is_readable.set()
-            self.is_damaged.clear()
             self.is_checked.set()
             for line in lines or [("warning", "the table of names seemed damaged, but is good when read again")]:
                 say(*line)
@@ -246,6 +245,8 @@ class NamespaceDb:
             await self._contents.tell_of(known.roots[number] for number in known.known.numbers())
             while position is not None:
                 position = await self._contents.tell_next(position)
+            if not self._contents.has_failed:  # only now: the status says what is missing once this is told
+                self.is_damaged.clear()
             entries = {**dict.fromkeys(known.entries), **found.entries}
             entries = {name: entry for name, entry in entries.items() if entry != known.entries.get(name)}
             return replace(found, entries=entries, keys=found.keys or {})
