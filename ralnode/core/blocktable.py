@@ -56,6 +56,8 @@ class BlockTable:
         """Grows with every change that a plan depends on."""
         self.totals = NO_TOTALS
         """Of the plan in force."""
+        self.is_lent = False
+        """A planner has a snapshot, so every shard that is written anew meanwhile is in memory twice."""
         self._shards = Shards()
         self._shared, self._interior = Pairs(), Pairs()
         self._copies, self._priority = np.zeros(1, np.uint8), np.zeros(1, np.int8)
@@ -158,7 +160,7 @@ class BlockTable:
         if are_new.any():
             fresh = fresh if are_new.all() else fresh[are_new]
             self._count(fresh, 1)
-            self._shards.insert(fresh)
+            self._shards.insert(fresh, spares_main=self.is_lent)
         return named
 
     def _set_options(self, shard: Shard, at: Indexes, options: Options) -> None:

@@ -1266,12 +1266,15 @@ class Engine:
         table = self._table
         if table.version != self._unchanged_since[0]:
             self._unchanged_since = (table.version, now.seconds)
-        if not table.is_swept and not self._files.is_partial:
+        if table.is_lent or self._files.is_partial:
+            self._sweep_at = float("inf")
+            return
+        if not table.is_swept:
             table.sweep()
             self._fetch_again |= table.is_swept
         elif not table.is_tidy and now.seconds >= self._unchanged_since[1] + _TIDY_SECONDS:
             table.tidy()
-        self._sweep_at = float("inf") if table.is_swept or self._files.is_partial else now.seconds + _SWEEP_SECONDS
+        self._sweep_at = float("inf") if table.is_swept else now.seconds + _SWEEP_SECONDS
 
     def _plan_if_due(self, now: Instant) -> Sequence[Effect]:
         """A large pool is not planned for again and again while it is only partly known."""

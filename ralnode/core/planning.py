@@ -170,7 +170,7 @@ class Planning:
         self.epoch += 1
         if self._is_for_files:
             self._is_for_files, self._files_at = False, now.seconds
-        self.is_busy = True
+        self.is_busy = self._table.is_lent = True
         planned_as = dict(zip(holders, (node.id for node in nodes), strict=True))
         snapshot = self._table.snapshot()
         view = View(
@@ -184,6 +184,7 @@ class Planning:
         if event.epoch != self.epoch:
             return True
         making, outcome, self._making, self.is_busy = self._making, event.outcome, None, False
+        self._table.is_lent = False
         if outcome is None or making is None:
             self._due_at = min(self._due_at, now.seconds + _RETRY_SECONDS)
             return False

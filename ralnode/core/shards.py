@@ -75,10 +75,10 @@ class Shards:
             if len(at):
                 yield shard, at, order[start + found]
 
-    def insert(self, rows: Rows) -> None:
-        """Add rows that are ascending and new."""
+    def insert(self, rows: Rows, *, spares_main: bool = False) -> None:
+        """Add rows that are ascending and new. If it `spares_main`, they stay in the recent shard for as long as they can."""
         self.replace(self.recent, self.recent.rows.merged(rows))
-        limit = min(_BULK_ROWS_MAX, max(RECENT_ROWS_MAX, _BULK_FACTOR * len(rows)))
+        limit = _BULK_ROWS_MAX if spares_main else min(_BULK_ROWS_MAX, max(RECENT_ROWS_MAX, _BULK_FACTOR * len(rows)))
         if (excess := len(self.recent.rows) - limit) > 0:
             self._move_on(min(excess, 2 * len(rows)), len(self.main) + 1)
 

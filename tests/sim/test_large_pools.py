@@ -35,3 +35,19 @@ def test_a_rule_is_used_only_while_every_member_knows_rules(parts):
         c.restart("n2")
         c.settle()
         assert [node.engine.made.rule is not None for node in c.up()[:2]] == [is_by_rule] * 2
+
+
+def test_shards_that_a_planner_has_are_not_swept_before_it_has_answered(parts):
+    c = cluster(1, 2, parts)
+    for name in ("stays", "goes"):
+        c.add_source("n0", 60, name=name)
+    c.settle()
+    node, table = c["n0"], c["n0"].engine.table
+    node.resize(node.disk.capacity_bytes // 2)
+    while not table.is_lent:
+        c.run(0.001)
+    keys = [rows.keys for rows in table.parts()[:-1]]
+    node.erase("goes")
+    assert keys and all(rows.keys is before for rows, before in zip(table.parts()[:-1], keys, strict=True))
+    c.settle()
+    assert len(table) == 60
