@@ -38,7 +38,7 @@ SAMPLE_FOLDERS = 20
 PROBE_SECONDS = 0.1
 PEAK_MIB_MAX = 450
 STALL_SECONDS_MAX = 0.1
-SMALL_BYTES_PER_FILE, SMALL_BYTES_MIN = 3000, 100 << 20
+SMALL_BYTES_PER_FILE, SMALL_BYTES_MIN = 4500, 100 << 20
 """The third node's capacity with `--shortcut`."""
 LOST_SHARE = 0.015
 STEPS = ("add", "alone", "join", "repair", "reorganise")
