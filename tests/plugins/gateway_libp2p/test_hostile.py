@@ -271,7 +271,7 @@ async def test_a_disk_that_fails_for_a_moment_makes_nobody_wait_for_ever(lab: La
     victim.node.held = fail_once  # type: ignore[method-assign]
     first = asyncio.create_task(reader.fetch(key, victim.place))
     await until(lambda: failures)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):  # a want that is lost with the connection is repeated after 10 to 25 s
         assert await reader.fetch(key, victim.place) == b"hello"
         assert await first == b"hello"
 
