@@ -111,7 +111,7 @@ def test_a_file_system_without_modes_gets_the_files(tmp_path, monkeypatch):
 async def test_undelete_brings_back_the_modes_of_folders(node):
     await node.tree.remove("d")
     await node.tree.restore("d")
-    assert await modes(node) == {name: mode for name, mode in MODES.items() if name != "d/empty"}
+    assert await modes(node) == MODES
 
 
 class Recording(bytearray):
