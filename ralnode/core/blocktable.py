@@ -31,7 +31,7 @@ UNUSED_KEYS_MAX: Final = 32_768
 """About so many blocks of files that have gone are handed out at once."""
 SWEPT_MAX: Final = 64
 _REWRITE_COST: Final = 8
-"""One call of `sweep` looks through 64 shards, and changing one counts as so many: some 20 ms."""
+"""One call of `sweep` looks through 64 shards, and changing one counts as so many."""
 
 
 class Figures(NamedTuple):

@@ -1,4 +1,4 @@
-"""The leaves of the commonest kind of file, read from its root ten times as fast as by a walk."""
+"""The leaves of the commonest kind of file, read from its root without a walk."""
 
 from __future__ import annotations
 

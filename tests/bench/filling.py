@@ -1,4 +1,4 @@
-"""Fills a stopped node with what `ralnode add` would leave, in a quarter of the time: blocks go in by key, not by file."""
+"""Fills a stopped node with what `ralnode add` would leave, but sooner: blocks go in by key, not by file."""
 
 from __future__ import annotations
 

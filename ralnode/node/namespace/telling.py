@@ -14,7 +14,7 @@ from ralnode.names.contents import Position
 from ralnode.names.store import Names
 
 PART_CONTENTS_MAX: Final = 1000
-"""The engine takes 10 to 20 ms for so many."""
+"""The engine takes 20 ms for so many on a slow core."""
 _PART_LEAVES_MAX: Final = 50_000
 
 
