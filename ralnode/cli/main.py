@@ -31,6 +31,8 @@ BROKEN_PIPE: Final = 141
 
 ONE_THREAD: Final = ("OPENBLAS_NUM_THREADS", "1")
 """numpy's library for matrices, which we do not use, else begins a thread per core when it is imported: 50 to 100 ms."""
+SMALL_PAGES: Final = ("NUMPY_MADVISE_HUGEPAGE", "0")
+"""Else numpy asks for pages of 2 MiB, and a large array takes all of its memory when little of it is used."""
 
 EVERYWHERE: Final = (
     "All commands take --json, --node NAME, --socket PATH, --config FILE and --debug (see ralnode --help)."
@@ -41,6 +43,7 @@ EPILOG: Final = "To try it out: ralnode demo. To start for real: ralnode run, th
 def main(arguments: Sequence[str] | None = None) -> int:
     """Runs one command line; returns the exit code. Never raises for anything a user can cause."""
     os.environ.setdefault(*ONE_THREAD)
+    os.environ.setdefault(*SMALL_PAGES)
     line = hoist(sys.argv[1:] if arguments is None else arguments)
     try:
         app = build(line)

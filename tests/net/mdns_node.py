@@ -14,7 +14,8 @@ import time
 
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.gossip_lab import make_context
-from ralnode_discovery_mdns import MdnsDiscovery, MdnsOptions
+from ralnode_discovery_mdns import MdnsOptions
+from ralnode_discovery_mdns.discovery import MdnsDiscovery
 
 
 def say(**fields: object) -> None:
