@@ -24,6 +24,8 @@ from ralnode_storage_sqlite.transaction import Transaction
 
 _ROOMY: Final = 16
 """A store has room if so many WALs would fit."""
+_MANY_ROWS: Final = 1000
+"""A commit of so many has filled SQLite's cache with pages from all over the index, which the next one hardly needs."""
 
 
 @dataclass(slots=True)
@@ -124,6 +126,8 @@ class Committer:
             transaction.rollback()
             raise
         try:
+            if group.row_count >= _MANY_ROWS:
+                transaction.rows("PRAGMA shrink_memory")
             return answers, _Sizes(transaction.rows("PRAGMA page_count")[0][0] * PAGE_BYTES, *self._home.measure())
         except (OSError, sqlite3.Error):  # failing to measure a commit does not undo it
             self._log.warning("cannot measure the store", exc_info=True)

@@ -77,8 +77,8 @@ class _Add:
     async def parts(self) -> AsyncIterator[list[Made]]:
         """Yield the entries that have not failed, as many at a time as fit in memory."""
         if isinstance(self.made, SpooledFiles):
-            for part in self.made.parts:
-                yield await asyncio.to_thread(self.made.files_of, part)
+            for page in self.made.pages:
+                yield await asyncio.to_thread(self.made.files_of, page)
         else:
             yield [made for made in self.made if made.item not in self.failed] if self.failed else self.made
 

@@ -20,7 +20,7 @@ from ralnode.names.modes import inherit_mode, with_folder_mode
 from ralnode.names.rows import Content, Kind, encode_facts
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, Item, Made, Stamp
-from ralnode.node.add.spooled import Part, SpooledFiles
+from ralnode.node.add.spooled import Page, Part, SpooledFiles
 from ralnode.node.write.commit import content_of
 from ralnode.node.write.transaction import WritePath, WriteTransaction
 
@@ -137,31 +137,39 @@ class _InParts:
 
     async def _check(self) -> None:
         if await self._writes.names.look(self._names.look):
-            for part in self._files.parts:
-                files = await asyncio.to_thread(new_files, await asyncio.to_thread(self._files.files_of, part))
-                check = partial(self._names.check, files=files, is_last=part is self._files.parts[-1])
+            for page in (pages := self._files.pages):
+                files = await asyncio.to_thread(new_files, await asyncio.to_thread(self._files.files_of, page))
+                check = partial(self._names.check, files=files, is_last=page is pages[-1])
                 await self._writes.names.change(check)
         if self._added.earlier is not None:
             await asyncio.to_thread(self._added.earlier.compare, self._added)
             await asyncio.to_thread(self._added.earlier.forget_refilled)
 
     async def _write(self, part: Part, not_kept: Keys) -> None:
-        added, earlier = self._added, self._added.earlier
-        made = await asyncio.to_thread(self._files.files_of, part)
-        files = await asyncio.to_thread(new_files, made)
-        newcomers = await asyncio.to_thread(earlier.newcomers, made) if earlier else {}
+        """Publish a part in one change, with one of its pages in memory at a time."""
+        files, top = self._files, self._added.place.path
+        dags = (files.dags_of(page) for page in part.pages)
+        named = (file for page in part.pages for file in new_files(files.files_of(page)))
+        contents = ((f"{top}/{file.path}".rstrip("/"), file.content) for file in named)
+        written = await self._transaction.commit_part(dags, contents, partial(self._write_pages, part), not_kept)
+        self._published_count += sum(file_count for _, file_count in written)
+        for page, (outcome, _) in zip(part.pages, written, strict=True):
+            await self._record(page, outcome)
 
-        def write(batch: WriteBatch) -> Outcome:
-            outcome = self._names.write(batch, files, newcomers)
+    def _write_pages(self, part: Part, batch: WriteBatch) -> list[tuple[Outcome, int]]:
+        """Return what came of each page, and the number of its files."""
+        earlier, written = self._added.earlier, []
+        for made in map(self._files.files_of, part.pages):
+            outcome = self._names.write(batch, new_files(made), earlier.newcomers(made) if earlier else {})
             _set_folder_modes(batch, outcome.path, made)
-            return outcome
+            written.append((outcome, sum(each.item.kind != DIRECTORY for each in made)))
+        return written
 
-        dags = [(each.built.cid, each.dag) for each in made if each.built and each.dag]
-        contents = ((f"{added.place.path}/{file.path}".rstrip("/"), file.content) for file in files)
-        outcome = await self._transaction.commit_part(dags, contents, write, not_kept)
-        self._published_count += sum(each.item.kind != DIRECTORY for each in made)
-        if earlier is not None:
-            await asyncio.to_thread(earlier.record, made, added.place, outcome, is_last=part is self._files.parts[-1])
+    async def _record(self, page: Page, outcome: Outcome) -> None:
+        added, is_last = self._added, page is self._files.parts[-1].pages[-1]
+        made = await asyncio.to_thread(self._files.files_of, page)
+        if added.earlier is not None:
+            await asyncio.to_thread(added.earlier.record, made, added.place, outcome, is_last=is_last)
         if added.forget_notes is not None:
             with suppress(StorageError):  # a note that stays is checked before it is used
                 await added.forget_notes(made)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import marshal
 import zlib
 from collections.abc import Container, Iterator, Sequence
+from dataclasses import dataclass, field
 from dataclasses import fields as fields_of
 from io import BytesIO
 from itertools import islice
@@ -13,6 +14,7 @@ from typing import Any, Final, NamedTuple, overload
 
 import numpy as np
 
+from ralnode.api import Root
 from ralnode.dag.build import Built
 from ralnode.dag.keys import KEY_BYTES, KeyList
 from ralnode.dag.walk import Dag
@@ -26,33 +28,38 @@ PART_ENTRIES: Final = 8192
 """Published in one step. Each step rewrites much of the index of contents, so smaller ones write more."""
 _PART_BLOCKS: Final = 1 << 15
 """Or so many blocks, which take memory too."""
+PAGE_ENTRIES: Final = 512
+"""Of a part, in memory at a time."""
 _STRETCH_BLOCKS: Final = 1 << 19
 """Made copies in one pass over the store's index: 18 MiB of keys."""
-_content_fields: Final = attrgetter(*(field.name for field in fields_of(Content)[1:]))
+_content_fields: Final = attrgetter(*(each.name for each in fields_of(Content)[1:]))
 
 
-class Part(NamedTuple):
+class Page(NamedTuple):
     rows: list[Record]
     keys: list[Record]
     """Of the blocks of each record of `rows`, packed."""
 
-    @property
-    def block_count(self) -> int:
-        return sum(record.length for record in self.keys) // KEY_BYTES
+
+@dataclass(slots=True)
+class Part:
+    pages: list[Page] = field(default_factory=list)
+    entry_count: int = 0
+    block_count: int = 0
 
 
 class SpooledFiles(Sequence[Made]):
-    """Depth first, in parts. A folder shares its part with the first thing in it. Methods block, and raise as `Spool`."""
+    """Depth first, in parts of pages. A folder shares its page with the first thing in it. Methods block, and raise as `Spool`."""
 
     def __init__(self, spool: Spool, failed: Container[Item]) -> None:
         """What is among `failed` by the time it is read is left out."""
-        self.parts = [Part([], [])]
+        self.parts = [Part()]
         self.sums = Sums()
         self._spool = spool
         self._failed = failed
         self._folders: list[Made] = []
         """Not written yet, since something in them may follow."""
-        self._count = self._part_count = 0
+        self._count = self._page_count = 0
 
     def extend(self, files: Sequence[Made], *, is_last: bool = False) -> None:
         files = [*self._folders, *files]
@@ -62,27 +69,37 @@ class SpooledFiles(Sequence[Made]):
         files, self._folders = files[:end], files[end:]
         if not files:
             return
-        if self._part_count >= PART_ENTRIES or self.parts[-1].block_count >= _PART_BLOCKS:
-            self.parts.append(Part([], []))
-            self._part_count = 0
-        keys: list[bytes] = []
-        self.parts[-1].rows.append(
-            self._spool.append(zlib.compress(marshal.dumps([_row(made, keys) for made in files]), 1))
-        )
-        self.parts[-1].keys.append(self._spool.append(b"".join(keys)))
+        if self.parts[-1].entry_count >= PART_ENTRIES or self.parts[-1].block_count >= _PART_BLOCKS:
+            self.parts.append(Part())
+        part, keys = self.parts[-1], list[bytes]()
+        if not part.pages or self._page_count >= PAGE_ENTRIES:
+            part.pages.append(Page([], []))
+            self._page_count = 0
+        page = part.pages[-1]
+        page.rows.append(self._spool.append(zlib.compress(marshal.dumps([_row(made, keys) for made in files]), 1)))
+        page.keys.append(self._spool.append(b"".join(keys)))
+        part.block_count += page.keys[-1].length // KEY_BYTES
+        part.entry_count += len(files)
         self._count += len(files)
-        self._part_count += len(files)
+        self._page_count += len(files)
         self.sums = self.sums.plus(files)
+
+    @property
+    def pages(self) -> list[Page]:
+        return [page for part in self.parts for page in part.pages]
 
     def recount(self) -> None:
         """Take files that have failed after they were spooled out of the sums."""
         self.sums, self._count = Sums(), 0
-        for files in map(self.files_of, self.parts):
+        for files in map(self.files_of, self.pages):
             self.sums, self._count = self.sums.plus(files), self._count + len(files)
 
-    def files_of(self, part: Part) -> list[Made]:
-        files = [made for rows, keys in zip(*part, strict=True) for made in self._read(rows, keys)]
+    def files_of(self, page: Page) -> list[Made]:
+        files = [made for rows, keys in zip(*page, strict=True) for made in self._read(rows, keys)]
         return [made for made in files if made.item not in self._failed] if self._failed else files
+
+    def dags_of(self, page: Page) -> list[tuple[Root, Dag]]:
+        return [(made.built.cid, made.dag) for made in self.files_of(page) if made.built and made.dag]
 
     def stretches(self) -> Iterator[list[Part]]:
         """Yield runs of parts whose keys fit in memory together."""
@@ -96,11 +113,12 @@ class SpooledFiles(Sequence[Made]):
 
     def sorted_keys(self, parts: Sequence[Part]) -> KeyList:
         """Return the keys of all blocks of some parts, in the order of the store's index."""
+        pages = [page for part in parts for page in part.pages]
         if self._failed:
-            dags = (made.dag for part in parts for made in self.files_of(part) if made.dag is not None)
+            dags = (dag for page in pages for _, dag in self.dags_of(page))
             pieces = (dag.leaves.keys.packed() + dag.interior.packed() for dag in dags)
         else:
-            pieces = (self._spool.read(record) for part in parts for record in part.keys)
+            pieces = (self._spool.read(record) for page in pages for record in page.keys)
         packed = bytearray()
         for piece in pieces:
             packed += piece
@@ -117,8 +135,7 @@ class SpooledFiles(Sequence[Made]):
         return self._count
 
     def __iter__(self) -> Iterator[Made]:
-        files = (made for part in self.parts for records in zip(*part, strict=True) for made in self._read(*records))
-        return (made for made in files if not (self._failed and made.item in self._failed))
+        return (made for page in self.pages for made in self.files_of(page))
 
     @overload
     def __getitem__(self, index: int) -> Made: ...

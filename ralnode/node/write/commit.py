@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import TypeAlias, TypeVar
 
@@ -45,32 +46,41 @@ class Committer:
     @asynccontextmanager
     async def keeping(self, keys: KeyList) -> AsyncIterator[Keys]:
         """Make copies of stored blocks, and protect them meanwhile. Yield the short keys of those absent or only linked."""
-        async with self._guard.protecting(await aside(len(keys), lambda: distinct(keys.short_keys()))):
-            yield await keep_all(self._storage, keys)
+        async with self._guard.protecting(await aside(len(keys), partial(_distinct_short_keys, keys))):
+            not_kept = await keep_all(self._storage, keys)
+            del keys  # up to 18 MiB, which would stay for as long as the caller publishes
+            yield not_kept
 
-    async def commit(self, path: str, dags: Dags, change: Callable[[WriteBatch], T], not_kept: Keys | None = None) -> T:
-        """Make copies of the stored blocks of these DAGs, then apply the change that names them. A caller that is `keeping`
-        them already passes what that has yielded.
+    async def commit(self, path: str, dags: Dags, change: Callable[[WriteBatch], T]) -> T:
+        """Make copies of the stored blocks of these DAGs, then apply the change that names them.
 
         Raises what `change` raises, and UnavailableError if a block is neither here nor on a peer.
         """
-        async with AsyncExitStack() as stack:
-            if not_kept is None:
-                each = [dag for _, dag in dags]
-                not_kept = await stack.enter_async_context(
-                    self.keeping(await aside(count_of(each), lambda: all_keys(each)))
-                )
-            blocks = await list_files(self._storage, dags)
-            absent = await aside(len(blocks), partial(_absent, blocks))
-            lacking = distinct(absent)
-            lacks_interior = (
-                len(not_kept) and np.isin(np.concatenate([NO_KEYS, *(b.interior for b in blocks)]), not_kept).any()
+        each = [dag for _, dag in dags]
+        async with self.keeping(await aside(count_of(each), lambda: all_keys(each))) as not_kept:
+            return await self._publish(path, await list_files(self._storage, dags), change, not_kept)
+
+    async def commit_kept(
+        self, path: str, pages: Iterator[Dags], change: Callable[[WriteBatch], T], not_kept: Keys
+    ) -> T:
+        """As `commit`, for a caller that is `keeping` the blocks and passes what that has yielded. Reads `pages` in a thread."""
+        blocks: list[Listed] = []
+        while (dags := await asyncio.to_thread(lambda: next(pages, None))) is not None:
+            blocks += await list_files(self._storage, dags)
+        return await self._publish(path, blocks, change, not_kept)
+
+    async def _publish(
+        self, path: str, blocks: Sequence[Listed], change: Callable[[WriteBatch], T], not_kept: Keys
+    ) -> T:
+        lacking = distinct(await aside(len(blocks), partial(_absent, blocks)))
+        lacks_interior = (
+            len(not_kept) and np.isin(np.concatenate([NO_KEYS, *(b.interior for b in blocks)]), not_kept).any()
+        )
+        if lacks_interior or (len(lacking) and not await self._copies.are_elsewhere(lacking)):
+            raise UnavailableError(
+                f"blocks of {path} have gone while it was added. Nothing was published. Add it again"
             )
-            if lacks_interior or (len(lacking) and not await self._copies.are_elsewhere(lacking)):
-                raise UnavailableError(
-                    f"blocks of {path} have gone while it was added. Nothing was published. Add it again"
-                )
-            return await self._names.change(change, blocks)
+        return await self._names.change(change, blocks)
 
     async def discard(self, keys: Keys) -> None:
         """Turn these blocks into cache, except those that a file or an open transaction needs."""
@@ -84,6 +94,10 @@ class Committer:
             with self._guard.removing(unused):
                 going = [key for key in found if cids.short_key(key) in chosen]
                 await self._storage.release(going, staged_only=not are_files_known)
+
+
+def _distinct_short_keys(keys: KeyList) -> Keys:
+    return distinct(keys.short_keys())
 
 
 def _absent(blocks: Sequence[Listed]) -> Keys:

@@ -12,10 +12,11 @@ from __future__ import annotations
 import asyncio
 import time
 from array import array
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain
 from typing import Final, TypeVar
 
 import numpy as np
@@ -279,7 +280,7 @@ class WriteTransaction:
         Raises what `change` raises, StorageFullError and UnavailableError; then the transaction is aborted.
         """
         async with self.committing():
-            return await self.commit_part(dags, files, change)
+            return await self._commit(dags, files, change)
 
     @asynccontextmanager
     async def committing(self) -> AsyncIterator[None]:
@@ -297,19 +298,24 @@ class WriteTransaction:
 
     async def commit_part(
         self,
-        dags: Dags,
+        pages: Iterator[Dags],
         files: Iterable[tuple[str, Content]],
         change: Callable[[WriteBatch], T],
-        not_kept: Keys | None = None,
+        not_kept: Keys,
     ) -> T:
-        """As `commit`, within `committing`. For `not_kept` see `Committer.commit`."""
+        """As `commit`, within `committing`. `pages` and `files` are read in threads. See `Committer.commit_kept`."""
+        if self.destination.needs_all_copies or self.destination.has_sync:
+            return await self._commit(await asyncio.to_thread(lambda: list(chain.from_iterable(pages))), files, change)
+        return await self._writes.committer.commit_kept(self.destination.path, pages, change, not_kept)
+
+    async def _commit(self, dags: Dags, files: Iterable[tuple[str, Content]], change: Callable[[WriteBatch], T]) -> T:
         writes, destination = self._writes, self.destination
         if destination.needs_all_copies:
             await writes.admission.check_copies(destination, await self._unpooled_bytes(dags))
         if destination.has_sync:
             wanted = await writes.destinations.under_sync(destination, files)
             return await writes.sync.commit(destination, dags, wanted, change)
-        return await writes.committer.commit(destination.path, dags, change, not_kept)
+        return await writes.committer.commit(destination.path, dags, change)
 
     async def abort(self) -> None:
         """End the transaction, and free at once the blocks that nothing else needs. Idempotent."""

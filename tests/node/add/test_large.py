@@ -60,7 +60,8 @@ class Lab:
 async def lab(monkeypatch):
     for name, value in {
         "node.add.ingest.WHOLE_ENTRIES_MAX": 1,
-        "node.add.spooled.PART_ENTRIES": 2,
+        "node.add.spooled.PART_ENTRIES": 5,
+        "node.add.spooled.PAGE_ENTRIES": 2,
         "node.add.spooled._STRETCH_BLOCKS": 20,
         "node.add.sources.JOB_ITEMS": 3,
         "node.write.transaction._SPOOLED_KEYS": 4,
@@ -126,11 +127,15 @@ async def test_a_refusal_in_the_last_part_comes_before_the_first_is_published(la
     assert await lab.rows("") == before
 
 
-async def test_an_add_that_stops_between_parts_says_so_and_is_completed_by_the_next(lab, monkeypatch):
-    mend = fail_at_part(monkeypatch, 2)
-    with pytest.raises(LocalError, match=r"away\. \d+ of 15 files were added before that$"):
+@pytest.mark.parametrize("page_number", [2, 3])
+async def test_an_add_that_stops_between_or_in_parts_says_so_and_is_completed_by_the_next(
+    lab, monkeypatch, page_number
+):
+    mend = fail_at_part(monkeypatch, page_number)
+    with pytest.raises(LocalError, match=r"away\. \d+ of 15 files were added before that$") as raised:
         await lab.add("x")
     some = await lab.texts("x")
+    assert f". {len(some)} of 15 " in str(raised.value)
     assert some and some.items() < FILES.items()
     assert len(await lab.node.storage.copies()) == sum(
         content.leaf_count + content.interior_count for content, _ in (await lab.rows("x")).values()
