@@ -53,7 +53,7 @@ from ralnode.names.rows import (
     joined,
 )
 from ralnode.names.spool import Spool
-from ralnode.names.table import COLUMNS, Table
+from ralnode.names.table import COLUMNS, Table, within
 from ralnode.names.writing import WriteBatch
 
 T = TypeVar("T")
@@ -378,6 +378,8 @@ class _Merge:
             self._let_go(held)
         self._flush()
         self._take_options()
+        for path in self._policy_paths:
+            self._touch_known(*within(path))
         writing = self._writing
         revived = self._revival.finish()
         writing.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
@@ -392,13 +394,19 @@ class _Merge:
         self._table.set_value("clock", self._latest)
         writing.touched.roots |= resolve_noted(self._table)
         if self._policy_paths:
-            writing.policy_changed(self._policy_paths)
+            writing.policy_changed(())
 
     def _held(self) -> Sequence[Sequence[tuple[int, int]]] | None:
         return self._news.held
 
     def _is_known(self, row: Id) -> bool:
         return row.number <= self._seen.get(row.writer, 0)
+
+    def _touch_known(self, where: str, values: Mapping[str, Any]) -> None:
+        """Mark the contents of the rows that meet a condition, but not again of those that this merge has brought."""
+        self._writing.rows.touch_where(
+            f"{where} AND r.number <= (SELECT seen FROM writers WHERE id = r.writer)", values
+        )
 
     def _note(self, row: Row) -> None:
         self._portion.paths.append(row.path)
@@ -457,6 +465,7 @@ class _Merge:
             db.execute("DELETE FROM joined")
         db.executemany("INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", portion.changes)
         note_paths(self._table, portion.paths)
+        self._writing.rows.drain(self._writing.touched)
 
     def _let_go(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
         """Rows whose numbers the other has seen, and which it has not any more."""
@@ -493,8 +502,7 @@ class _Merge:
                 )
                 writing.touched.entries.add(entry)
                 if mine[:2] != options[:2]:
-                    roots = table.db.execute("SELECT root FROM rows WHERE entry = ?", (entry,))
-                    writing.touched.roots.update(root for (root,) in roots if root)
+                    self._touch_known("r.entry = :entry", {"entry": entry})
             winner: list[Any] = options if is_later else mine
             most = max(mine[0], copies)
             is_concurrent = my_number > their_seen.get(my_writer, 0) and number > self._seen.get(writer, 0)

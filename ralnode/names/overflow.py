@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import cbor2
 
@@ -16,7 +16,6 @@ from ralnode.core.events import NamesChanged
 from ralnode.names.row_writer import Touched
 from ralnode.names.spool import Spool
 
-T = TypeVar("T")
 _IN_MEMORY_MAX: Final = 10_000
 """Roots: about 1 MB."""
 
@@ -26,15 +25,13 @@ class Overflow:
         self._spool = Spool(folder)
         self._spans: list[slice] = []
 
-    def draining(self, rows: Iterable[T], touched: Touched) -> Iterator[T]:
-        """Yield the rows of a merge, and between them empty `touched.roots` whenever it is large."""
-        for row in rows:
-            if len(touched.roots) > _IN_MEMORY_MAX:
-                start = len(self._spool)
-                self._spool.append(cbor2.dumps(list(touched.roots)))
-                self._spans.append(slice(start, len(self._spool)))
-                touched.roots.clear()
-            yield row
+    def drain(self, touched: Touched) -> None:
+        """Empty `touched.roots` if it is large."""
+        if len(touched.roots) > _IN_MEMORY_MAX:
+            start = len(self._spool)
+            self._spool.append(cbor2.dumps(list(touched.roots)))
+            self._spans.append(slice(start, len(self._spool)))
+            touched.roots.clear()
 
     def added_to(self, changed: NamesChanged, touched: Touched) -> NamesChanged:
         """Return the change with these roots among `untold`, which can then be read only once."""

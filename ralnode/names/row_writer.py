@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -53,6 +53,8 @@ class RowWriter:
     def __init__(self, table: Table, me: Writer, now_ms: int) -> None:
         self.table = table
         self.touched = Touched()
+        self.drain: Callable[[Touched], None] = lambda _touched: None
+        """Called between the parts of a large change. It may move `touched.roots` elsewhere."""
         clock, self.expired = table.values("clock", "expired")
         self.clock: int = max(clock + 1, now_ms)
         self._writer, self._me = me, table.number_of(me)
@@ -175,6 +177,7 @@ class RowWriter:
             self.touched.entries.update(entry for _, entry in some)
             if also is not None:
                 also.update(roots)
+            self.drain(self.touched)
         return count
 
     def update(self, rows: Sequence[Row], assignments: str) -> None:

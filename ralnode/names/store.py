@@ -175,8 +175,7 @@ class Names:
             writing = self._writing(now_ms)
             room = Room(self.table, self.capacity_bytes(), news_bytes)
             if self.told_max is not None:
-                rows = news.rows
-                news = replace(news, rows=lambda text="": overflow.draining(rows(text), writing.touched))
+                writing.rows.drain = overflow.drain
             if asked is None or asked:
                 merge(writing, news, room)
             else:

@@ -420,9 +420,7 @@ class WriteBatch:
         self.rows.said.add(entry)
         self.touched.entries.add(entry)
         if found[:2] != (copies, priority):
-            self.touched.roots.update(
-                root for (root,) in self.table.db.execute("SELECT root FROM rows WHERE entry = ?", (entry,)) if root
-            )
+            self.rows.touch_where("r.entry = :entry", {"entry": entry})
 
     def take_options_along(self, old: str, new: str) -> None:
         """Give a new top-level name the copies and priority of the path that its files come from.

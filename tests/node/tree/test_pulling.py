@@ -162,6 +162,31 @@ async def test_the_engine_hears_of_contents_that_waited_on_the_disk(sides, monke
     assert {root for event in events for root in event.erased} == roots and not open_spools(tmp_path)
 
 
+@pytest.mark.parametrize(
+    "change", [lambda batch: batch.set_options("d", 3, 0, ""), lambda batch: batch.set_policy("d", {"copies": 3})]
+)
+@pytest.mark.parametrize("is_joining", [True, False])
+async def test_options_do_not_bring_all_contents_into_memory(sides, monkeypatch, change, is_joining: bool) -> None:
+    one, two = sides
+    await fill(two, monkeypatch)
+    assert is_joining or await one.pull() == ""
+    await two.machine.keeper.change(change)
+    monkeypatch.setattr(overflow, "_IN_MEMORY_MAX", 100)
+    events, kept_counts, added_to = list[Any](), list[int](), overflow.Overflow.added_to
+
+    def counting(self, changed, touched):
+        kept_counts.append(len(touched.roots))
+        return added_to(self, changed, touched)
+
+    one.machine.names.told_max = 100
+    monkeypatch.setattr(one.machine.keeper._contents, "_tell", events.append)
+    monkeypatch.setattr(overflow.Overflow, "added_to", counting)
+    assert await one.pull() == ""
+    assert max(kept_counts) <= 100
+    told = [(source.root, source.copies) for event in events for source in event.sources]
+    assert sorted(told) == sorted((file(str(each)).root, 3) for each in range(1200))
+
+
 async def test_a_pull_that_breaks_off_leaves_nothing(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
     one, two = sides
     await fill(two, monkeypatch)
