@@ -47,6 +47,8 @@ class Names:
         """A change of more contents leaves them `untold`."""
         self.capacity_bytes: Callable[[], int] = lambda: 0
         """What the node may use of its disk; 0 is no limit."""
+        self.kept_bytes: Callable[[], int] = lambda: 0
+        """See `Room`. It limits only this node's own writes."""
         self.size_bytes = 0
         """Of the table, at the last commit."""
         self.is_full = False
@@ -141,7 +143,7 @@ class Names:
             return result, self._changed(writing.touched)
 
     def _apply(self, work: Callable[[WriteBatch], T], writing: WriteBatch) -> T:
-        room = Room(self.table, self.capacity_bytes())
+        room = Room(self.table, self.capacity_bytes(), kept_bytes=self.kept_bytes())
         result = work(writing)
         writing.rows.finish()
         if writing.has_added:

@@ -167,9 +167,9 @@ class NamespaceDb:
         """See `Names.accept_loss`."""
         await self._carry(partial(self._names.accept_loss, self._clock().unix_ms))
 
-    def limit_to(self, capacity_bytes: Callable[[], int]) -> None:
-        """Refuse new files with which the table would exceed this capacity. The function is called in a thread."""
-        self._names.capacity_bytes = capacity_bytes
+    def limit_to(self, capacity_bytes: Callable[[], int], kept_bytes: Callable[[], int]) -> None:
+        """Refuse new files with which the table would exceed this capacity; see `Room`. Both are called in a thread."""
+        self._names.capacity_bytes, self._names.kept_bytes = capacity_bytes, kept_bytes
 
     @property
     def capacity_bytes(self) -> int:

@@ -12,6 +12,7 @@ from ralnode.api import NodeId, RalnodeError
 from ralnode.api.problems import NAMES_DAMAGED, NAMES_DIFFERED, NAMES_MISSING, NAMES_TOO_LARGE, Problem
 from ralnode.api.quantities import format_size
 from ralnode.core.engine import Engine
+from ralnode.names.room import capacity_needed
 from ralnode.node.namespace.db import NamespaceDb
 from ralnode.node.namespace.folders import Folders
 from ralnode.node.namespace.sync import NamespaceSync
@@ -39,14 +40,31 @@ class NamesGuard:
         self._engine = engine
         self._say = say
         self._repairing = asyncio.Lock()
-        keeper.limit_to(lambda: engine.usage.capacity_bytes)
+        self._fitting_bytes = 0
+        """The capacity when the node was last seen to be within it."""
+        keeper.limit_to(lambda: engine.usage.capacity_bytes, self._kept_bytes)
+
+    def _kept_bytes(self) -> int:
+        """Return what a lone node cannot give up for names. In a pool they come first, and copies move away."""
+        usage, made = self._engine.usage, self._engine.made
+        return usage.used_bytes - usage.cache_bytes if made is not None and len(made.view.nodes) == 1 else 0
+
+    def _needed_bytes(self) -> int:
+        """Return the capacity that the names call for, if that is more than the node has; else 0."""
+        usage, table_bytes = self._engine.usage, self._keeper.size_bytes
+        if refusal := self._sync.too_large():
+            return refusal.needed_bytes if refusal.needed_bytes > usage.capacity_bytes else 0
+        if usage.used_bytes - usage.cache_bytes <= usage.capacity_bytes:
+            self._fitting_bytes = usage.capacity_bytes
+        elif 2 * table_bytes <= usage.capacity_bytes < self._fitting_bytes:
+            return 0  # the capacity was lowered, and copies are leaving
+        return capacity_needed(usage, table_bytes)
 
     def problems(self) -> Iterator[Problem]:
         files = self._engine.files
         if self._keeper.is_damaged.is_set():
             yield Problem(NAMES_DAMAGED, is_transient=True)
-        needed_bytes = refusal.needed_bytes if (refusal := self._sync.too_large()) else self._keeper.size_bytes
-        if needed_bytes > self._keeper.capacity_bytes > 0:
+        if needed_bytes := self._needed_bytes():
             yield Problem(NAMES_TOO_LARGE, text=f"it needs about {format_size(needed_bytes)}")
         if files.is_lost and self._keeper.is_checked.is_set():
             yield Problem(NAMES_MISSING, text="names.db was damaged, lost or set back; no block is freed meanwhile")

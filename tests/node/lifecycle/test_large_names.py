@@ -1,14 +1,20 @@
 """Real nodes whose table of names meets its limits: the number of rows, and the capacity."""
 
+import os
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from home_nodes import Home, add, until
 from name_tables import content
 
-from ralnode.api import RefusedError, limits
+from ralnode.api import RefusedError, Usage, limits
 from ralnode.api.problems import NAMES_TOO_LARGE
+from ralnode.dag.build import make_leaf
+from ralnode.dag.profile import Profile
 from ralnode.names import room, table
+from ralnode.names.rows import Content, Kind
+from ralnode.names.store import Names
 from ralnode.node.node import Node
 
 pytestmark = pytest.mark.slow
@@ -75,6 +81,73 @@ async def test_a_node_too_small_for_the_names_says_so_until_it_is_larger(home: H
             assert not files(b, "many")
             await b.set_capacity(30_000_000)
             await until(lambda: files(b, "many") == 2000 and NAMES_TOO_LARGE not in problems(b))
+
+
+async def fill_with_long_names(node: Node, name: str, count: int) -> None:
+    """Each takes 1.2 kB of the table, and no block."""
+    await node.keeper.change(lambda batch: [batch.put(f"{name}/{n:0200}", Content(Kind.FOLDER)) for n in range(count)])
+    await node.storage.measure()
+    node.usage.changed()
+
+
+async def measured(node: Node) -> Usage:
+    await until(
+        lambda: node.engine.made is not None and node.engine.usage.used_bytes == node.storage.usage().used_bytes
+    )
+    return node.engine.usage
+
+
+async def test_a_lone_node_that_its_names_fill_says_so(home: Home, tmp_path: Path) -> None:
+    (tmp_path / "note").write_text("note")
+    async with home.node("a", "20 MB") as a:
+        await fill_with_long_names(a, "first", 5000)
+        await measured(a)
+        assert NAMES_TOO_LARGE not in problems(a)
+        with pytest.raises(RefusedError, match="ralnode capacity"):
+            for number in range(30):
+                await fill_with_long_names(a, f"more {number}", 500)
+        await until(lambda: NAMES_TOO_LARGE in problems(a))
+        assert "list of files does not fit the capacity (it needs about" in a.status().sentence
+        await a.set_capacity(40_000_000)
+        await until(lambda: NAMES_TOO_LARGE not in problems(a))
+        await add(a, tmp_path / "note")
+
+
+async def test_a_lone_node_full_of_blocks_takes_no_names_beyond_its_capacity(home: Home, tmp_path: Path) -> None:
+    (tmp_path / "film").write_bytes(os.urandom(13_000_000))
+    async with home.node("a", "20 MB") as a:
+        await add(a, tmp_path / "film")
+        await measured(a)
+        with pytest.raises(RefusedError, match="ralnode capacity"):
+            await fill_with_long_names(a, "many", 5000)
+        await a.tree.rename("film", "movie")
+        assert (await a.storage.measure()).used_bytes <= 20_000_000
+
+
+async def test_names_of_others_that_take_a_full_node_beyond_its_capacity_are_reported(home: Home, tmp_path) -> None:
+    (tmp_path / "film").write_bytes(os.urandom(13_000_000))
+    async with home.node("a", "20 MB") as a:
+        await add(a, tmp_path / "film")
+        with closing(Names(table.MEMORY, b"o" * 32, "other", b"0000")) as other:
+            other.change(lambda batch: [batch.put(f"many/{n:0200}", Content(Kind.FOLDER)) for n in range(5000)], 1)
+            await a.keeper.merge(other.news_for({}))
+        a.usage.changed()
+        await until(lambda: NAMES_TOO_LARGE in problems(a))
+        assert a.storage.usage().used_bytes > 20_000_000
+        await a.tree.remove("film", for_good=True)
+        await until(lambda: NAMES_TOO_LARGE not in problems(a))
+
+
+async def test_cache_gives_way_to_names(home: Home) -> None:
+    async with home.node("a", "20 MB") as a:
+        blocks = [make_leaf(Profile(), os.urandom(1_000_000))[1] for _ in range(13)]
+        for block in blocks:
+            await a.storage.put([block])
+        await a.storage.release([block.key for block in blocks])
+        await fill_with_long_names(a, "many", 5000)
+        assert a.storage.usage().used_bytes > 20_000_000
+        await until(lambda: a.storage.usage().used_bytes <= 20_000_000)
+        assert NAMES_TOO_LARGE not in problems(a)
 
 
 async def test_the_wal_of_a_large_change_is_given_back_at_once(home: Home, monkeypatch) -> None:
