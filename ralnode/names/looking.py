@@ -136,29 +136,29 @@ class ReadTransaction:
         wanted = words.casefold().split()
         found: dict[str, DirEntry] = {}  # a folder that somebody made has a row, and those above what is in it
         known = {folder, *folders_above(folder)}
-        with closing(self._candidates(folder, max(wanted, key=len, default=""))) as candidates:
+        with closing(self._candidates(folder, wanted)) as candidates:
             for parent, name in candidates:
                 paths = [joined(parent, name)] if name else [*folders_above(parent), parent]
                 for each in (each for each in paths if each not in known and not each.startswith(HIDDEN)):
                     if not name:
                         known.add(each)
-                    if all(word in split(each)[1].casefold() for word in wanted) and (seen := self.stat(each)):
+                    if _has_all(split(each)[1], wanted) and (seen := self.stat(each)):
                         found[each] = seen
                 if len(found) >= limit:
                     break
         return list(found.values())[:limit]
 
-    def _candidates(self, folder: str, word: str) -> Generator[tuple[str, str], None, None]:
-        """Yield in order (folder, "") for each folder that has the word in its path, and (folder, name) for such names.
+    def _candidates(self, folder: str, words: Sequence[str]) -> Generator[tuple[str, str], None, None]:
+        """Yield in order (folder, "") for each folder that has the words in its path, and (folder, name) for such names.
 
         The names of a folder are searched as one text, since SQLite knows the case of ASCII letters only.
         """
         for parent, names in self._names_by_folder(folder):
             if is_within(parent, folder):
-                if word in parent.casefold():
+                if _has_all(parent, words):
                     yield parent, ""
-                if word in names.casefold():
-                    yield from ((parent, name) for name in sorted(names.split("/")) if word in name.casefold())
+                if _has_all(names, words):
+                    yield from ((parent, name) for name in sorted(names.split("/")) if _has_all(name, words))
 
     def _names_by_folder(self, folder: str) -> Iterator[tuple[str, str]]:
         """Yield in order the folders whose paths begin like this one, each with its names joined by "/"; a large one in parts."""
@@ -302,6 +302,10 @@ class ReadTransaction:
     def trash_bytes(self) -> int:
         """What is kept for old versions and deleted files alone."""
         return trash_bytes(self.table)
+
+
+def _has_all(text: str, words: Sequence[str]) -> bool:
+    return all(map(text.casefold().__contains__, words))
 
 
 def _is_mode_change(earlier: Row, row: Row) -> bool:
