@@ -20,12 +20,14 @@ _SHOWN: Final = "SELECT 1 FROM rows s WHERE s.shown IS NOT NULL AND"
 _LAST_ROWS: Final = f"""
 WITH last AS (
     SELECT parent, name, root, ended, size, until, iif(count(*) > 1, group_concat(ended), '') AS ends,
+        iif(kind = 2, facts, NULL) AS link,
         iif(parent = '', name, parent || '/' || name) AS path, max(printf('%019d%019d', ended, born))
     FROM rows r WHERE r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND {{where}} GROUP BY +parent, name)
 SELECT parent, name, ended, size, until - iif(until >= {HOLD_MS}, {HOLD_MS}, 0), ends FROM last
 WHERE CASE WHEN root != x'' AND (root, ended) IN (
     SELECT m.root, m.born FROM (SELECT DISTINCT root FROM last) t CROSS JOIN rows m ON m.root = t.root
     WHERE m.root != x'' AND m.born >= (SELECT min(ended) FROM last))
+THEN 0 WHEN link IS NOT NULL AND (link, ended) IN (SELECT facts, born FROM rows WHERE kind = 2)
 THEN 0 ELSE NOT (
     EXISTS ({_SHOWN} s.parent = last.parent AND s.shown = last.name) OR EXISTS ({_SHOWN} s.parent = path)
     OR EXISTS ({_SHOWN} s.parent >= path || '/' AND s.parent < path || '0')) END

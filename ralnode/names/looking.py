@@ -13,6 +13,7 @@ from typing import Any, Final
 from ralnode.core.files import HIDDEN
 from ralnode.names.deleted import TOGETHER_MS, Deleted, list_deleted, trash_bytes
 from ralnode.names.folders import IMPLIED, is_implied
+from ralnode.names.links import LinkMoves
 from ralnode.names.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, is_within, joined, shown, split
 from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table
 
@@ -234,11 +235,13 @@ class ReadTransaction:
             query = "SELECT 1 FROM rows WHERE root = ? AND root != x'' AND born = ?"
             return self.table.db.execute(query, (root, ended)).fetchone() is not None
 
-        is_out: dict[str, bool] = {}
+        is_out, links = dict[str, bool](), LinkMoves(self.table)
         ended = f"r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND ({where}) ORDER BY r.ended DESC, r.born DESC"
         for row in self.table.rows(ended, **values):
             if row.path not in is_out:
-                is_out[row.path] = was_moved(row.content.root, row.ended) or self.stat(row.path) is not None
+                is_link = row.content.kind is Kind.LINK
+                is_moved = bool(links.moved_to(row)) if is_link else was_moved(row.content.root, row.ended)
+                is_out[row.path] = is_moved or self.stat(row.path) is not None
             if not is_out[row.path]:
                 yield row
 
@@ -276,16 +279,18 @@ class ReadTransaction:
                 became_rows = row.content.kind is Kind.DAG and row.ended in all_births
                 if row.ended != NEVER and row.ended not in births and not (became_rows or row.was_rewritten):
                     found.append((row.ended, Version(row, "deleted", "", "")))
-        return [self._explained(each) for _, each in sorted(found, key=lambda each: each[0], reverse=True)[:limit]]
+        latest, links = sorted(found, key=lambda each: each[0], reverse=True)[:limit], LinkMoves(self.table)
+        return [self._explained(each, links) for _, each in latest]
 
-    def _explained(self, version: Version) -> Version:
+    def _explained(self, version: Version, links: LinkMoves) -> Version:
         """Add who wrote a version, and whether it is a rename. That reads all rows with its content."""
         row, what = version.row, version.what
+        is_link, other = row.content.kind is Kind.LINK, ""
         if what == "deleted":
-            machine, other = "", self._moved("r.born = :time", row, row.ended)
-        else:
-            machine = self.table.machine_of(row.id.writer)
-            other = self._moved("r.ended = :time", row, row.born) if what == "added" else ""
+            other = links.moved_to(row) if is_link else self._moved("r.born = :time", row, row.ended)
+        elif what == "added":
+            other = links.moved_from(row) if is_link else self._moved("r.ended = :time", row, row.born)
+        machine = "" if what == "deleted" else self.table.machine_of(row.id.writer)
         return Version(row, "renamed" if other else what, machine, other, version.is_mode_change)
 
     def _moved(self, condition: str, row: Row, time: int) -> str:

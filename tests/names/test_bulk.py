@@ -10,11 +10,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from name_tables import Node, Tables, content
 
-from ralnode.api import BadNameError, RalnodeError
+from ralnode.api import BadNameError, Facts, RalnodeError
 from ralnode.names import looking, merging, moving, totals
 from ralnode.names.checking import check_all
 from ralnode.names.checksums import digest_of
-from ralnode.names.rows import DAY_MS
+from ralnode.names.rows import DAY_MS, Content, Kind, encode_facts
 
 PATHS = ("a", "a/x", "a/b", "a/b/y", "a/b/c/z", "a-b/x", "d", "d/b", "d/e/f")
 SETTINGS = ({"copies": 1}, {"keep_seconds": 5 * 86_400}, {"quota_bytes": 250})
@@ -99,6 +99,21 @@ def instructions(count: int, *, are_equal: bool) -> list[int]:
 def test_work_grows_no_faster_than_the_folder(are_equal: bool) -> None:
     few, many = (instructions(count, are_equal=are_equal) for count in (200, 600))
     assert all(more < 3.3 * less for less, more in zip(few, many, strict=True)), (few, many)
+
+
+def test_a_moved_link_is_renamed_and_not_deleted(pool: Tables) -> None:
+    node = pool.nodes[0]
+    looks = node.names.looking
+    for name in ("kept", "removed"):
+        facts = encode_facts(Facts(1, target=name))
+        node.change(lambda batch, name=name, facts=facts: batch.put(f"d/{name}", Content(Kind.LINK), facts))
+    node.move("d", "e")
+    assert looks.deleted("", 10) == [] and looks.deleted_last("d") == []
+    assert [(each.what, each.other) for each in looks.history("e/kept", 10)] == [("renamed", "d/kept")]
+    assert [(each.what, each.other) for each in looks.history("d/kept", 10)] == [("renamed", "e/kept"), ("added", "")]
+    node.delete("e/removed")
+    assert [each.path for each in looks.deleted("", 10)] == ["e/removed"]
+    assert [row.path for row in looks.deleted_last("e")] == ["e/removed"]
 
 
 def test_each_file_of_a_removed_folder_gets_its_nearest_keep(pool: Tables) -> None:
