@@ -37,6 +37,8 @@ SAMPLE_FOLDERS = 20
 """Of 500 files each."""
 PROBE_SECONDS = 0.1
 PEAK_MIB_MAX = 450
+TINY_PEAK_MIB_MAX, TINY_WRITTEN_MIB_MAX = 130, 250
+"""With up to 100,000 files of one block."""
 STALL_SECONDS_MAX = 0.1
 SMALL_BYTES_PER_FILE, SMALL_BYTES_MIN = 4500, 100 << 20
 """The third node's capacity with `--shortcut`."""
@@ -54,6 +56,7 @@ class Trial:
         self._has_shortcut = has_shortcut
         self.figures: list[Figure] = []
         self._top, self._count, self._blocks = top, count, blocks
+        self._is_tiny = blocks == 1 and count <= SYNCTHING_FILES
         self._title = f"{count:,} files of {blocks} block{'s' * (blocks > 1)}"
         if not (code := top / "join-code").exists():
             code.write_text(new_join_code())
@@ -84,6 +87,7 @@ class Trial:
                 self._reorganise(first)
         if "add" in steps and self._count == SYNCTHING_FILES and shutil.which("syncthing"):
             self.figures += syncthing_scan(self._top).figures(f"{self._title}: Syncthing's first scan")
+            self.figures += syncthing_scan(self._top, is_first=False).figures(f"{self._title}: Syncthing's restart")
 
     def _add(self) -> None:
         folder = (self._top / "files" / FOLDER).resolve()
@@ -101,7 +105,8 @@ class Trial:
         with self._step(what, self._first, first):
             self._cli(self._first, "add", str(folder), "--chunk-size", str(chunk_bytes))
             self._settle(first, [self._first])
-        self._note(f"{what}: written", first.written_mib() - before_mib, "MiB")
+        bar_mib = TINY_WRITTEN_MIB_MAX if self._is_tiny else None
+        self._note(f"{what}: written", first.written_mib() - before_mib, "MiB", bar_mib)
 
     def _add_more(self, first: Measured) -> None:
         """Add a folder to the full pool: that is when adding takes the most memory."""
@@ -198,7 +203,8 @@ class Trial:
         is_over.set()
         prober.join()
         self._note(f"{what}: CPU", process.cpu_seconds() - before, "s", cpu_bar)
-        self._note(f"{what}: peak memory", process.peak_mib(), "MiB", PEAK_MIB_MAX)
+        bar_mib = TINY_PEAK_MIB_MAX if self._is_tiny else PEAK_MIB_MAX
+        self._note(f"{what}: peak memory", process.peak_mib(), "MiB", bar_mib)
         self._note(f"{what}: longest stall", max(waits), "s", STALL_SECONDS_MAX)
 
     def _settle(self, process: Measured, nodes: list[Node]) -> None:

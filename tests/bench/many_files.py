@@ -127,14 +127,18 @@ def cost_until(process: Measured, is_done: Callable[[], bool]) -> Cost:
     return Cost(process.cpu_seconds(), wall_seconds, process.peak_mib())
 
 
-def syncthing_scan(top: Path) -> Cost:
-    home = top / "syncthing"
-    keys = ["syncthing", "generate", f"--home={home}", "--no-default-folder", "--skip-port-probing"]
-    subprocess.run(keys, check=True, capture_output=True)
-    config = SYNCTHING_CONFIG.format(path=quoteattr(str(top / "files")), port=free_ports(1)[0].transport)
-    (home / "config.xml").write_text(config)
+def syncthing_scan(top: Path, *, is_first: bool = True) -> Cost:
+    """Start Syncthing on the files, and measure until it has scanned them. Unless it `is_first`, it has its index."""
+    home, marker = top / "syncthing", top / "files" / ".stfolder"
+    if is_first:
+        keys = ["syncthing", "generate", f"--home={home}", "--no-default-folder", "--skip-port-probing"]
+        subprocess.run(keys, check=True, capture_output=True)
+        config = SYNCTHING_CONFIG.format(path=quoteattr(str(top / "files")), port=free_ports(1)[0].transport)
+        (home / "config.xml").write_text(config)
+    else:
+        marker.mkdir()
     serve = ["syncthing", "serve", f"--home={home}", "--no-browser", "--no-restart", "--no-upgrade"]
     with running(serve, home, {"STMONITORED": "yes"}) as process:  # else the work is done by a child
         cost = cost_until(process, lambda: "Completed initial scan" in process.log.read_text())
-    shutil.rmtree(top / "files" / ".stfolder")
+    shutil.rmtree(marker)
     return cost
