@@ -11,8 +11,9 @@ import dataclasses
 import difflib
 import math
 import types
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
@@ -36,10 +37,13 @@ _CURES: Final[Mapping[tuple[str, type], str]] = {
 }
 """By what was expected and what was found."""
 
+_hints_of: Final[Callable[[type], Mapping[str, Any]]] = lru_cache(maxsize=256)(get_type_hints)
+"""Evaluating annotations takes longer than most requests do."""
+
 
 def parse(cls: type[T], table: Mapping[str, Any], where: str, lines: Mapping[str, int] | None = None) -> T:
     """An instance of the dataclass `cls`. `where` begins every message, e.g. `[gossip.swim] in FILE`. Raises ConfigError."""
-    hints = get_type_hints(cls)
+    hints = _hints_of(cls)
     values: dict[str, Any] = {}
     for key, value in table.items():
         place = with_line(where, lines, key)
@@ -71,7 +75,7 @@ def parse_request(cls: type[T], params: Mapping[str, Any], what: str) -> T:
 
 def parse_query(cls: type[T], query: Mapping[str, str], what: str) -> T:
     """As `parse_request`, for the query of a URL, where each value is a text."""
-    hints = get_type_hints(cls)
+    hints = _hints_of(cls)
     return parse_request(cls, {name: _from_text(text, hints.get(name, str)) for name, text in query.items()}, what)
 
 
