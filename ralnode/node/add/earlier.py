@@ -145,22 +145,24 @@ class EarlierAdds:
             if item.lineage and lineages.get(b"/".join(item.path)) != item.lineage
         }
 
-    def record(self, files: Sequence[Made], place: Place, outcome: Outcome, *, is_last: bool = True) -> None:
+    def record(self, pages: Iterable[tuple[Sequence[Made], Outcome]], place: Place, *, is_last: bool = True) -> None:
         """Index files that were published; at last forget files and places that are gone. Blocking; a failure is only logged."""
         now, is_same_cut = int(time.time()), self._state.get("profile") == self._profile
         try:
-            old = {entry.path: entry for _, entry in self._indexed(files)}
-            entries = list(_entries_of(files, place, outcome))
-            if self._state:
-                self._paths.extend(hash(entry.path) for entry in entries)
-            new = [entry for entry in entries if old.get(entry.path) != entry]
+            new: list[IndexEntry] = []
+            for files, outcome in pages:
+                old = {entry.path: entry for _, entry in self._indexed(files)}
+                entries = list(_entries_of(files, place, outcome))
+                if self._state:
+                    self._paths.extend(hash(entry.path) for entry in entries)
+                new += (entry for entry in entries if old.get(entry.path) != entry)
             # While entries of two cuts are mixed, none may be used.
             state = {"profile": self._profile if is_last or is_same_cut or not self._state else "", "used": now}
             gone = self._gone(place, is_same_cut=is_same_cut) if is_last and self._state else []
             self._index.update(self._key, new, gone, state)
             self._index.forget_unused(_KEY_PREFIX, now - _UNUSED_SECONDS_MAX)
         except LocalError as error:
-            _log.warning("the next add of %s will read every file again: %s", outcome.path, error)
+            _log.warning("the next add of %s will read every file again: %s", place.path, error)
 
     def _gone(self, place: Place, *, is_same_cut: bool) -> list[bytes]:
         np.frombuffer(self._paths, np.int64).sort()

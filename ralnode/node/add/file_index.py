@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from enum import IntEnum
 from functools import partial
 from pathlib import Path
@@ -36,6 +36,7 @@ SCHEMA: Final = Schema("the index of local files", 1, partial(run_script, script
 _FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
 _DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 _INODE_MASK: Final = (1 << 63) - 1
+_BULK_ENTRIES: Final = 4096
 NO_VERSION: Final = Id(b"", 0)
 
 
@@ -115,12 +116,12 @@ class FileIndex:
     def update(
         self,
         folder: str,
-        entries: Iterable[IndexEntry] = (),
+        entries: Collection[IndexEntry] = (),
         removed: Iterable[bytes] = (),
         state: Mapping[str, Any] | None = None,
     ) -> None:
         """Remove paths, write entries and replace the folder's state, durably and in one transaction."""
-        with self._transaction() as db:
+        with self._bulk_transaction() if len(entries) >= _BULK_ENTRIES else self._transaction() as db:
             db.execute("INSERT OR IGNORE INTO folders(key) VALUES(?)", (folder,))
             (number,) = db.execute("SELECT id FROM folders WHERE key = ?", (folder,)).fetchone()
             if state is not None:
@@ -179,6 +180,19 @@ class FileIndex:
             yield db
 
     @contextmanager
+    def _bulk_transaction(self) -> Iterator[sqlite3.Connection]:
+        """Use a rollback journal: that takes more syncs, but writes new pages once, and the WAL twice."""
+        with self._connected() as db:
+            db.execute("PRAGMA journal_mode = TRUNCATE")
+            try:
+                with db:
+                    db.execute("BEGIN IMMEDIATE")
+                    yield db
+            finally:
+                with suppress(sqlite3.Error):  # either mode is safe, and the next opening sets it again
+                    db.execute("PRAGMA journal_mode = WAL")
+
+    @contextmanager
     def _connected(self) -> Iterator[sqlite3.Connection]:
         with self._lock:
             if self._is_closed:
@@ -227,7 +241,7 @@ class FileIndex:
 
     def _discard(self) -> None:
         self._disconnect()
-        for suffix in ("-wal", "-shm", ""):
+        for suffix in ("-wal", "-shm", "-journal", ""):
             self._path.with_name(FILE + suffix).unlink(missing_ok=True)
 
 

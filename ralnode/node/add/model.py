@@ -64,7 +64,9 @@ class AddOptions:
     @property
     def place(self) -> Place:
         path = f"{self.to.strip('/')}/{self.name}" if self.to.strip("/") else self.name
-        origin = "".join(each if each.isprintable() else "\ufffd" for each in self.origin)
+        origin = self.origin
+        if not origin.isprintable():
+            origin = "".join(each if each.isprintable() else "\ufffd" for each in origin)
         return Place(
             path,
             origin,
@@ -264,7 +266,7 @@ class Added:
     earlier: EarlierAdds | None = None
     """Tells other files from new versions, and indexes what is published."""
     forget_notes: Callable[[Sequence[Made]], Awaitable[None]] | None = None
-    """For each part of a spooled add, once that is published."""
+    """For each page of a spooled add, once that is published."""
 
     @property
     def sums(self) -> Sums:

@@ -20,7 +20,7 @@ from ralnode.names.modes import inherit_mode, with_folder_mode
 from ralnode.names.rows import Content, Kind, encode_facts
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, Item, Made, Stamp
-from ralnode.node.add.spooled import Page, Part, SpooledFiles
+from ralnode.node.add.spooled import Part, SpooledFiles
 from ralnode.node.write.commit import content_of
 from ralnode.node.write.transaction import WritePath, WriteTransaction
 
@@ -93,7 +93,7 @@ async def publish(
     outcomes = await transaction.commit(dags, contents, write)
     for added, outcome in zip(adds, outcomes, strict=True):
         if added.earlier is not None:
-            await asyncio.to_thread(added.earlier.record, added.files, added.place, outcome)
+            await asyncio.to_thread(added.earlier.record, [(added.files, outcome)], added.place)
     return outcomes
 
 
@@ -153,8 +153,7 @@ class _InParts:
         contents = ((f"{top}/{file.path}".rstrip("/"), file.content) for file in named)
         written = await self._transaction.commit_part(dags, contents, partial(self._write_pages, part), not_kept)
         self._published_count += sum(file_count for _, file_count in written)
-        for page, (outcome, _) in zip(part.pages, written, strict=True):
-            await self._record(page, outcome)
+        await self._record(part, [outcome for outcome, _ in written])
 
     def _write_pages(self, part: Part, batch: WriteBatch) -> list[tuple[Outcome, int]]:
         """Return what came of each page, and the number of its files."""
@@ -165,14 +164,16 @@ class _InParts:
             written.append((outcome, sum(each.item.kind != DIRECTORY for each in made)))
         return written
 
-    async def _record(self, page: Page, outcome: Outcome) -> None:
-        added, is_last = self._added, page is self._files.parts[-1].pages[-1]
-        made = await asyncio.to_thread(self._files.files_of, page)
+    async def _record(self, part: Part, outcomes: Sequence[Outcome]) -> None:
+        """Put the files of a published part into the index of local files, and drop the notes for resuming them."""
+        added, files = self._added, self._files
         if added.earlier is not None:
-            await asyncio.to_thread(added.earlier.record, made, added.place, outcome, is_last=is_last)
+            pages = zip(map(files.files_of, part.pages), outcomes, strict=True)
+            await asyncio.to_thread(added.earlier.record, pages, added.place, is_last=part is files.parts[-1])
         if added.forget_notes is not None:
             with suppress(StorageError):  # a note that stays is checked before it is used
-                await added.forget_notes(made)
+                for page in part.pages:
+                    await added.forget_notes(await asyncio.to_thread(files.files_of, page))
 
 
 def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list[NewFile]:

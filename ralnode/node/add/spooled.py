@@ -24,7 +24,7 @@ from ralnode.node.write.spool import Record, Spool
 
 WHOLE_ENTRIES_MAX: Final = 10_000
 """An add of no more entries stays in memory, at about 4 KB each, and is published in one step."""
-PART_ENTRIES: Final = 8192
+PART_ENTRIES: Final = 16_384
 """Published in one step. Each step rewrites much of the index of contents, so smaller ones write more."""
 _PART_BLOCKS: Final = 1 << 15
 """Or so many blocks, which take memory too."""

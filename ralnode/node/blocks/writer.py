@@ -20,7 +20,7 @@ from ralnode.node.limits import GROUP_BYTES, GROUP_SECONDS_MAX, GROUPS_BYTES_MAX
 Stored: TypeAlias = Callable[[Sequence[BlockKey], int], Awaitable[None]]
 Notes: TypeAlias = Callable[[], Awaitable[Mapping[bytes, bytes | None]]]
 Put: TypeAlias = Callable[[Reservation], Awaitable[None]]
-_SCALE_MAX: Final = 8
+_SCALE_MAX: Final = 16
 """Larger groups would hold up the event loop."""
 _ROOM_BYTES_PER_SCALE: Final = 64 * MIB
 """While it commits, a store may need two pages for each block."""
