@@ -10,6 +10,7 @@ import argparse
 import asyncio
 import re
 import secrets
+import statistics
 import tempfile
 import time
 from collections.abc import AsyncIterator, Callable
@@ -127,9 +128,12 @@ def side(work: Callable[..., object], folder: Path, pipe: Connection, results: C
 def search(folder: Path, results: Connection) -> None:
     figures, looking = [], ReadTransaction(Table(folder / FILE, is_reader=True))
     for what, words in SEARCHES.items():
-        before = time.process_time()
-        looking.find("", words, 1000)
-        figures.append(figure(f"search, {what}: CPU", time.process_time() - before, "s", 0.3))
+        times = []
+        for _ in range(3):
+            before = time.process_time()
+            looking.find("", words, 1000)
+            times.append(time.process_time() - before)
+        figures.append(figure(f"search, {what}: CPU", statistics.median(times), "s", 0.3, f"first {times[0]:.2f} s"))
     results.send(figures)
 
 
