@@ -12,7 +12,7 @@ from ralnode.core.files import HIDDEN
 from ralnode.names.folders import is_vacant
 from ralnode.names.retention import ENDED, HAS_PRESENT_CONTENT
 from ralnode.names.rows import HOLD_MS, NEVER, folders_above, joined
-from ralnode.names.table import BELOW, EVERYWHERE, Table
+from ralnode.names.table import BELOW, EVERYWHERE, Table, within
 
 TOGETHER_MS: Final = 60_000
 """File managers delete a folder file by file: whatever went within this time of the next counts as one."""
@@ -95,6 +95,21 @@ def _latest_first(table: Table, lines: dict[str, dict[int, _Sum]]) -> Iterator[D
             table.ever_at(sums[0].example)  # raises if the row that gives the line its name is damaged
             counts = sum(each.file_count for each in sums), sum(each.size_bytes for each in sums)
             yield Deleted(path, is_folder, *counts, times[0], min(each.until_ms for each in sums))
+
+
+def note_trash(table: Table, folder: str) -> None:
+    """Remember the contents of the trash at and below a path, for `freed_bytes` in the same transaction."""
+    where, values = within(folder)
+    table.db.execute("DELETE FROM sizes")
+    table.db.execute(
+        f"INSERT INTO sizes SELECT root, max(size) FROM rows r WHERE {ENDED} AND {where} GROUP BY +root", values
+    )
+
+
+def freed_bytes(table: Table) -> int:
+    """Return the size of those contents of `note_trash` that no row has any more."""
+    is_named = "EXISTS (SELECT 1 FROM rows r WHERE r.root = s.root AND r.root != x'')"
+    return int(table.db.execute(f"SELECT total(size) FROM sizes s WHERE NOT {is_named}").fetchone()[0])
 
 
 def trash_bytes(table: Table) -> int:

@@ -306,6 +306,7 @@ class Names:
     def _changed(self, touched: Touched) -> NamesChanged:
         if self.told_max is not None and len(touched.roots) > self.told_max:
             told = self._told_of((), (), frozenset(), touched.entries)
+            touched.roots -= touched.erased  # these are told first
             told = replace(told, untold=touched.roots, untold_erased=touched.erased)
         else:
             about = self.about(set(touched.roots))

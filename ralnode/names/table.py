@@ -35,6 +35,7 @@ _SCRATCH: Final = (
     "changed(writer INTEGER, number INTEGER, PRIMARY KEY(writer, number)) WITHOUT ROWID",
     "chosen(writer INTEGER, number INTEGER, root BLOB, born INTEGER, step INTEGER, PRIMARY KEY(writer, number)) WITHOUT ROWID",
     "moving(place INTEGER PRIMARY KEY, writer INTEGER, number INTEGER, shown TEXT)",
+    "sizes(root BLOB PRIMARY KEY, size INTEGER) WITHOUT ROWID",
     "joined(writer INTEGER, number INTEGER, born INTEGER, ended INTEGER, until INTEGER, beside INTEGER, is_erased INTEGER)",
     "touched(parent TEXT, name TEXT, PRIMARY KEY(parent, name)) WITHOUT ROWID",
 )

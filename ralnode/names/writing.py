@@ -332,12 +332,18 @@ class WriteBatch:
         self.rows.update([row for row in current if row and row.is_held], f"until = until - {HOLD_MS}")
 
     def _blank(self, where: str, values: Mapping[str, str]) -> int:
-        """Erase the ended rows that meet a condition, release their holds, and return how many there were."""
-        assignments = f"{BLANK}, until = until - iif(until >= {HOLD_MS}, {HOLD_MS}, 0)"
+        """Erase the ended rows that meet a condition, release their holds, and return how many there were.
+
+        A row that is blank and not held must not meet it.
+        """
         is_hidden = f"substr(r.parent || r.name, 1, {len(HIDDEN)}) = :hidden"
-        values = {**values, "hidden": HIDDEN}
-        count = self.rows.update_where(f"{where} AND NOT {is_hidden}", values, assignments, self.touched.erased)
-        return count + self.rows.update_where(f"{where} AND {is_hidden}", values, assignments)
+        values, count = {**values, "hidden": HIDDEN}, 0
+        # Assigning `until` rewrites its index even if it stays the same, which is a third of the time.
+        for held, assignments in ((f"+r.until >= {HOLD_MS}", f"{BLANK}, until = until - {HOLD_MS}"), ("1", BLANK)):
+            some = f"{where} AND {held}"
+            count += self.rows.update_where(f"{some} AND NOT {is_hidden}", values, assignments, self.touched.erased)
+            count += self.rows.update_where(f"{some} AND {is_hidden}", values, assignments)
+        return count
 
     def bring_back(self, rows: Sequence[tuple[str, Row]]) -> None:
         """Old versions become the newest."""

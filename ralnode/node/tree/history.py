@@ -10,7 +10,7 @@ from ralnode.api import Instant, RefusedError, UsageError
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
 from ralnode.dag import cid
-from ralnode.names import retention, totals
+from ralnode.names import deleted, retention, totals
 from ralnode.names.checksums import digest_of
 from ralnode.names.looking import ReadTransaction, Version
 from ralnode.names.policy import Policies
@@ -131,10 +131,9 @@ class History:
         path = await self._namespace.reader.resolve(path, with_trash=True)
 
         def work(writing: WriteBatch) -> RemovedAnswer:
-            looking = ReadTransaction(writing.table)
-            before_bytes = looking.trash_bytes()
+            deleted.note_trash(writing.table, path)
             count = writing.empty_trash(path)
-            return RemovedAnswer(path, count, before_bytes - looking.trash_bytes(), is_for_good=True, keep_seconds=(0,))
+            return RemovedAnswer(path, count, deleted.freed_bytes(writing.table), is_for_good=True, keep_seconds=(0,))
 
         if not await self._namespace.look(
             lambda names: names.stat(path) or totals.version_totals(names.table, path)[0]
