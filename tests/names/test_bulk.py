@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, suppress
+from dataclasses import replace
 
 import pytest
 from hypothesis import given, settings
@@ -11,7 +12,7 @@ from hypothesis import strategies as st
 from name_tables import Node, Tables, content
 
 from ralnode.api import BadNameError, Facts, RalnodeError
-from ralnode.names import looking, merging, moving, totals
+from ralnode.names import deleted, looking, merging, moving, totals
 from ralnode.names.checking import check_all
 from ralnode.names.checksums import digest_of
 from ralnode.names.rows import DAY_MS, Content, Kind, encode_facts
@@ -99,6 +100,21 @@ def instructions(count: int, *, are_equal: bool) -> list[int]:
 def test_work_grows_no_faster_than_the_folder(are_equal: bool) -> None:
     few, many = (instructions(count, are_equal=are_equal) for count in (200, 600))
     assert all(more < 3.3 * less for less, more in zip(few, many, strict=True)), (few, many)
+
+
+@pytest.mark.parametrize("folder", ["", "d"])
+def test_emptying_the_trash_counts_only_contents_that_no_other_row_has(pool: Tables, folder: str) -> None:
+    node = pool.nodes[0]
+    for path, number in {"d/alone": 1, "d/twin": 1, "d/present": 2, "present": 2, "d/shared": 3, "e/shared": 3}.items():
+        node.put(path, replace(content(number), size_bytes=10**number))
+    node.delete("d")
+    node.delete("e")
+    before_bytes = node.names.looking.trash_bytes()
+    deleted.note_trash(node.table, folder)
+    node.change(lambda batch: batch.empty_trash(folder))
+    assert (
+        deleted.freed_bytes(node.table) == before_bytes - node.names.looking.trash_bytes() == (10 if folder else 1010)
+    )
 
 
 def test_a_moved_link_is_renamed_and_not_deleted(pool: Tables) -> None:
