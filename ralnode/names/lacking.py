@@ -83,7 +83,7 @@ def close_holes(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, i
             paths.update(row.path for row in live)
             may_live = [*holes.runs.get(writer, ()), *((row.id.number, row.id.number) for row in live)]
             ended[writer] = [*gaps(may_live, seen + 1, before), *ended.get(writer, ())]
-    batch.touched.roots |= resolve(table, paths)
+    batch.touched.add_roots(resolve(table, paths))
     if ended:
         RowSet(ended).store(table, ENDED)
     for key in (HOLES, OPTIONS_AMONG):
@@ -134,7 +134,7 @@ def end_returned(batch: WriteBatch) -> None:
         for row in table.rows(where, writer=table.number_of(writer), first=first, last=last)
     ]
     batch.end(found)
-    batch.touched.roots |= resolve(table, {row.path for row in found})
+    batch.touched.add_roots(resolve(table, {row.path for row in found}))
     if settings := {path_in(row.facts) for row in found if row.path.startswith(POLICIES)}:
         batch.policy_changed(settings)
     seen = table.seen()

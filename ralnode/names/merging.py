@@ -392,7 +392,7 @@ class _Merge:
         )
         writing.rows.expire(writing.rows.expired)
         self._table.set_value("clock", self._latest)
-        writing.touched.roots |= resolve_noted(self._table)
+        writing.touched.add_roots(resolve_noted(self._table))
         if self._policy_paths:
             writing.policy_changed(())
 

@@ -33,12 +33,16 @@ _INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
 class Touched:
     """What a transaction has changed, for those who keep the blocks."""
 
-    roots: set[Root] = field(default_factory=set)
+    roots: dict[Root, None] = field(default_factory=dict)
+    """In the order of their rows, in which they are read again faster than in that of a set."""
     erased: set[Root] = field(default_factory=set)
     """Deleted for good."""
     entries: set[int] = field(default_factory=set)
     notes: list[str] = field(default_factory=list)
     """Lines for the event log."""
+
+    def add_roots(self, roots: Iterable[Root]) -> None:
+        self.roots.update(dict.fromkeys(roots))
 
     def add(self, other: Touched) -> None:
         self.roots |= other.roots
@@ -173,7 +177,7 @@ class RowWriter:
         while some := found.fetchmany(_FETCHED_AT_ONCE):
             count += len(some)
             roots = [root for root, _ in some if root]
-            self.touched.roots.update(roots)
+            self.touched.add_roots(roots)
             self.touched.entries.update(entry for _, entry in some)
             if also is not None:
                 also.update(roots)
@@ -203,7 +207,7 @@ class RowWriter:
         entry = self._entries[name]
         self.touched.entries.add(entry)
         if root:
-            self.touched.roots.add(root)
+            self.touched.roots[root] = None
         return entry
 
     def key(self, row: Row) -> tuple[int, int]:
@@ -254,6 +258,6 @@ class RowWriter:
         )
         self.changed.update(row[:2] for row in found)
         self.touched.entries.update(row[2] for row in found)
-        self.touched.roots.update(row[3] for row in found if row[3])
+        self.touched.add_roots(row[3] for row in found if row[3])
         self.table.set_value("clock", now_ms)
         self.clock = now_ms

@@ -306,8 +306,8 @@ class Names:
     def _changed(self, touched: Touched) -> NamesChanged:
         if self.told_max is not None and len(touched.roots) > self.told_max:
             told = self._told_of((), (), frozenset(), touched.entries)
-            touched.roots -= touched.erased  # these are told first
-            told = replace(told, untold=touched.roots, untold_erased=touched.erased)
+            others = [root for root in touched.roots if root not in touched.erased]
+            told = replace(told, untold=others, untold_erased=touched.erased)
         else:
             about = self.about(set(touched.roots))
             told = self._told_of(

@@ -103,7 +103,7 @@ class WriteBatch:
             self._replace([before] if is_plain else twins_of(self.table, before), content, is_rewrite=not keeps)
         written = self.rows.insert_live(path, content, facts)
         if not is_plain and self.table.live_count(path) > 1:
-            self.touched.roots |= resolve_one(self.table, path)
+            self.touched.add_roots(resolve_one(self.table, path))
         return written
 
     def put_if_unused(self, path: str, content: Content, facts: bytes, *, is_separate: bool = False) -> Id | None:
@@ -319,7 +319,7 @@ class WriteBatch:
         """Blank rows that retention.py lets go. Their blocks become cache: an undelete may be under way elsewhere."""
         self.rows.update(rows, f"{BLANK}, beside = 1")
         sizes = {row.content.root: row.content.size_bytes for row in rows}
-        self.touched.roots.update(sizes)
+        self.touched.add_roots(sizes)
         if rows and room_for:
             more = f" and {len(sizes) - 1:,} more" if len(sizes) > 1 else ""
             self.touched.notes.append(
