@@ -17,7 +17,7 @@ import numpy as np
 
 from ralnode.api import Demand, Keys, Root, Source
 from ralnode.core.block_lists import BlockLists, Leaves
-from ralnode.core.keysets import NO_KEYS, Flags, distinct, extended, within
+from ralnode.core.keysets import LAST_KEY, NO_KEYS, Flags, distinct, extended, key_ranges, within
 from ralnode.core.packed import grown
 from ralnode.core.pairs import Pairs, Uses
 from ralnode.core.roots import NO_NUMBERS, Numbers, Roots, RootSet
@@ -29,6 +29,8 @@ from ralnode.core.totals import NO_TOTALS, Totals
 NOT_COPIES: Final = (ABSENT, CACHED, LINKED)
 UNUSED_KEYS_MAX: Final = 32_768
 """About so many blocks of files that have gone are handed out at once."""
+SCANNED_ROWS_MAX: Final = 500_000
+"""About so many rows give one part of `keys_where`."""
 SWEPT_MAX: Final = 64
 _REWRITE_COST: Final = 8
 """One call of `sweep` looks through 64 shards, and changing one counts as so many."""
@@ -126,7 +128,7 @@ class BlockTable:
         held = held[order]
         rows = Rows(
             keys=keys[starts],
-            sizes=np.maximum.reduceat(lists.sizes[order], starts),
+            stored_sizes=np.maximum.reduceat(lists.sizes[order], starts),
             copies=np.maximum.reduceat(self._copies[files], starts),
             priority=np.maximum.reduceat(self._priority[files], starts),
             held=held[ends - 1] if is_certain else np.minimum.reduceat(held - 1, starts) + 1,  # the least but ABSENT
@@ -448,6 +450,17 @@ class BlockTable:
     def parts(self) -> list[Rows]:
         """Return all rows, in parts that are each ascending."""
         return [shard.rows for shard in self._shards.all()]
+
+    def keys_where(self, are_chosen: Callable[[Rows], Flags]) -> Iterator[tuple[Keys, bool]]:
+        """Yield the keys of chosen rows in ascending parts, each with whether it is the last.
+
+        A part is read when it is asked for, so the table may change between two.
+        """
+        for first, last in key_ranges(len(self), SCANNED_ROWS_MAX):
+            found = (rows.keys[are_chosen(rows)] for rows in self._shards.between(first, last))
+            keys = np.concatenate([NO_KEYS, *found])
+            keys.sort(kind="stable")  # it merges the ascending runs
+            yield keys, last == LAST_KEY
 
     def all_rows(self) -> Rows:
         """Return all rows in one ascending piece. For small pools: of a large one that is a copy."""

@@ -1106,11 +1106,10 @@ class Engine:
         return []
 
     def _evicted_found(self, event: ev.EvictedFound, now: Instant) -> list[Effect]:
-        self._evictions.found(event.keys, now.seconds)
         if len(event.keys):
             self._fetcher.look_again(for_nowhere=False)
             self._fetch_again = True
-        return []
+        return [*self._evictions.found(event.keys, now.seconds)]
 
     def _blocks_deleted(self, event: ev.BlocksDeleted, now: Instant) -> list[Effect]:
         self._table.set_held(event.keys, ABSENT)

@@ -5,9 +5,8 @@ Until then peers hear that this node can send them: they ask for them in vain, a
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
-
-import numpy as np
 
 from ralnode.api import Keys, Usage
 from ralnode.core.blocktable import BlockTable
@@ -29,6 +28,7 @@ class Evictions:
         """At the last look: the bytes used, those of cache, and the cached blocks in the table."""
         self._began: float | None = None
         self._rested_at = 0.0
+        self._parts: Iterator[tuple[Keys, bool]] = iter(())
 
     def measured(self, usage: Usage, now_seconds: float) -> list[FindEvicted]:
         if self._began is not None or now_seconds < self._rested_at:
@@ -37,13 +37,19 @@ class Evictions:
         before, self._figures = self._figures, (usage.used_bytes, usage.cache_bytes, count)
         if self._figures == before or not count or (count > _SMALL_CACHE_BLOCKS and usage.cache_bytes >= before[1]):
             return []
-        self._began = now_seconds
-        return [FindEvicted(np.concatenate([rows.keys for rows in self._table.select(held=CACHED)]))]
+        self._began, self._parts = now_seconds, self._table.keys_where(lambda rows: rows.held == CACHED)
+        return self._next(now_seconds)
 
-    def found(self, keys: Keys, now_seconds: float) -> None:
-        """Take the store's answer. Blocks that have become copies since the question stay copies."""
+    def found(self, keys: Keys, now_seconds: float) -> list[FindEvicted]:
+        """Take the store's answer, and return the next question. Blocks that have become copies meanwhile stay copies."""
+        if len(keys):
+            self._table.set_held(keys[self._table.held_of(keys) == CACHED], ABSENT)
+        return self._next(now_seconds)
+
+    def _next(self, now_seconds: float) -> list[FindEvicted]:
+        for keys, _ in self._parts:
+            return [FindEvicted(keys)]
         if self._began is not None:
             self._rested_at = now_seconds + _REST_FACTOR * (now_seconds - self._began)
             self._began = None
-        if len(keys):
-            self._table.set_held(keys[self._table.held_of(keys) == CACHED], ABSENT)
+        return []

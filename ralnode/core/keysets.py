@@ -3,7 +3,7 @@ these a few milliseconds. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final, TypeVar
 
 import numpy as np
@@ -15,6 +15,7 @@ T = TypeVar("T", bound=np.generic)
 Flags = npt.NDArray[np.bool_]
 
 NO_KEYS: Final = np.empty(0, np.uint64)
+LAST_KEY: Final = (1 << 64) - 1
 
 
 def distinct(keys: npt.NDArray[T]) -> npt.NDArray[T]:
@@ -56,3 +57,10 @@ def overlap(one: Keys, other: Keys) -> bool:
     """The time it takes hangs on the smaller one."""
     small, large = sorted((one, other), key=len)
     return bool(within(small, large).any())
+
+
+def key_ranges(key_count: int, each_count: int) -> Iterator[tuple[int, int]]:
+    """Divide all short keys into ranges, first and last, each with about `each_count` of so many random keys."""
+    count = 1 + key_count // each_count
+    for number in range(count):
+        yield number * (LAST_KEY + 1) // count, (number + 1) * (LAST_KEY + 1) // count - 1

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 import numpy as np
 
@@ -12,11 +12,11 @@ from ralnode.core.catalogue import Catalogue
 from ralnode.core.damage import Damaged, LastShares
 from ralnode.core.files import Files
 from ralnode.core.interiors import Interiors
-from ralnode.core.keysets import NO_KEYS, extended, within
+from ralnode.core.keysets import NO_KEYS, Flags, extended, within
 from ralnode.core.membership import Membership
 from ralnode.core.planning import Planning
 from ralnode.core.questions import Question
-from ralnode.core.rows import ABSENT, COPY
+from ralnode.core.rows import ABSENT, COPY, Rows
 from ralnode.core.survey import Survey
 
 
@@ -117,14 +117,12 @@ class Losses:
         me, is_live = self._membership.me, self._membership.is_live
         return [place for place, node in enumerate(self._planning.holders) if node != me and not is_live(node)]
 
-    def _suspects(self) -> Keys:
-        found, nobody = [NO_KEYS], [-1, *self._offline_places()]
-        is_any_suspect = bool(self._nowhere) or not self._membership.live_others()
-        for rows in self._table.parts() if self._table.count(ABSENT) else ():
-            are_suspect = rows.held == ABSENT
-            if not is_any_suspect:
-                are_suspect &= (rows.count_owners(nobody) == len(rows.owners)) | within(rows.keys, self.survey.lost)
-            found.append(rows.keys[are_suspect])
-        keys = np.concatenate(found)
-        keys.sort(kind="stable")  # it merges the ascending runs
-        return keys
+    def _suspects(self) -> Iterator[tuple[Keys, bool]]:
+        return self._table.keys_where(self._are_suspect) if self._table.count(ABSENT) else iter([(NO_KEYS, True)])
+
+    def _are_suspect(self, rows: Rows) -> Flags:
+        are_suspect: Flags = rows.held == ABSENT
+        if not self._nowhere and self._membership.live_others():
+            has_no_owner = rows.count_owners([-1, *self._offline_places()]) == len(rows.owners)
+            are_suspect &= has_no_owner | within(rows.keys, self.survey.lost)
+        return are_suspect

@@ -12,6 +12,7 @@ import numpy.typing as npt
 from ralnode.api import Blocks, Keys
 from ralnode.core.keysets import Flags, interleaved
 from ralnode.core.roots import Numbers
+from ralnode.core.sparse import SparseColumn, sparse_if_smaller
 
 ABSENT: Final = 0
 CACHED: Final = 1
@@ -53,10 +54,10 @@ def options_of(copies: npt.ArrayLike, priority: npt.ArrayLike) -> Options:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Rows:
-    """20 to 22 bytes a block with two copies. No column is ever changed, so other threads may read them."""
+    """16 to 22 bytes a block with two copies. No column is ever changed, so other threads may read them."""
 
     keys: Keys
-    sizes: npt.NDArray[np.uint32]
+    stored_sizes: npt.NDArray[np.uint32] | SparseColumn
     copies: npt.NDArray[np.uint8]
     priority: npt.NDArray[np.int8]
     held: States
@@ -95,6 +96,10 @@ class Rows:
         return Rows.of([column[chosen] for column in self.columns])
 
     @property
+    def sizes(self) -> npt.NDArray[np.uint32]:
+        return self.stored_sizes.dense() if isinstance(self.stored_sizes, SparseColumn) else self.stored_sizes
+
+    @property
     def columns(self) -> tuple[npt.NDArray[Any], ...]:
         return (self.keys, self.sizes, self.copies, self.priority, self.held, self.rank, self.files, *self.owners)
 
@@ -129,8 +134,10 @@ class Rows:
         return np.array(sums, np.int64).reshape(2, 2, 4)
 
     def compact(self) -> Rows:
-        """Return the rows with copies and priority stored once where all have the same."""
-        return replace(self, copies=_compact(self.copies), priority=_compact(self.priority))
+        """Return the rows with the usual size stored once; copies and priority too, where all have the same."""
+        sizes = self.stored_sizes
+        sizes = sizes if isinstance(sizes, SparseColumn) else sparse_if_smaller(sizes)
+        return replace(self, stored_sizes=sizes, copies=_compact(self.copies), priority=_compact(self.priority))
 
     def ascending(self) -> Rows:
         return self if (self.keys[1:] > self.keys[:-1]).all() else self[np.argsort(self.keys, kind="stable")]

@@ -75,6 +75,14 @@ class Shards:
             if len(at):
                 yield shard, at, order[start + found]
 
+    def between(self, first: int, last: int) -> Iterator[Rows]:
+        """Yield the rows with first <= key <= last, shard by shard."""
+        low, high = np.uint64(first), np.uint64(last)
+        start, end = self._bounds.searchsorted([low, high], "right").tolist()
+        for shard in (*self.main[start : end + 1], self.recent):
+            keys = shard.rows.keys
+            yield shard.rows[keys.searchsorted(low) : keys.searchsorted(high, "right")]
+
     def insert(self, rows: Rows, *, spares_main: bool = False) -> None:
         """Add rows that are ascending and new. If it `spares_main`, they stay in the recent shard for as long as they can."""
         self.replace(self.recent, self.recent.rows.merged(rows))

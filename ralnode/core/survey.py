@@ -5,7 +5,7 @@ Reports name only a few files, and the plan knows nothing of cache or of copies 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -17,6 +17,8 @@ from ralnode.core.questions import Answer, Question
 
 _NEVER: Final = float("inf")
 _GAP_SECONDS: Final = 0.5
+_STEP_SECONDS: Final = 0.001
+"""Between two parts of a large pool: others may use the event loop."""
 _REPEAT_SECONDS: Final = 10.0
 """While blocks are lost: somebody may add their files again."""
 _REST_FACTOR: Final = 4
@@ -26,10 +28,15 @@ _REST_FACTOR: Final = 4
 @dataclass(slots=True)
 class _Run:
     began: float
-    peers: list[Peer]
-    """Still to be asked; the last one is being asked."""
-    open: Keys
-    """What that peer is still to be asked about, ascending."""
+    parts: Iterator[tuple[Keys, bool]]
+    """Of the blocks to look for, as `BlockTable.keys_where` gives them."""
+    is_last: bool = False
+    lost: list[Keys] = field(default_factory=list)
+    """Of each part that is done."""
+    peers: list[Peer] = field(default_factory=list)
+    """Still to be asked about this part; the last one is being asked."""
+    open: Keys | None = None
+    """What that peer is still to be asked about, ascending. None between two parts."""
     lacking: list[Keys] = field(default_factory=list)
     """What it has said that it lacks."""
     question: Question | None = None
@@ -48,7 +55,9 @@ class Survey:
         """Of a loss since the last survey began."""
 
     def wake_at(self, now_seconds: float) -> float:
-        return self._due_at if self._run is None and self._due_at > now_seconds else _NEVER
+        if self._run is not None:
+            return now_seconds + _STEP_SECONDS if self._run.open is None else _NEVER
+        return self._due_at if self._due_at > now_seconds else _NEVER
 
     def again(self, now_seconds: float, *, may_be_worse: bool = False) -> None:
         self._due_at = min(self._due_at, max(now_seconds, self._rested_at))
@@ -64,7 +73,7 @@ class Survey:
     def answered(self, question: Question, answer: Answer | None, now_seconds: float) -> None:
         """Take a peer's answer. One that gives none can send nothing either; one that is still starting is waited for."""
         run = self._run
-        if run is None or question is not run.question:
+        if run is None or run.open is None or question is not run.question:
             return
         run.question = None
         if answer is None:
@@ -76,28 +85,33 @@ class Survey:
             run.lacking.append(question.keys[~answer.there])
 
     def schedule(
-        self, suspects: Callable[[], Keys], live: Sequence[Peer], now_seconds: float
+        self, suspects: Callable[[], Iterator[tuple[Keys, bool]]], live: Sequence[Peer], now_seconds: float
     ) -> list[tuple[Peer, Question]]:
-        """Return the next question. `suspects` gives the blocks to look for, ascending."""
+        """Return the next question. `suspects` gives the blocks to look for, as `BlockTable.keys_where` does."""
         if self._run is None and now_seconds >= self._due_at:
-            self._run, self._due_at = _Run(now_seconds, list(live), suspects()), _NEVER
+            self._run, self._due_at = _Run(now_seconds, suspects()), _NEVER
             self._has_news = False
         run = self._run
         if run is None or run.question is not None:
             return []
+        if run.open is None:
+            run.peers, (run.open, run.is_last) = list(live), next(run.parts)
         while run.peers and (len(run.open) or run.lacking):
             if len(run.open) and any(peer.id == run.peers[-1].id for peer in live):
                 run.question, run.open = Question(run.open[: limits.KEYS_MAX]), run.open[limits.KEYS_MAX :]
                 return [(run.peers[-1], run.question)]
             run.open, run.lacking = np.concatenate([*run.lacking, run.open]), []
             run.peers.pop()
-        self._end(run, now_seconds)
+        run.lost.append(run.open)
+        run.open = None
+        if run.is_last:
+            self._end(run, now_seconds)
         return []
 
     def _end(self, run: _Run, now_seconds: float) -> None:
         self._run = None
-        if not np.array_equal(self.lost, run.open):
-            self.lost = run.open
+        if not np.array_equal(self.lost, lost := np.concatenate(run.lost)):
+            self.lost = lost
         self.is_exact = not self._has_news
         self._rested_at = now_seconds + max(_GAP_SECONDS, _REST_FACTOR * (now_seconds - run.began))
         if len(self.lost):

@@ -41,12 +41,12 @@ from ralnode.core.events import (
     ListBlocks,
     ListCopies,
 )
-from ralnode.core.keysets import distinct
+from ralnode.core.keysets import distinct, key_ranges
 from ralnode.core.rows import COPY
 from ralnode.dag import cid
 from ralnode.node.blocks.gc_guard import GcGuard, Watch
 from ralnode.node.blocks.index import DagIndex, portions
-from ralnode.node.blocks.list_cache import key_ranges
+from ralnode.node.blocks.list_cache import RANGE_BLOCKS
 from ralnode.node.blocks.streams import store_stream, with_limits
 from ralnode.node.blocks.writer import GroupWriter
 from ralnode.node.limits import (
@@ -272,7 +272,7 @@ class Inventory:
         if self._held is None:
             await self._inbox.put(CopiesListed(await self._storage.copies()))
             return
-        for first, last in key_ranges(self._storage.usage().block_count):
+        for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS):
             keys, held = await self._held.held_between(first, last)
             await self._inbox.put(CopiesListed(keys[held == COPY]))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -15,6 +15,7 @@ from ralnode.api import Keys, ListsHeld, Root, Storage, StorageError
 from ralnode.core.block_lists import BlockLists, Leaves
 from ralnode.core.engine import Engine
 from ralnode.core.events import BlocksListed, ContentsChanged, Event, HeldListed, ListsRecalled, NamesChanged
+from ralnode.core.keysets import key_ranges
 from ralnode.node.blocks import list_file
 
 FRAME_FILES: Final = 1000
@@ -23,7 +24,6 @@ FRAME_LEAVES: Final = 50_000
 RANGE_BLOCKS: Final = 32_768
 """About so many blocks in one question to the store."""
 _WAITING_FRAMES_MAX: Final = 64
-_KEY_COUNT: Final = 1 << 64
 
 
 class ListCache:
@@ -55,7 +55,7 @@ class ListCache:
         async for lists, end in self._read():
             self._end, self._saved_count = end, self._saved_count + len(lists.roots)
             tell(ListsRecalled(lists))
-        for first, last in key_ranges(self._storage.usage().block_count) if self._saved_count else ():
+        for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS) if self._saved_count else ():
             tell(HeldListed(first, last, *await self._held.held_between(first, last)))
 
     def watch(self, events: Sequence[Event]) -> None:
@@ -116,10 +116,3 @@ class ListCache:
             self._end, self._saved_count = end, count
         finally:
             await asyncio.to_thread(new.unlink, missing_ok=True)
-
-
-def key_ranges(block_count: int) -> Iterator[tuple[int, int]]:
-    """Divide all short keys into ranges, first and last, each with about `RANGE_BLOCKS` of so many blocks."""
-    count = 1 + block_count // RANGE_BLOCKS
-    for number in range(count):
-        yield number * _KEY_COUNT // count, (number + 1) * _KEY_COUNT // count - 1

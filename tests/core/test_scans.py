@@ -1,0 +1,70 @@
+"""What goes through all blocks of a large pool does so in bounded parts, and comes to the same."""
+
+import numpy as np
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from tables import shrink_limits
+
+from ralnode.api import Peer, Source, Usage
+from ralnode.core.block_lists import Leaves
+from ralnode.core.blocktable import BlockTable
+from ralnode.core.evictions import Evictions
+from ralnode.core.questions import Answer
+from ralnode.core.rows import ABSENT, CACHED
+from ralnode.core.sparse import SparseColumn, sparse_if_smaller
+from ralnode.core.survey import Survey
+
+KEYS = np.sort(np.random.default_rng(1).integers(0, 2**64, 400, np.uint64))
+PART_KEYS_MAX = 40
+
+
+@pytest.fixture
+def table(monkeypatch):
+    """Every other block is cached, and every tenth is smaller than the rest."""
+    shrink_limits(monkeypatch, 32)
+    table = BlockTable()
+    for number in range(40):
+        leaves = Leaves(KEYS[number::40], np.array([1000] * 9 + [1 + number], np.uint32))
+        held = np.full(10, CACHED if number % 2 else ABSENT, np.uint8)
+        table.put(Source(b"%d" % number, "file", 1, 10, 1, 1, 1), leaves, held)
+    return table
+
+
+@given(st.lists(st.sampled_from([7, 7, 7, 1 << 20, (1 << 32) - 1]), max_size=600))
+def test_a_column_has_the_same_values_in_either_form(values):
+    column = sparse_if_smaller(np.array(values, np.uint32))
+    assert (column.dense() if isinstance(column, SparseColumn) else column).tolist() == values
+
+
+def test_the_usual_size_of_a_block_takes_no_memory(table):
+    first = table.parts()[0]
+    assert (first.sizes.tolist(), first.stored_sizes.values.nbytes) == ([1000] * len(first), 0)
+    assert table.all_rows().size_bytes == 360 * 1000 + sum(range(1, 41))
+
+
+def test_a_survey_asks_each_peer_about_bounded_parts_and_finds_what_none_has(table):
+    has = {b"a": KEYS[::4], b"b": KEYS[::6]}
+    survey, live, now, asked = Survey(), [Peer(name, ()) for name in has], 0.0, []
+    survey.again(now, may_be_worse=True)
+    while not survey.is_exact:
+        questions = survey.schedule(lambda: table.keys_where(lambda rows: rows.held == ABSENT), live, now)
+        for peer, question in questions:
+            there = np.isin(question.keys, has[peer.id])
+            survey.answered(question, Answer(there, there, is_behind=False), now)
+            asked.append(len(question.keys))
+        if not questions and not survey.is_exact:
+            assert (now := survey.wake_at(now)) < 1
+    assert survey.lost.tolist() == [key for at, key in enumerate(KEYS.tolist()) if not at % 2 and at % 4 and at % 6]
+    assert max(asked) <= PART_KEYS_MAX
+
+
+def test_evicted_blocks_are_looked_for_in_bounded_parts(table):
+    evictions, evicted, asked = Evictions(table), KEYS[1::4], []
+    questions = evictions.measured(Usage(100, 50, cache_bytes=10), 0.0)
+    while questions:
+        asked.append(len(questions[0].keys))
+        questions = evictions.found(np.intersect1d(questions[0].keys, evicted), 0.0)
+    assert (sum(asked), max(asked) <= PART_KEYS_MAX) == (200, True)
+    rows = table.all_rows()
+    assert rows.keys[rows.held == CACHED].tolist() == KEYS[3::4].tolist()
