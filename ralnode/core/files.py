@@ -6,6 +6,7 @@ The versions themselves stand in the table of names; the engine hears which cont
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from itertools import islice
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -82,14 +83,17 @@ class Files:
     def take(self, changed: NamesChanged | ContentsChanged) -> Taken:
         self.turn += 1
         new, altered, expired, erased = list[int](), list[int](), list[int](), list[int]()
-        for source in changed.sources:
-            number = self.roots.add(source.root)
-            before = self._packed.get(number, source.root)
-            self._put(number, source, before)
+        sources = {source.root: source for source in changed.sources}
+        numbers = self.roots.add_all(list(sources))
+        for number, is_known, source in zip(numbers, self.known.flags[numbers].tolist(), sources.values(), strict=True):
+            before = self._packed.get(number, source.root) if is_known else None
+            self._note(source, before)
             if before is None:
                 new.append(number)
             elif (before.copies, before.priority) != (source.copies, source.priority):
                 altered.append(number)
+        self._packed.put_all(numbers, list(sources.values()))
+        self._remember(sources)
         for root in changed.gone:
             if (gone := self._packed.get(number := self.roots.number_of(root), root)) is not None:
                 self._remove(number, gone)
@@ -107,9 +111,7 @@ class Files:
     def end_loading(self) -> None:
         self.is_loading = self._is_changing = False
 
-    def _put(self, number: int, source: Source, before: Source | None) -> None:
-        self._packed.put(number, source)
-        self._remember(source)
+    def _note(self, source: Source, before: Source | None) -> None:
         self.trash_bytes += _trash_bytes(source) - (_trash_bytes(before) if before else 0)
         self.interior_bytes += source.interior_bytes - (before.interior_bytes if before else 0)
         if source.name.startswith(HIDDEN):
@@ -127,10 +129,10 @@ class Files:
         self.trash_bytes -= _trash_bytes(source)
         self.interior_bytes -= source.interior_bytes
 
-    def _remember(self, source: Source) -> None:
-        if len(self._unpacked) >= _UNPACKED_MAX:
+    def _remember(self, sources: Mapping[Root, Source]) -> None:
+        if len(self._unpacked) + len(sources) > _UNPACKED_MAX:
             self._unpacked.clear()
-        self._unpacked[source.root] = source
+        self._unpacked.update(islice(sources.items(), _UNPACKED_MAX))
 
     def _take_names(self, changed: NamesChanged) -> None:
         for name, entry in changed.entries.items():
@@ -166,7 +168,7 @@ class Files:
     def get(self, root: Root) -> Source | None:
         source = self._unpacked.get(root)
         if source is None and (source := self._packed.get(self.roots.number_of(root), root)) is not None:
-            self._remember(source)
+            self._remember({root: source})
         return source
 
     def at(self, numbers: Numbers) -> Iterator[Source]:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from array import array
+from collections.abc import Sequence
+from itertools import accumulate
 from typing import Final, TypeVar
 
 import numpy as np
@@ -30,9 +32,7 @@ class PackedList:
     def __setitem__(self, index: int, value: bytes) -> None:
         """Replace an item. The list grows as far as it has to, with empty items."""
         if (gap := index - len(self._starts)) >= 0:
-            for _ in range(gap):
-                self._append(b"")
-            self._append(value)
+            self._extend([b""] * gap + [value])
             return
         number, first = index // _PAGE_ITEMS, index - index % _PAGE_ITEMS
         page, start, is_longer = self._pages[number], self._starts[index], len(value) > self._lengths[index]
@@ -45,13 +45,29 @@ class PackedList:
         if 2 * len(page) > 3 * sum(self._lengths[first : first + _PAGE_ITEMS]):
             self._repack(number)
 
-    def _append(self, value: bytes) -> None:
-        if not len(self._starts) % _PAGE_ITEMS:
-            self._pages[-1:] = [*map(bytearray, self._pages[-1:]), bytearray()]  # a copy has no spare room
-        page = self._pages[-1]
-        self._starts.append(len(page))
-        self._lengths.append(len(value))
-        page += value
+    def at(self, indexes: Sequence[int]) -> list[bytes]:
+        pages, starts, lengths = self._pages, self._starts, self._lengths
+        return [bytes(pages[at // _PAGE_ITEMS][(start := starts[at]) : start + lengths[at]]) for at in indexes]
+
+    def put_all(self, indexes: Sequence[int], values: Sequence[bytes]) -> None:
+        """As `__setitem__` for each; much faster if they are the next ones."""
+        if indexes == list(range(len(self), len(self) + len(values))):
+            self._extend(values)
+            return
+        for index, value in zip(indexes, values, strict=True):
+            self[index] = value
+
+    def _extend(self, values: Sequence[bytes]) -> None:
+        done = 0
+        while done < len(values):
+            if not (filled := len(self._starts) % _PAGE_ITEMS):
+                self._pages[-1:] = [*map(bytearray, self._pages[-1:]), bytearray()]  # a copy has no spare room
+            page, some = self._pages[-1], values[done : done + _PAGE_ITEMS - filled]
+            lengths = list(map(len, some))
+            self._starts.extend(accumulate(lengths[:-1], initial=len(page)))
+            self._lengths.extend(lengths)
+            page += b"".join(some)
+            done += len(some)
 
     def _repack(self, number: int) -> None:
         indexes = range(number * _PAGE_ITEMS, min(len(self), (number + 1) * _PAGE_ITEMS))

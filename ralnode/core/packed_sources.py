@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable
-from itertools import chain
+from collections.abc import Callable, Sequence
+from itertools import chain, groupby
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -66,22 +66,31 @@ class PackedSources:
             interior_bytes, copies, priority, is_directory, author, added_ms, entries, file_count,
         )  # fmt: skip
 
-    def put(self, number: int, source: Source) -> None:
-        name, cut = source.name, source.name.rfind("/") + 1
-        self._records[number] = _pack(source) + name[cut:].encode()
-        traits = (
-            name[:cut], source.copies, source.priority, source.is_directory, source.author, source.entries,
-            source.file_count, name.startswith(self._hidden_prefix),
-        )  # fmt: skip
-        index = self._indexes.get(traits) or self._add_traits(Traits(*traits))
-        self._use_counts[index] += 1
-        if number >= len(self._traits_of):
-            self._traits_of = grown(self._traits_of, number + 1)
-        self._use(number, index)
+    def put_all(self, numbers: list[int], sources: Sequence[Source]) -> None:
+        """Store sources under distinct numbers."""
+        records, all_traits = [], []
+        for source in sources:
+            name, cut = source.name, source.name.rfind("/") + 1
+            records.append(_pack(source) + name[cut:].encode())
+            all_traits.append((
+                name[:cut], source.copies, source.priority, source.is_directory, source.author, source.entries,
+                source.file_count, name.startswith(self._hidden_prefix),
+            ))  # fmt: skip
+        self._records.put_all(numbers, records)
+        indexes = list[int]()
+        for traits, equal in groupby(all_traits):
+            index, count = self._indexes.get(traits) or self._add_traits(Traits(*traits)), len(list(equal))
+            self._use_counts[index] += count
+            indexes += [index] * count
+        self._traits_of = grown(self._traits_of, len(self._records))
+        for before in filter(None, self._traits_of[numbers].tolist()):
+            self._release(before)
+        self._traits_of[numbers] = indexes
 
     def remove(self, number: int) -> None:
         self._records[number] = b""
-        self._use(number, 0)
+        self._release(self._traits_of.item(number))
+        self._traits_of[number] = 0
 
     def traits_among(self, numbers: Numbers) -> list[tuple[Traits, int]]:
         """Return the distinct traits of these, each with how many have it."""
@@ -127,14 +136,12 @@ class PackedSources:
         self._traits[index] = traits
         return index
 
-    def _use(self, number: int, index: int) -> None:
-        if before := self._traits_of.item(number):
-            self._use_counts[before] -= 1
-            if not self._use_counts[before]:
-                del self._indexes[self._traits[before]]
-                self._traits[before] = self._traits[0]
-                self._free.append(before)
-        self._traits_of[number] = index
+    def _release(self, index: int) -> None:
+        self._use_counts[index] -= 1
+        if not self._use_counts[index]:
+            del self._indexes[self._traits[index]]
+            self._traits[index] = self._traits[0]
+            self._free.append(index)
 
 
 def _pack(source: Source) -> bytes:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import struct
 from array import array
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final, TypeAlias
 
 import numpy as np
@@ -65,18 +65,23 @@ class Roots:
         return np.fromiter(map(self.number_of, roots), np.uint32)
 
     def at(self, numbers: Numbers) -> list[Root]:
-        return [self._roots[number] for number in numbers.tolist()]
+        return self._roots.at(numbers.tolist())
 
     def add(self, root: Root) -> int:
         """Return the number of a root, a new one if need be. The caller puts it into a set."""
-        code = hash(root)
-        bucket, tag = self._buckets[code & _BUCKET_MASK], code >> 16 & 0xFFFFFFFF
-        if _TAG.pack(tag) in bucket and (number := self.number_of(root)):
-            return number
-        number = self._free.pop() if len(self._free) > len(self._roots) // _FREE_PARTS else len(self._roots)
-        self._roots[number] = root
-        bucket += _ENTRY.pack(tag, number)
-        return number
+        return self.add_all([root])[0]
+
+    def add_all(self, roots: Sequence[Root]) -> list[int]:
+        """As `add`, for distinct roots."""
+        numbers, new, end = list(map(self.number_of, roots)), dict[int, Root](), len(self._roots)
+        for at, root in enumerate(roots):
+            if numbers[at] == UNKNOWN:
+                is_reused = len(self._free) > end // _FREE_PARTS
+                numbers[at] = number = self._free.pop() if is_reused else end
+                new[number], code, end = root, hash(root), end + (not is_reused)
+                self._buckets[code & _BUCKET_MASK] += _ENTRY.pack(code >> 16 & 0xFFFFFFFF, number)
+        self._roots.put_all(list(new), list(new.values()))
+        return numbers
 
     def retain(self, numbers: Numbers) -> None:
         self._set_counts = grown(self._set_counts, len(self))

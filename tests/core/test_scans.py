@@ -54,7 +54,8 @@ def test_a_survey_asks_each_peer_about_bounded_parts_and_finds_what_none_has(tab
             survey.answered(question, Answer(there, there, is_behind=False), now)
             asked.append(len(question.keys))
         if not questions and not survey.is_exact:
-            assert (now := survey.wake_at(now)) < 1
+            now = survey.wake_at(now)
+            assert now < 1
     assert survey.lost.tolist() == [key for at, key in enumerate(KEYS.tolist()) if not at % 2 and at % 4 and at % 6]
     assert max(asked) <= PART_KEYS_MAX
 
