@@ -22,7 +22,7 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
-from filling import fill, thin
+from filling import drop_cache, fill
 from many_files import CAPACITY_BYTES, FILE_BYTES, Node, figure, syncthing_scan, write_file
 from measured import Measured
 from pairs import Figure, report
@@ -42,7 +42,6 @@ TINY_PEAK_MIB_MAX, TINY_WRITTEN_MIB_MAX = 130, 250
 STALL_SECONDS_MAX = 0.1
 SMALL_BYTES_PER_FILE, SMALL_BYTES_MIN = 4500, 100 << 20
 """The third node's capacity with `--shortcut`."""
-LOST_SHARE = 0.015
 STEPS = ("add", "alone", "join", "repair", "reorganise")
 OWN_FILES = ("identity.key", "NODE", "boot.json", "node.json", "*lock")
 SYNCTHING_FILES = 100_000
@@ -141,23 +140,18 @@ class Trial:
     def _join(self) -> None:
         nodes = [self._first, self._second, self._third]
         if self._has_shortcut:
-            self._copy_nodes()
-            return
+            shutil.copytree(*(node.home / "data" for node in nodes[:2]), ignore=shutil.ignore_patterns(*OWN_FILES))
         with ExitStack() as stack:
             first, second = (stack.enter_context(node.run()) for node in nodes[:2])
-            self._settle(second, nodes[:2])
+            with self._step("the second node starts", self._second, second, is_new=True):
+                self._settle(second, nodes[:2])
             with self._step("serving a node that joins", self._first, first):
                 third = stack.enter_context(self._third.run())
                 with self._step("joining", self._third, third, is_new=True):
                     self._settle(third, nodes)
-
-    def _copy_nodes(self) -> None:
-        """Give the others the first node's blocks and names. The second then loses some, and has to fetch them."""
-        for node in (self._second, self._third):
-            shutil.copytree(self._first.home / "data", node.home / "data", ignore=shutil.ignore_patterns(*OWN_FILES))
-        with self._second.run() as second:  # which makes its key
-            second.wait_until(lambda: self._second.status() is not None)
-        thin(self._second.config, LOST_SHARE)
+                for each in (first, second):
+                    each.wait_until_quiet()
+        drop_cache(self._second.config)  # or it would repair without fetching anything
 
     def _restart_and_repair(self, *, reorganises: bool) -> None:
         nodes = [self._first, self._second, self._third]
@@ -165,10 +159,19 @@ class Trial:
             first, second, third = (stack.enter_context(node.run()) for node in nodes)
             with self._step("three nodes restart, the second", self._second, second, is_new=True):
                 self._restart("three nodes restart, the first", first, nodes)
-            with self._step("repair after a loss", self._second, second):
+            with (
+                self._step("repair from cache", self._first, first),
+                self._step("repair from a peer", self._second, second),
+            ):
                 third.process.kill()
                 self._settle(second, nodes[:2])
             self._read_back(self._second)
+            offline = [
+                node.home.name
+                for node in nodes[:2]
+                if any(f"{name} is offline" in (node.home / "log").read_text() for name in ("first", "second"))
+            ]
+            self._note("nodes that took a live one for offline", len(offline), "nodes", 0)
             if reorganises:
                 self._reorganise(first)
 
@@ -220,8 +223,7 @@ class Trial:
             )
 
         process.wait_until(lambda: all(map(is_settled, nodes)), 2)
-        if not (self._has_shortcut and self._third in nodes):  # that one lets go of most blocks, for a long time
-            process.wait_until_quiet()
+        process.wait_until_quiet()
 
     def _can_read(self) -> bool:
         with suppress(RalnodeError):
@@ -257,7 +259,7 @@ def main() -> int:
     parser.add_argument("--files", type=int, nargs="+", default=[10_000, 100_000], metavar="COUNT", help=sizes)
     parser.add_argument("--blocks", type=int, default=10, help="of each file (default: %(default)s)")
     parser.add_argument("--steps", nargs="+", choices=STEPS, default=STEPS, help="default: all, in this order")
-    shortcut = "for a million files: fill the first node directly and copy it; the second loses 1.5 %% of its blocks, the third has a small share"
+    shortcut = "for a million files: fill the first node directly, copy it to the second, and let the third join with a small share"
     parser.add_argument("--shortcut", action="store_true", help=shortcut)
     kept = "keep files and nodes in this folder, so that a later run can take the next steps"
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help=kept)

@@ -12,6 +12,8 @@ import numpy as np
 
 from ralnode.api import Block, Keys, Storage
 from ralnode.core.block_lists import BlockLists, Leaves
+from ralnode.core.keysets import key_ranges
+from ralnode.core.rows import CACHED
 from ralnode.dag.build import FileBuilder, make_leaf
 from ralnode.dag.cid import short_keys
 from ralnode.dag.profile import Profile
@@ -78,14 +80,14 @@ async def _put(storage: Storage, blocks: list[Block]) -> None:
         await storage.put(blocks[start : start + BLOCKS_AT_ONCE])
 
 
-def thin(config: Path, share: float) -> None:
-    """Delete so much of a stopped node's blocks."""
+def drop_cache(config: Path) -> None:
+    """Delete the cached blocks of a stopped node."""
 
     async def delete() -> None:
         environ = {"HOME": str(config.parent)}
         async with store_alone(load_config(environ, path=config), load(Where(environ)), environ) as (_, storage):
-            keys, _ = await storage.held_between(0, int(share * 2**64))
-            for start in range(0, len(keys), BLOCKS_AT_ONCE):
-                await storage.delete(await storage.find(keys[start : start + BLOCKS_AT_ONCE]))
+            for first, last in key_ranges(storage.usage().block_count, 8 * BLOCKS_AT_ONCE):
+                keys, held = await storage.held_between(first, last)
+                await storage.delete(await storage.find(keys[held == CACHED]))
 
     asyncio.run(delete())
