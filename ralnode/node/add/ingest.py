@@ -47,7 +47,7 @@ _THREADS: Final = 2
 _JOBS_AHEAD: Final = 6
 """Hashed and not yet part of the DAG; with what is being written about 44 MiB of content."""
 _NOTED_BYTES_MIN: Final = 16 * KIB
-"""In a spooled add. To note a smaller file costs as much as to read it again."""
+"""In a spooled add, or by itself. To note a smaller file costs as much as to read it again."""
 
 
 def _silent(_progress: object) -> None:
@@ -187,7 +187,8 @@ class Ingest:
     # --- one add, step by step --------------------------------------------------------------------------------------
 
     def _begin(self, options: AddOptions, totals: Totals, report: Report, spool: Spool | None = None) -> _Add:
-        bytes_min = 0 if spool is None or options.link else _NOTED_BYTES_MIN
+        is_large_or_single = spool is not None or totals.entry_count == 1
+        bytes_min = _NOTED_BYTES_MIN if is_large_or_single and not options.link else 0
         checkpoints = Checkpoints(
             self._storage,
             options.profile,

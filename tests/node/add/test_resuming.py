@@ -301,3 +301,20 @@ async def test_what_is_gone_after_a_day_is_neither_promised_nor_remembered(break
     assert await breaking.again().ingest.resume_offsets([UploadFile("host:/home/big", BIG, 5)]) == [0]
     await forget_old(breaking.storage)
     assert not await breaking.storage.load_state(b"ingest/")
+
+
+async def test_a_small_file_by_itself_costs_no_commits_for_a_note(bench, monkeypatch) -> None:  # type: ignore[no-untyped-def]
+    saved: list[bytes] = []
+
+    async def save_state(items) -> None:  # type: ignore[no-untyped-def]
+        saved.extend(items)
+
+    async def chunks() -> AsyncIterator[bytes]:
+        yield b"small"
+
+    async def entries() -> AsyncIterator[UploadEntry]:
+        yield UploadEntry("", "file", 5, origin="/home/ann/small", chunks=chunks())
+
+    monkeypatch.setattr(bench.storage, "save_state", save_state)
+    added = await bench.ingest.add_tree("small", entries(), uploaded_totals(5, 1), AddOptions())
+    assert (await bench.held(added), saved) == ({Held.CACHED: 1}, [])
