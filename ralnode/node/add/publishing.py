@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from typing import Final
 
 from ralnode.api import Keys, RalnodeError, RefusedError, Root, StorageError
 from ralnode.dag import cid as cids
@@ -23,6 +24,9 @@ from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, 
 from ralnode.node.add.spooled import Part, SpooledFiles
 from ralnode.node.write.commit import content_of
 from ralnode.node.write.transaction import WritePath, WriteTransaction
+
+_RECORDED_PAGES: Final = 16
+"""Put into the index of local files at a time: 5 MiB of entries."""
 
 
 def added_by_root(root: Root, dag: Dag, options: AddOptions, top: FsNode | None = None) -> Added:
@@ -168,8 +172,11 @@ class _InParts:
         """Put the files of a published part into the index of local files, and drop the notes for resuming them."""
         added, files = self._added, self._files
         if added.earlier is not None:
-            pages = zip(map(files.files_of, part.pages), outcomes, strict=True)
-            await asyncio.to_thread(added.earlier.record, pages, added.place, is_last=part is files.parts[-1])
+            for start in range(0, len(part.pages), _RECORDED_PAGES):
+                some = slice(start, start + _RECORDED_PAGES)
+                pages = zip(map(files.files_of, part.pages[some]), outcomes[some], strict=True)
+                is_last = part is files.parts[-1] and some.stop >= len(part.pages)
+                await asyncio.to_thread(added.earlier.record, pages, added.place, is_last=is_last)
         if added.forget_notes is not None:
             with suppress(StorageError):  # a note that stays is checked before it is used
                 for page in part.pages:

@@ -47,6 +47,10 @@ class Part:
     entry_count: int = 0
     block_count: int = 0
 
+    @property
+    def is_small(self) -> bool:
+        return 8 * self.entry_count <= PART_ENTRIES and 8 * self.block_count <= _PART_BLOCKS
+
 
 class SpooledFiles(Sequence[Made]):
     """Depth first, in parts of pages. A folder shares its page with the first thing in it. Methods block, and raise as `Spool`."""
@@ -67,8 +71,15 @@ class SpooledFiles(Sequence[Made]):
         while not is_last and end and _is_open(files, end - 1):
             end -= 1
         files, self._folders = files[:end], files[end:]
-        if not files:
-            return
+        if files:
+            self._append(files)
+        if is_last and len(self.parts) > 1 and self.parts[-1].is_small:  # it would rewrite as much as a whole part
+            last, part = self.parts.pop(), self.parts[-1]
+            part.pages += last.pages
+            part.entry_count += last.entry_count
+            part.block_count += last.block_count
+
+    def _append(self, files: Sequence[Made]) -> None:
         if self.parts[-1].entry_count >= PART_ENTRIES or self.parts[-1].block_count >= _PART_BLOCKS:
             self.parts.append(Part())
         part, keys = self.parts[-1], list[bytes]()

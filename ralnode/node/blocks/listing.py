@@ -25,6 +25,8 @@ _PORTION: Final = 20_000
 """Keys per question: building the list takes 5 ms of a thread, and other questions to the store come in between."""
 STATES: Final = {Held.NO: ABSENT, Held.CACHED: CACHED, Held.LINKED: LINKED, Held.COPY: COPY}
 NOTHING: Final = np.empty(0, np.uint8)
+_SINGLE: Final = {state: np.frombuffer(bytes([state]), np.uint8) for state in STATES.values()}
+"""Read-only, and shared by all files of one leaf: an array takes 128 bytes."""
 
 
 async def list_files(storage: Storage, files: Sequence[tuple[Root, Dag]]) -> list[Listed]:
@@ -93,7 +95,8 @@ def _listed(files: Sequence[tuple[Root, Dag]], leaves: KeyList, states: States) 
     all_sizes = np.maximum(np.concatenate([np.empty(0, np.uint32), *(dag.leaves.sizes() for _, dag in files)]), 1)
     for root, dag in files:
         end = start + len(dag.leaves)
-        keys, sizes, held = short[start:end], all_sizes[start:end], states[start:end]
+        keys, sizes = short[start:end], all_sizes[start:end]
+        held = _SINGLE[int(states[start])] if end - start == 1 else states[start:end]
         if end - start > 1:
             keys, first = np.unique(keys, return_index=True)
             sizes, held = sizes[first], held[first]

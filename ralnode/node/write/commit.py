@@ -67,7 +67,9 @@ class Committer:
         blocks: list[Listed] = []
         while (dags := await asyncio.to_thread(lambda: next(pages, None))) is not None:
             blocks += await list_files(self._storage, dags)
-        return await self._publish(path, blocks, change, not_kept)
+        result = await self._publish(path, blocks, change, not_kept)
+        blocks.clear()  # the writer of names refers to its last work until the next one comes
+        return result
 
     async def _publish(
         self, path: str, blocks: Sequence[Listed], change: Callable[[WriteBatch], T], not_kept: Keys

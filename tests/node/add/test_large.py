@@ -62,6 +62,7 @@ async def lab(monkeypatch):
         "node.add.ingest.WHOLE_ENTRIES_MAX": 1,
         "node.add.spooled.PART_ENTRIES": 5,
         "node.add.spooled.PAGE_ENTRIES": 2,
+        "node.add.publishing._RECORDED_PAGES": 1,
         "node.add.spooled._STRETCH_BLOCKS": 20,
         "node.add.sources.JOB_ITEMS": 3,
         "node.write.transaction._SPOOLED_KEYS": 4,
@@ -115,6 +116,17 @@ async def test_parts_come_to_the_same_as_one_change(lab):
     lab.write({"a/0": "other", "x/y": "other too", "x/z": "more"}, other := lab.top.with_name("other"))
     await add_both(top=other, replace=True)
     assert sorted(await lab.texts("parts")) == ["a/0", "x/y", "x/z"]
+
+
+async def test_a_small_last_part_is_published_with_the_one_before(lab, monkeypatch):
+    monkeypatch.setattr("ralnode.node.add.spooled.PART_ENTRIES", 48)
+    lab.write(files := {f"{number}": f"{number}" for number in range(51)}, top := lab.top.with_name("flat"))
+    mend = fail_at_part(monkeypatch, 17)
+    with pytest.raises(LocalError, match="Nothing was changed"):
+        await lab.add("x", top=top)
+    mend()
+    await lab.add("x", top=top)
+    assert await lab.texts("x") == files
 
 
 @pytest.mark.parametrize(("place", "error"), [({}, OccupiedError), ({"to": "inner"}, RefusedError)])
