@@ -93,7 +93,7 @@ class Table:
             if not is_reader:
                 self._prepare(Path(place), report, defers_check=defers_check)
             self._page_bytes: int = self.db.execute("PRAGMA page_size").fetchone()[0]
-            self.db.execute(f"PRAGMA cache_size = -{4096 if is_reader else 16384}")
+            self.db.execute(f"PRAGMA cache_size = -{4096 if is_reader else 8192}")
         except (sqlite3.Error, UnicodeDecodeError) as error:
             self.db.close()
             what, damage = f"cannot open the table of names {place}", damage_in(error)
