@@ -31,6 +31,8 @@ UNUSED_KEYS_MAX: Final = 32_768
 """About so many blocks of files that have gone are handed out at once."""
 SCANNED_ROWS_MAX: Final = 500_000
 """About so many rows give one part of `keys_where`."""
+RELEASED_MAX: Final = 4096
+"""Files that one call of `sweep` is done with: giving up their numbers takes 20 ms."""
 SWEPT_MAX: Final = 64
 _REWRITE_COST: Final = 8
 """One call of `sweep` looks through 64 shards, and changing one counts as so many."""
@@ -238,8 +240,10 @@ class BlockTable:
                     return
                 work += _REWRITE_COST if self._sweep(shard) else 1
         self._shards.drop_empty()
-        self._stale.discard(self._stale.numbers())
-        self._stale_shared, self._is_half_swept, self._restart_count = NO_KEYS, False, 0
+        self._stale.discard(self._stale.numbers()[: RELEASED_MAX << self._restart_count])
+        self._is_half_swept = not self.is_swept
+        if self.is_swept:
+            self._stale_shared, self._restart_count = NO_KEYS, 0
 
     @property
     def is_tidy(self) -> bool:

@@ -69,3 +69,13 @@ def test_evicted_blocks_are_looked_for_in_bounded_parts(table):
     assert (sum(asked), max(asked) <= PART_KEYS_MAX) == (200, True)
     rows = table.all_rows()
     assert rows.keys[rows.held == CACHED].tolist() == KEYS[3::4].tolist()
+
+
+def test_files_that_have_gone_give_up_their_numbers_a_few_at_a_time(table):
+    roots = [b"%d" % number for number in range(40)]
+    table.drop(table.roots.numbers_of(roots))
+    left = [40]
+    while not table.is_swept:
+        table.sweep()
+        left.append(np.count_nonzero(table.roots.numbers_of(roots)))
+    assert (left[-1], len(table), np.diff(left).min()) == (0, 0, -2)

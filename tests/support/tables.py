@@ -39,5 +39,6 @@ def shrink_limits(monkeypatch, rows=8):
     monkeypatch.setattr(shards, "_BULK_ROWS_MAX", rows // 2)
     monkeypatch.setattr(blocktable, "SWEPT_MAX", 2)
     monkeypatch.setattr(blocktable, "SCANNED_ROWS_MAX", rows)
+    monkeypatch.setattr(blocktable, "RELEASED_MAX", 2)
     monkeypatch.setattr(listing, "ASKED_FILES_MAX", 2)
     monkeypatch.setattr(planning, "SMALL_POOL_BLOCKS_MAX", rows // 2)
