@@ -17,6 +17,7 @@ import numpy as np
 
 from ralnode.api import Demand, Keys, Root, Source
 from ralnode.core.block_lists import BlockLists, Leaves
+from ralnode.core.columns import plain
 from ralnode.core.keysets import LAST_KEY, NO_KEYS, Flags, distinct, extended, key_ranges, within
 from ralnode.core.packed import grown
 from ralnode.core.pairs import Pairs, Uses
@@ -134,9 +135,9 @@ class BlockTable:
             copies=np.maximum.reduceat(self._copies[files], starts),
             priority=np.maximum.reduceat(self._priority[files], starts),
             held=held[ends - 1] if is_certain else np.minimum.reduceat(held - 1, starts) + 1,  # the least but ABSENT
-            rank=np.zeros(len(starts), np.uint8),
+            stored_rank=np.zeros(len(starts), np.uint8),
             files=files[starts],
-            owners=tuple(np.full(len(starts), UNPLACED, each.dtype) for each in self._shards.recent.rows.owners),
+            stored_owners=tuple(np.full(len(starts), UNPLACED, each.dtype) for each in self._shards.recent.rows.owners),
         )
         named = np.repeat(self._merge(rows, is_certain=is_certain), ends - starts)
         self._shared.add(Uses(keys, files).only((files != named) & np.repeat(are_new, lists.leaf_counts)[order]))
@@ -178,7 +179,7 @@ class BlockTable:
         for each in first_owners:
             each[at] = UNPLACED
         self._count(rows[at], -1)
-        rows = replace(rows, copies=copies, priority=priority, owners=(*first_owners, *rows.owners[1:]))
+        rows = replace(rows, copies=copies, priority=priority, stored_owners=(*first_owners, *rows.owners[1:]))
         self._count(rows[at], 1)
         self._shards.replace(shard, rows)
         self.version += 1
@@ -524,11 +525,11 @@ class BlockTable:
         for shard in self._shards.all():
             if (each := left.pop(_identity(shard.rows), None)) is not None:
                 tally = each.tally if each.rows.held is shard.rows.held else None
-                self._shards.replace(shard, replace(shard.rows, rank=each.rank, owners=each.owners), each.totals, tally)
+                self._shards.replace(shard, shard.rows.with_places(each.rank, each.owners), each.totals, tally)
             elif is_whole:
                 count = len(shard.rows)
-                owners = tuple(np.full(count, UNPLACED, column.dtype) for column in placed[0].owners)
-                self._shards.replace(shard, replace(shard.rows, rank=np.zeros(count, np.uint8), owners=owners))
+                owners = tuple(np.full(count, UNPLACED, plain(column).dtype) for column in placed[0].owners)
+                self._shards.replace(shard, shard.rows.with_places(np.zeros(count, np.uint8), owners))
         for each in left.values():
             for shard, at, places in self._shards.locate(each.rows.keys):
                 self._shards.replace(shard, _with_places(shard.rows, at, each, places))
@@ -552,4 +553,4 @@ def _with_places(rows: Rows, at: Indexes, placed: Placed, places: Indexes) -> Ro
     differ = (rows.copies[at] != placed.rows.copies[places]) | (rows.priority[at] != placed.rows.priority[places])
     for column in owners[:1]:
         column[at[differ]] = UNPLACED
-    return replace(rows, rank=rank, owners=owners)
+    return rows.with_places(rank, owners)

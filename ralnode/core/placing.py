@@ -14,6 +14,7 @@ import numpy as np
 
 from ralnode.api import Demand, Plan, Planner, ScalingPlanner, View
 from ralnode.api.measures import host_rooms
+from ralnode.core.columns import plain
 from ralnode.core.ranking import ranked
 from ralnode.core.room import lacking_bytes
 from ralnode.core.rows import UNPLACED, Rows
@@ -75,7 +76,7 @@ def outcome_of(snapshot: Snapshot, view: View, plan: Plan, totals: Totals) -> Ou
     placed, are_given = snapshot.divide(view.blocks, plan), np.full(len(view.nodes) + 1, plan.owners is None)
     for each in placed:
         for owners in each.owners:
-            are_given[owners] = True
+            are_given[plain(owners)] = True
     return Outcome(placed, totals, np.flatnonzero(are_given[:-1]).tolist())
 
 

@@ -10,9 +10,9 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Blocks, Keys
+from ralnode.core.columns import Column, coded_if_few, constant_if_equal, plain, sparse_if_smaller
 from ralnode.core.keysets import Flags, interleaved
 from ralnode.core.roots import Numbers
-from ralnode.core.sparse import SparseColumn, sparse_if_smaller
 
 ABSENT: Final = 0
 CACHED: Final = 1
@@ -54,18 +54,17 @@ def options_of(copies: npt.ArrayLike, priority: npt.ArrayLike) -> Options:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Rows:
-    """16 to 22 bytes a block with two copies. No column is ever changed, so other threads may read them."""
+    """About 15 bytes a block once `compact`. No column is ever changed, so other threads may read them."""
 
     keys: Keys
-    stored_sizes: npt.NDArray[np.uint32] | SparseColumn
+    stored_sizes: Column
     copies: npt.NDArray[np.uint8]
     priority: npt.NDArray[np.int8]
     held: States
-    rank: States
-    """What the plan in force gives this node; 0 for what it does not, or was not made for yet."""
+    stored_rank: Column
     files: Numbers
     """One of the files that have the block."""
-    owners: Owners
+    stored_owners: Sequence[Column]
 
     @classmethod
     def of(cls, columns: Sequence[npt.NDArray[Any]]) -> Rows:
@@ -93,15 +92,29 @@ class Rows:
         return len(self.keys)
 
     def __getitem__(self, chosen: Flags | Indexes | slice) -> Rows:
-        return Rows.of([column[chosen] for column in self.columns])
+        return Rows.of([column[chosen] for column in self._stored])
 
     @property
     def sizes(self) -> npt.NDArray[np.uint32]:
-        return self.stored_sizes.dense() if isinstance(self.stored_sizes, SparseColumn) else self.stored_sizes
+        return plain(self.stored_sizes)
 
     @property
-    def columns(self) -> tuple[npt.NDArray[Any], ...]:
-        return (self.keys, self.sizes, self.copies, self.priority, self.held, self.rank, self.files, *self.owners)
+    def rank(self) -> States:
+        """What the plan in force gives this node; 0 for what it does not, or was not made for yet."""
+        return plain(self.stored_rank)
+
+    @property
+    def owners(self) -> Owners:
+        return tuple(map(plain, self.stored_owners))
+
+    @property
+    def columns(self) -> list[npt.NDArray[Any]]:
+        return list(map(plain, self._stored))
+
+    @property
+    def _stored(self) -> tuple[Column, ...]:
+        first = (self.keys, self.stored_sizes, self.copies, self.priority, self.held, self.stored_rank, self.files)
+        return (*first, *self.stored_owners)
 
     @property
     def blocks(self) -> Blocks:
@@ -118,7 +131,7 @@ class Rows:
 
     def owner_table(self) -> npt.NDArray[np.int16]:
         """Return `owners` as `Plan.owners` has them."""
-        return np.maximum(np.array(self.owners, np.int16).reshape(len(self.owners), len(self)), -1)
+        return np.maximum(np.array(self.owners, np.int16).reshape(len(self.stored_owners), len(self)), -1)
 
     def count_owners(self, places: Sequence[int]) -> npt.NDArray[np.uint8]:
         """Count for each block the copies that the plan gives to the nodes at these places; -1 stands for nobody."""
@@ -133,11 +146,16 @@ class Rows:
         sums = np.bincount(codes, minlength=8), np.bincount(codes, self.sizes, 8)  # whole numbers below 2^53: exact
         return np.array(sums, np.int64).reshape(2, 2, 4)
 
+    def with_places(self, rank: Column, owners: Sequence[Column]) -> Rows:
+        return replace(self, stored_rank=rank, stored_owners=owners)
+
     def compact(self) -> Rows:
-        """Return the rows with the usual size stored once; copies and priority too, where all have the same."""
-        sizes = self.stored_sizes
-        sizes = sizes if isinstance(sizes, SparseColumn) else sparse_if_smaller(sizes)
-        return replace(self, stored_sizes=sizes, copies=_compact(self.copies), priority=_compact(self.priority))
+        """Return the same rows in less memory. Reading a column of them takes longer."""
+        rank, *owners = coded_if_few((self.stored_rank, *self.stored_owners))
+        copies, priority = constant_if_equal(self.copies), constant_if_equal(self.priority)
+        return Rows(
+            self.keys, sparse_if_smaller(self.stored_sizes), copies, priority, self.held, rank, self.files, owners
+        )
 
     def ascending(self) -> Rows:
         return self if (self.keys[1:] > self.keys[:-1]).all() else self[np.argsort(self.keys, kind="stable")]
@@ -145,12 +163,6 @@ class Rows:
     def merged(self, other: Rows) -> Rows:
         """Return both in one. Both are ascending, and have no key in common."""
         return Rows.of(interleaved(self.columns, other.columns))
-
-
-def _compact(column: npt.NDArray[Any]) -> npt.NDArray[Any]:
-    if len(column) > 1 and column.strides[0] and column.min() == column.max():
-        return np.broadcast_to(column[0], len(column))
-    return column
 
 
 NO_ROWS: Final = Rows.of(

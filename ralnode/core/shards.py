@@ -101,7 +101,8 @@ class Shards:
     def replace(self, shard: Shard, rows: Rows, totals: Totals | None = None, tally: Tally | None = None) -> None:
         """Give a shard other rows, with their `totals` and `tally` if these are known."""
         self.count += len(rows) - len(shard.rows)
-        shard.rows, shard.totals, shard.last_file = rows if shard is self.recent else rows.compact(), totals, None
+        rows = Rows.of(rows.columns) if shard is self.recent else rows.compact()
+        shard.rows, shard.totals, shard.last_file = rows, totals, None
         self._set_tally(shard, tally)
 
     def set_held(self, shard: Shard, at: Indexes, held: States | int) -> None:

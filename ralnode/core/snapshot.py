@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
 
 from ralnode.api import Blocks, Demand, Plan
+from ralnode.core.columns import Column, coded_if_few
 from ralnode.core.keysets import interleaved
 from ralnode.core.rows import Owners, Rows, States, Tally
 from ralnode.core.totals import Totals
@@ -18,8 +18,8 @@ class Placed(NamedTuple):
     """A plan for the rows of one shard."""
 
     rows: Rows
-    rank: States
-    owners: Owners
+    rank: Column
+    owners: Sequence[Column]
     totals: Totals | None
     tally: Tally
     gained: tuple[int, int]
@@ -28,9 +28,9 @@ class Placed(NamedTuple):
     @classmethod
     def of(cls, rows: Rows, rank: States, owners: Owners, totals: Totals | None = None) -> Placed:
         sizes = rows.sizes[(rank > 0) & (rows.rank == 0)]
-        return cls(
-            rows, rank, owners, totals, replace(rows, rank=rank).tally(), (len(sizes), int(sizes.sum(dtype=np.int64)))
-        )
+        gained = len(sizes), int(sizes.sum(dtype=np.int64))
+        small_rank, *small_owners = coded_if_few((rank, *owners))  # a plan for all rows exists beside the one in force
+        return cls(rows, small_rank, small_owners, totals, rows.with_places(rank, owners).tally(), gained)
 
 
 class Snapshot(NamedTuple):

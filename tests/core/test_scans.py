@@ -9,10 +9,10 @@ from tables import shrink_limits
 from ralnode.api import Peer, Source, Usage
 from ralnode.core.block_lists import Leaves
 from ralnode.core.blocktable import BlockTable
+from ralnode.core.columns import coded_if_few, plain, sparse_if_smaller
 from ralnode.core.evictions import Evictions
 from ralnode.core.questions import Answer
 from ralnode.core.rows import ABSENT, CACHED
-from ralnode.core.sparse import SparseColumn, sparse_if_smaller
 from ralnode.core.survey import Survey
 
 KEYS = np.sort(np.random.default_rng(1).integers(0, 2**64, 400, np.uint64))
@@ -33,8 +33,18 @@ def table(monkeypatch):
 
 @given(st.lists(st.sampled_from([7, 7, 7, 1 << 20, (1 << 32) - 1]), max_size=600))
 def test_a_column_has_the_same_values_in_either_form(values):
-    column = sparse_if_smaller(np.array(values, np.uint32))
-    assert (column.dense() if isinstance(column, SparseColumn) else column).tolist() == values
+    assert plain(sparse_if_smaller(np.array(values, np.uint32))).tolist() == values
+
+
+@pytest.mark.parametrize(
+    ("node_count", "copies", "is_coded"), [(3, 2, True), (14, 2, True), (20, 2, False), (99, 3, False)]
+)
+def test_the_places_of_a_block_take_one_byte_while_there_are_few_nodes(node_count, copies, is_coded):
+    owners = np.random.default_rng(1).integers(-2, node_count, (copies, 5000), np.int8)
+    columns = [(owners[0] == 0).astype(np.uint8), *owners]
+    coded = coded_if_few(columns)
+    assert [(plain(each).dtype, plain(each).tolist()) for each in coded] == [(c.dtype, c.tolist()) for c in columns]
+    assert isinstance(coded[0], np.ndarray) != is_coded
 
 
 def test_the_usual_size_of_a_block_takes_no_memory(table):

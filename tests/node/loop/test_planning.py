@@ -27,7 +27,8 @@ TASK = Task(Snapshot(1, [(ROWS, None)], Demand(3, {(2, 0): 21})))
 
 def is_taken(found: PlanComputed) -> bool:
     (placed,) = found.outcome.placed
-    return (placed.rank.tolist(), [each.tolist() for each in placed.owners]) == (MINE.tolist(), PLAN.owners.tolist())
+    rows = placed.rows.with_places(placed.rank, placed.owners)
+    return (rows.rank.tolist(), rows.owner_table().tolist()) == (MINE.tolist(), PLAN.owners.tolist())
 
 
 class Planner:

@@ -34,7 +34,7 @@ def placed(nodes, blocks, *, may_use_rule=True):
     rows = Rows(blocks.keys, blocks.sizes, blocks.copies, blocks.priority, zeros, zeros, blocks.sizes, ())
     task = Task(Snapshot(1, [(rows, None)], demand_of(blocks)), may_use_rule)
     outcome = place(PLANNER, View(nodes[0].id, nodes, NO_ROWS.blocks), task, lambda planner, view: planner.plan(view))
-    owners = np.array(outcome.placed[0].owners)
+    owners = np.array([each[:] for each in outcome.placed[0].owners])
     return outcome.rule is not None, {node.id: (owners == at).any(axis=0) for at, node in enumerate(nodes)}
 
 
