@@ -4,8 +4,6 @@ import ast
 import importlib
 import inspect
 import re
-import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
@@ -147,10 +145,3 @@ def test_the_write_path_imports_nothing_above_it(package: str, above: tuple[str,
 def test_sql_has_no_numbered_placeholders() -> None:
     found = [str(path) for path in SOURCES if re.search(r"[ (]\?\d\b", path.read_text())]
     assert not found, "Python 3.12.0 to 3.12.3, as in Ubuntu 24.04, take ?1 for a named parameter and warn"
-
-
-def test_plugins_that_can_be_off_load_their_servers_only_when_they_are_built() -> None:
-    gateways = [f"ralnode_gateway_{name}" for name in ("ipfs", "libp2p", "pinning", "s3", "webdav")]
-    script = f"import sys, ralnode.node.main, ralnode_discovery_mdns, {', '.join(gateways)}; print(*sys.modules)"
-    loaded = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
-    assert {"zeroconf", *(f"{each}.server" for each in gateways)} & set(loaded) == set()

@@ -16,8 +16,7 @@ from zeroconf.asyncio import AsyncServiceBrowser, AsyncServiceInfo, AsyncZerocon
 from ralnode.api import Context, Hint, LocalError
 from ralnode.api.lan import usable
 from ralnode_discovery_mdns import service
-from ralnode_discovery_mdns.options import MdnsOptions
-from ralnode_discovery_mdns.service import LOOKUPS_MAX, SERVICES_MAX
+from ralnode_discovery_mdns.service import LOOKUPS_MAX, SERVICES_MAX, MdnsOptions
 
 
 class MdnsDiscovery:

@@ -1,4 +1,4 @@
-"""What is announced, and what is read from others' announcements. Pure.
+"""`[discovery.mdns]`, what is announced, and what is read from others' announcements. Pure.
 
 Announced: a group tag (an HMAC, so only members recognise it), the transport's port, and an instance name that tells outsiders
 nothing. No node name, no node id, no cluster name.
@@ -7,12 +7,13 @@ nothing. No node name, no node id, no cluster name.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from zeroconf import ServiceInfo
 from zeroconf.asyncio import AsyncServiceInfo
 
-from ralnode.api import Address, Hint, Identity
+from ralnode.api import Address, ConfigError, Hint, Identity
 
 SERVICES_MAX: Final = 1000
 """Services of our group that are remembered; the oldest goes first."""
@@ -22,6 +23,19 @@ LOOKUPS_MAX: Final = 16
 
 ADDRESSES_MAX: Final = 8
 """Hints from one announcement."""
+
+
+@dataclass(frozen=True, slots=True)
+class MdnsOptions:
+    announce_seconds: float = 10.0
+    """python-zeroconf asks only in its first 14 s: a node whose link was down then is found by what others repeat."""
+    lookup_seconds: float = 3.0
+    """To ask for the rest of an announcement that came in part."""
+
+    def __post_init__(self) -> None:
+        if self.announce_seconds <= 0 or self.lookup_seconds <= 0:
+            raise ConfigError("[discovery.mdns] announce_seconds and lookup_seconds must be above 0")
+
 
 SERVICE_TYPE: Final = "_ralnode._tcp.local."
 ORIGIN: Final = "mdns"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ralnode.api import Context, Gateway, Provider, hookimpl
 from ralnode_gateway_ipfs.options import IpfsOptions
+from ralnode_gateway_ipfs.server import IpfsGateway
 
 
 @hookimpl
@@ -12,6 +13,4 @@ def provide_gateway() -> Provider[Gateway]:
 
 
 def _build(context: Context, options: IpfsOptions) -> Gateway:
-    from ralnode_gateway_ipfs.server import IpfsGateway  # noqa: PLC0415 - takes no memory while it is off
-
     return IpfsGateway(context, options)

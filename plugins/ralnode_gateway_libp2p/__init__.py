@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ralnode.api import Context, Gateway, Provider, hookimpl
+from ralnode_gateway_libp2p.gateway import Libp2pGateway
 from ralnode_gateway_libp2p.options import Libp2pOptions
 
 
@@ -12,6 +13,4 @@ def provide_gateway() -> Provider[Gateway]:
 
 
 def _build(context: Context, options: Libp2pOptions) -> Gateway:
-    from ralnode_gateway_libp2p.gateway import Libp2pGateway  # noqa: PLC0415 - takes no memory while it is off
-
     return Libp2pGateway(context, options)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from ralnode.api import Context, Gateway, Provider, hookimpl
 from ralnode_gateway_pinning.options import PinningOptions
+from ralnode_gateway_pinning.server import PinningGateway
 
 
 @hookimpl
@@ -15,6 +16,4 @@ def provide_gateway() -> Provider[Gateway]:
 
 
 def _build(context: Context, options: PinningOptions) -> Gateway:
-    from ralnode_gateway_pinning.server import PinningGateway  # noqa: PLC0415 - takes no memory while it is off
-
     return PinningGateway(context, options)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ralnode.api import Context, Gateway, Provider, hookimpl
 from ralnode_gateway_s3.options import S3Options
+from ralnode_gateway_s3.server import S3Gateway
 
 
 @hookimpl
@@ -12,6 +13,4 @@ def provide_gateway() -> Provider[Gateway]:
 
 
 def _build(context: Context, options: S3Options) -> Gateway:
-    from ralnode_gateway_s3.server import S3Gateway  # noqa: PLC0415 - takes no memory while it is off
-
     return S3Gateway(context, options)

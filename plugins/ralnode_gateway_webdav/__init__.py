@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ralnode.api import Context, Gateway, Provider, hookimpl
 from ralnode_gateway_webdav.options import WebdavOptions
+from ralnode_gateway_webdav.server import WebdavGateway
 
 
 @hookimpl
@@ -14,6 +15,4 @@ def provide_gateway() -> Provider[Gateway]:
 
 
 def _build(context: Context, options: WebdavOptions) -> Gateway:
-    from ralnode_gateway_webdav.server import WebdavGateway  # noqa: PLC0415 - takes no memory while it is off
-
     return WebdavGateway(context, options)

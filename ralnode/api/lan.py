@@ -1,6 +1,6 @@
 """This machine on its network: where to speak and what to announce by multicast DNS, and who else counts as being on the LAN.
 
-Not imported by `ralnode.api` itself: only who needs the network pays for it.
+Not imported by `ralnode.api` itself: only who needs the network pays for zeroconf.
 """
 
 from __future__ import annotations
@@ -8,12 +8,10 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterable, Sequence
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_address, ip_interface, ip_network
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 import ifaddr
-
-if TYPE_CHECKING:
-    from zeroconf import InterfaceChoice, IPVersion
+from zeroconf import InterfaceChoice, IPVersion
 
 Ip: TypeAlias = IPv4Address | IPv6Address
 
@@ -84,8 +82,6 @@ def usable(listen_host: str) -> Interfaces:
 
     Not InterfaceChoice.Default, which fails without a default route; and zeroconf itself leaves a socket open when it fails.
     """
-    from zeroconf import InterfaceChoice, IPVersion  # noqa: PLC0415 - 3 MiB, which a node without mDNS saves
-
     if listen_host == "::1":
         raise OSError("multicast does not work on ::1; bind 127.0.0.1 for nodes on one machine")
     if ":" in listen_host and listen_host not in ANY:

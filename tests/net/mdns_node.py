@@ -14,8 +14,7 @@ import time
 
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.gossip_lab import make_context
-from ralnode_discovery_mdns import MdnsOptions
-from ralnode_discovery_mdns.discovery import MdnsDiscovery
+from ralnode_discovery_mdns import MdnsDiscovery, MdnsOptions
 
 
 def say(**fields: object) -> None:

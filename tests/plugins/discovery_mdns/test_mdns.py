@@ -14,8 +14,7 @@ from ralnode.api import Address, ConfigError, Hint, LocalError
 from ralnode.api.lan import usable
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.gossip_lab import make_context
-from ralnode_discovery_mdns import MdnsOptions, provide_discovery
-from ralnode_discovery_mdns.discovery import MdnsDiscovery
+from ralnode_discovery_mdns import MdnsDiscovery, MdnsOptions, provide_discovery
 from ralnode_discovery_mdns.service import ADDRESSES_MAX, SERVICE_TYPE, SERVICES_MAX, describe, group_tag, hints_of
 
 NOWHERE = "203.0.113.77"
