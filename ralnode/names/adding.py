@@ -73,6 +73,9 @@ def add(writing: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
 
 
 class _Add:
+    _UNRELATED_FILES_MIN = 2
+    """If so many files meet a row, and none is equal, they are taken for other files and not for new versions."""
+
     def __init__(self, writing: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
         self._writing, self._table, self._files, self._place = writing, writing.table, files, place
         self._is_single = len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
@@ -153,7 +156,7 @@ class _Add:
             self._clear_files_for_folders()
         matched = [(name, file, self._before.pop(name, None)) for name, file in self._named]
         alike = [has_content(row, file.content, file.facts) for _, file, row in matched if row and row.content.root]
-        is_unrelated = len(alike) > 1 and not any(alike)
+        is_unrelated = len(alike) >= self._UNRELATED_FILES_MIN and not any(alike)
         clashing = []
         for name, file, row in matched:
             if self._clashes(name, file, row, is_unrelated=is_unrelated):

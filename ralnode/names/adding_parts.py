@@ -1,7 +1,7 @@
 """An add that is too large for one change: it is checked as a whole, written part by part, and settled in the end.
 
 Each part decides as `adding.add` does, but looks only at the rows of its own files. Nothing is removed before all parts are
-written, so an add that stops half-way has lost nothing, and the same add again completes it.
+written, so an add that stops half-way has lost nothing, and the same add again completes it. One change may write several parts.
 """
 
 from __future__ import annotations
@@ -171,6 +171,8 @@ class LargeAdd:
 
 class _Part(_Add):
     """Some files of a folder, with the rows at their paths and above them."""
+
+    _UNRELATED_FILES_MIN = 1  # the others may be in other parts; in doubt both are kept
 
     def __init__(self, writing: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
         self._writing, self._table, self._files, self._place = writing, writing.table, files, place

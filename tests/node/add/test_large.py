@@ -11,8 +11,12 @@ from home_nodes import Home, whole
 from ralnode.api import Held, LocalError, OccupiedError, RefusedError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.packing import pack, survey
+from ralnode.dag.build import make_leaf
+from ralnode.dag.profile import Profile
+from ralnode.names.adding import NewFile
 from ralnode.names.adding_parts import LargeAdd
-from ralnode.names.rows import Kind
+from ralnode.names.place import Place
+from ralnode.names.rows import Content, Kind
 from ralnode.node.add.excludes import Excludes
 from ralnode.node.add.tree import Selection
 from ralnode.node.control.app import control_app
@@ -199,6 +203,20 @@ async def test_old_files_of_a_refilled_folder_move_aside_although_the_add_stops_
     assert sorted((await lab.texts("camera")).values()) == [
         f"{age} {number}" for age in ("new", "old") for number in range(8)
     ]
+
+
+async def test_other_files_are_kept_beside_the_pools_although_each_is_alone_in_its_page(lab):
+    def file(number, text):
+        return NewFile(str(number), Content(Kind.FILE, make_leaf(Profile(), text)[0].cid, 3, 3, 1, 3), b"")
+
+    def write(batch, text):
+        large = LargeAdd(Place("camera", origin="card"), has_files=True)
+        for number in range(3):
+            large.write(batch, [file(number, text + b"%d" % number)], {str(number): 1})
+        return large.outcome
+
+    await lab.node.keeper.change(lambda batch: write(batch, b"old"))
+    assert len((await lab.node.keeper.change(lambda batch: write(batch, b"new"))).moved_aside) == 3
 
 
 @pytest.mark.parametrize("becomes_file", [True, False])
