@@ -47,7 +47,8 @@ class NamesGuard:
     def _kept_bytes(self) -> int:
         """Return what a lone node cannot give up for names. In a pool they come first, and copies move away."""
         usage, made = self._engine.usage, self._engine.made
-        return usage.used_bytes - usage.cache_bytes if made is not None and len(made.view.nodes) == 1 else 0
+        is_alone = made is not None and len(made.view.nodes) == 1
+        return usage.used_bytes - usage.cache_bytes - self._engine.files.trash_bytes if is_alone else 0
 
     def _needed_bytes(self) -> int:
         """Return the capacity that the names call for, if that is more than the node has; else 0."""

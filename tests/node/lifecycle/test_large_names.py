@@ -124,6 +124,16 @@ async def test_a_lone_node_full_of_blocks_takes_no_names_beyond_its_capacity(hom
         assert (await a.storage.measure()).used_bytes <= 20_000_000
 
 
+async def test_trash_does_not_keep_a_lone_node_from_taking_names(home: Home, tmp_path: Path) -> None:
+    (tmp_path / "film").write_bytes(os.urandom(13_000_000))
+    async with home.node("a", "20 MB") as a:
+        await add(a, tmp_path / "film")
+        await a.tree.remove("film")
+        await measured(a)
+        await fill_with_long_names(a, "many", 2000)
+        assert await a.tree.is_folder("many")
+
+
 async def test_names_of_others_that_take_a_full_node_beyond_its_capacity_are_reported(home: Home, tmp_path) -> None:
     (tmp_path / "film").write_bytes(os.urandom(13_000_000))
     async with home.node("a", "20 MB") as a:
