@@ -11,7 +11,7 @@ from typing import Final
 
 import numpy as np
 
-from ralnode.api import Keys, Peer, limits
+from ralnode.api import Keys, NodeId, Peer, limits
 from ralnode.core.keysets import NO_KEYS
 from ralnode.core.questions import Answer, Question
 
@@ -31,6 +31,8 @@ class _Run:
     parts: Iterator[tuple[Keys, bool]]
     """Of the blocks to look for, as `BlockTable.keys_where` gives them."""
     is_last: bool = False
+    silent: set[NodeId | None] = field(default_factory=set)
+    """Peers that have given no answer: they are not asked about further parts."""
     lost: list[Keys] = field(default_factory=list)
     """Of each part that is done."""
     peers: list[Peer] = field(default_factory=list)
@@ -79,6 +81,7 @@ class Survey:
         if answer is None:
             run.lacking += [question.keys, run.open]
             run.open = NO_KEYS
+            run.silent.add(run.peers[-1].id)
         elif answer.is_behind:
             self._run, self._due_at = None, now_seconds + _REST_FACTOR * _GAP_SECONDS
         else:
@@ -95,7 +98,8 @@ class Survey:
         if run is None or run.question is not None:
             return []
         if run.open is None:
-            run.peers, (run.open, run.is_last) = list(live), next(run.parts)
+            run.peers = [peer for peer in live if peer.id not in run.silent]
+            run.open, run.is_last = next(run.parts)
         while run.peers and (len(run.open) or run.lacking):
             if len(run.open) and any(peer.id == run.peers[-1].id for peer in live):
                 run.question, run.open = Question(run.open[: limits.KEYS_MAX]), run.open[limits.KEYS_MAX :]

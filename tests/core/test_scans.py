@@ -55,19 +55,20 @@ def test_the_usual_size_of_a_block_takes_no_memory(table):
 
 def test_a_survey_asks_each_peer_about_bounded_parts_and_finds_what_none_has(table):
     has = {b"a": KEYS[::4], b"b": KEYS[::6]}
-    survey, live, now, asked = Survey(), [Peer(name, ()) for name in has], 0.0, []
+    survey, live, now, asked = Survey(), [Peer(name, ()) for name in (*has, b"silent")], 0.0, []
     survey.again(now, may_be_worse=True)
     while not survey.is_exact:
         questions = survey.schedule(lambda: table.keys_where(lambda rows: rows.held == ABSENT), live, now)
         for peer, question in questions:
-            there = np.isin(question.keys, has[peer.id])
-            survey.answered(question, Answer(there, there, is_behind=False), now)
-            asked.append(len(question.keys))
+            there = np.isin(question.keys, has.get(peer.id, []))
+            survey.answered(question, Answer(there, there, is_behind=False) if peer.id in has else None, now)
+            asked.append((peer.id, len(question.keys)))
         if not questions and not survey.is_exact:
             now = survey.wake_at(now)
             assert now < 1
     assert survey.lost.tolist() == [key for at, key in enumerate(KEYS.tolist()) if not at % 2 and at % 4 and at % 6]
-    assert max(asked) <= PART_KEYS_MAX
+    assert max(count for _, count in asked) <= PART_KEYS_MAX
+    assert [peer for peer, _ in asked].count(b"silent") == 1
 
 
 def test_evicted_blocks_are_looked_for_in_bounded_parts(table):
