@@ -139,7 +139,7 @@ class Trial:
 
     def _join(self) -> None:
         nodes = [self._first, self._second, self._third]
-        if self._has_shortcut:
+        if self._has_shortcut and not (self._second.home / "data").exists():
             shutil.copytree(*(node.home / "data" for node in nodes[:2]), ignore=shutil.ignore_patterns(*OWN_FILES))
         with ExitStack() as stack:
             first, second = (stack.enter_context(node.run()) for node in nodes[:2])
