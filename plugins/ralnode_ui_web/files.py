@@ -50,18 +50,19 @@ class Files:
         path = await self._node.tree.resolve(request.path_params.get("path", "").strip("/"))
         query = Query.of(path, request.query_params)
         if query.text:
-            found = await self._node.tree.search(path, query.text, FOUND_MAX)
+            found = await self._node.tree.search(path, query.text, FOUND_MAX + 1)
         else:
             found = await self._node.tree.browse(path, query.start, FOLDER_SORTED_MAX)
         if not found.is_folder:
             return await self._file(request, path)
         tops = {} if path else {entry.name: entry for entry in self._node.status().entries}
-        rows = (row_of(path, line, tops.get(line.path)) for line in found.entries if is_listed(line))
+        lines = found.entries[:FOUND_MAX] if query.text else found.entries
+        rows = (row_of(path, line, tops.get(line.path)) for line in lines if is_listed(line))
         return self._looking.tab(
             request, "folder.html", View("files", path.partition("/")[0]), path=path, above=above(path),
             listed=page_of(rows, query, self._files_shown), next=found.next, orders=ORDER_NAMES,
             has_settings=bool(path) and not found.is_fixed, unreadable_count=found.unreadable_count,
-            may_write=request.state.who.may_change and not found.is_fixed,
+            may_write=request.state.who.may_change and not found.is_fixed, is_cut=len(lines) < len(found.entries),
         )  # fmt: skip
 
     async def change(self, request: Request) -> Response:

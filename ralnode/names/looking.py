@@ -9,6 +9,7 @@ from functools import lru_cache
 from heapq import merge
 from itertools import islice
 from typing import Any, Final
+from unicodedata import normalize
 
 from ralnode.core.files import HIDDEN
 from ralnode.names.deleted import TOGETHER_MS, Deleted, list_deleted, trash_bytes
@@ -133,8 +134,8 @@ class ReadTransaction:
             at = path + "\x01" if found[0] == path else path + "0"  # `a-b` comes between `a` and `a/c`
 
     def find(self, folder: str, words: str, limit: int) -> list[DirEntry]:
-        """Files and folders at any depth whose names have all these words, in large or small letters."""
-        wanted = words.casefold().split()
+        """Files and folders at any depth whose names have all these words, in any case and either spelling of accents."""
+        wanted = _folded(words).split()
         found: dict[str, DirEntry] = {}  # a folder that somebody made has a row, and those above what is in it
         known = {folder, *folders_above(folder)}
         with closing(self._candidates(folder, wanted)) as candidates:
@@ -309,8 +310,12 @@ class ReadTransaction:
         return trash_bytes(self.table)
 
 
+def _folded(text: str) -> str:
+    return normalize("NFC", text).casefold()
+
+
 def _has_all(text: str, words: Sequence[str]) -> bool:
-    return all(map(text.casefold().__contains__, words))
+    return all(map(_folded(text).__contains__, words))
 
 
 def _is_mode_change(earlier: Row, row: Row) -> bool:

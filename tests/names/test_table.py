@@ -626,6 +626,14 @@ def test_files_and_folders_are_found_at_any_depth_by_words_in_their_names(attic:
     assert (found("100%"), found("_"), found("x", "a")) == (["a/Straße 100%.txt"], ["a/c_d"], found("txt", "a"))
 
 
+def test_a_search_finds_both_spellings_of_an_accent(attic: Machine) -> None:
+    composed, decomposed = "K\u00f6ln", "Ko\u0308ln"
+    paths = [f"linux/{composed}", f"mac/{decomposed}", f"mac/{decomposed} 2026"]
+    attic.put(f"linux/{composed}", f"mac/{decomposed}", f"mac/{decomposed} 2026/Dom.jpg")
+    for words in (composed, decomposed, composed.upper(), decomposed.upper()):
+        assert sorted(seen.path for seen in attic.names.looking.find("", words, 9)) == paths
+
+
 def test_the_log_of_a_large_change_is_given_back(tmp_path: Path) -> None:
     with closing(Table(tmp_path / FILE)) as table:
         table.set_value("large", bytes(3 * WAL_BYTES_KEPT))

@@ -235,6 +235,18 @@ async def test_what_finder_writes_for_itself_is_not_listed(tmp_path: Path) -> No
             assert page.status == 200 and "._" not in page.text and "DS_Store" not in page.text, place
 
 
+async def test_a_search_says_when_it_shows_only_some_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ralnode_ui_web.files.FOUND_MAX", 2)
+    async with running(tmp_path, "attic") as attic:
+        client = await page_of(attic)
+        for name in ("a1.jpg", "a2.jpg", "b.jpg"):
+            await send(client, f"folder=album&name={name}", b"x")
+        page = (await client.get("/files/album?q=jpg")).text
+        assert "2 results for “jpg”, and more that are not shown" in page and "b.jpg" not in page
+        page = (await client.get("/files/album?q=a+jpg")).text
+        assert "2 results for “a jpg”" in page and "not shown" not in page
+
+
 async def test_earlier_versions_say_how_long_they_stay_and_empty_ones_are_not_offered(tmp_path: Path) -> None:
     async with running(tmp_path, "attic") as attic:
         client = await page_of(attic)
