@@ -150,6 +150,8 @@ def _copying(outlook: Outlook, what: str, copies: int) -> str:
         return f"Copying {what} again{amount}"
     if outlook.leaving:
         return f"Copying {what} from {listed(outlook.leaving, 'and')} to other machines{amount}"
+    if outlook.machine_count == 1 and not outlook.missing_bytes:  # there is no other machine to copy to
+        return f"Counting the copies of {what}."
     kind = "disk" if outlook.is_one_host else "machine"
     return f"Copying {what} to {f'a second {kind}' if copies == 2 else f'other {kind}s'}{amount}"
 

@@ -123,6 +123,10 @@ LACK = "There is no room for 5.0 MB of further copies"
         ({"kept": [(ME,)]}, {"holders": [ME], "off": [ANN, BOB]}, Health.TOO_FEW_MACHINES,
          "film has only one copy left. Switch on ann or bob, or add a machine."),
         ({"kept": [(ME,)]}, {"holders": [ME]}, Health.TOO_FEW_MACHINES, "Add a second machine to protect your files."),
+        ({"kept": [(ME,)]}, {"holders": [ME], "known": [ME], "unlisted": {"film"}}, Health.UNCOPIED,
+         "Counting the copies of film."),
+        ({"kept": [(ME,)]}, {"holders": [ME], "off": [ANN, BOB], "copies": Copies(unplaced_bytes=1)}, Health.UNCOPIED,
+         "Counting the copies of film."),
         ({"source": replace(FILM, copies=9), "kept": [(ME, ANN, BOB)]}, {}, Health.TOO_FEW_MACHINES,
          "Only 3 machines are online: film has 3 copies for now, not 9."),
         # A machine went, and copies with it.
