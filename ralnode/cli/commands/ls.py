@@ -7,14 +7,17 @@ from collections.abc import Iterator
 from typing import Annotated
 
 import typer
+from rich.console import RenderableType
+from rich.text import Text
 
-from ralnode.api import NotFoundError, PeerError, UnavailableError, UsageError
+from ralnode.api import ClusterStatus, Health, NotFoundError, PeerError, UnavailableError, UsageError
 from ralnode.api.damaged import DamagedFile, DamagedPage
 from ralnode.api.tree_answers import ListingLine, TrashAnswer
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show, show_json
 from ralnode.cli.render import files
+from ralnode.cli.text import clean
 from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import CidAnswer, EntriesAnswer, ListingAnswer
 from ralnode.node.commands.jsonable import from_jsonable
@@ -57,16 +60,17 @@ def command(
         answer = client.ask(TrashAnswer, "trash", {"path": path})
         show(ctx, answer, lambda found: files.trash(found, time.time_ns() // 1_000_000))
     elif not path:
-        ask_and_show(
-            ctx,
-            EntriesAnswer,
-            "entries",
-            {},
-            lambda found: files.table(sorted(found.entries, key=lambda entry: files.natural(entry.name))),
-        )
+        ask_and_show(ctx, EntriesAnswer, "entries", {}, lambda found: _top(client, found))
     else:
         lines = [from_jsonable(ListingLine, line) for line in client.lines("GET", "/v1/list", {"ref": path})]
         show(ctx, ListingAnswer(lines[0], tuple(lines[1:])), files.listing)
+
+
+def _top(client: NodeClient, found: EntriesAnswer) -> RenderableType:
+    """Render the top-level names. A node that has none may still be waiting for them, which its status says."""
+    if not found.entries and (status := client.ask(ClusterStatus, "status")).health is not Health.HEALTHY:
+        return Text(clean(status.sentence))
+    return files.table(sorted(found.entries, key=lambda entry: files.natural(entry.name)))
 
 
 def _damaged_pages(client: NodeClient, path: str) -> Iterator[DamagedPage]:
