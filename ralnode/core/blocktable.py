@@ -250,6 +250,11 @@ class BlockTable:
     def is_tidy(self) -> bool:
         return self._shards.is_tidy
 
+    @property
+    def is_congested(self) -> bool:
+        """Whether more files should wait for the planner: the shards that they would rewrite would be in memory twice."""
+        return self.is_lent and self._shards.is_recent_filling
+
     def tidy(self) -> None:
         """Go on making the next single file cheap, after many have come at once."""
         self._shards.tidy()

@@ -66,8 +66,8 @@ class Listing:
 
     def next(self) -> list[ListBlocks]:
         """Return the requests to make now."""
-        effects = []
-        while self._queue and len(self._asked) < ASKED_FILES_MAX and not self._files.is_partial:
+        effects, must_wait = [], self._files.is_partial or self._table.is_congested
+        while self._queue and len(self._asked) < ASKED_FILES_MAX and not must_wait:
             parts, count = [], 0
             while self._queue and count < ASKED_FILES_MAX:
                 part, room = self._queue.popleft(), ASKED_FILES_MAX - count

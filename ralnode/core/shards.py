@@ -94,6 +94,11 @@ class Shards:
     def is_tidy(self) -> bool:
         return len(self.recent.rows) <= RECENT_ROWS_MAX
 
+    @property
+    def is_recent_filling(self) -> bool:
+        """Whether a few more batches would push rows into the main shards even if these are to be spared."""
+        return len(self.recent.rows) > _BULK_ROWS_MAX * 3 // 4
+
     def tidy(self) -> None:
         """Move some of what a bulk of rows has left in the recent shard."""
         self._move_on(len(self.recent.rows) - RECENT_ROWS_MAX // 2, _TIDIED_MAX)

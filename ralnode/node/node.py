@@ -413,10 +413,10 @@ class Node:
         self.storage = self.meters.storage
         self.dag = DagIndex(self.storage)
         self.exchanges = Exchanges(self.transport, self.inbox, self._tasks)
-        heap = HeapTrimmer()
+        self._heap = HeapTrimmer()
 
         async def at_rest() -> None:
-            await asyncio.to_thread(heap.trim)
+            await asyncio.to_thread(self._heap.trim)
             await self._write_down(self.data.refill_ballast)
             await self.regain_capacity()
 
@@ -557,6 +557,7 @@ class Node:
             "gossip socket": self.udp.wait(),
             "disk usage": self.usage.run(),
             "lost blocks": self.inventory.watch(self._lost),
+            "heap": self._heap.run(),
             "rates": self.rates.run(),
             "check of all blocks": self.verify_job.run(),
             "addresses": self._watch_addresses(limits.ADDRESS_SECONDS),

@@ -6,6 +6,7 @@ kernel spent on reading over HTTP, and a third of that on adding. Other C librar
 
 from __future__ import annotations
 
+import asyncio
 import ctypes
 import gc
 import os
@@ -25,6 +26,9 @@ _FREE_BYTES_MAX: Final = 16 * MIB
 _ARENAS: Final = 1
 """Of heaps to keep so much in: with two the node took 12 MB more at its peak and no less time."""
 _GROWN_BYTES: Final = 8 * MIB
+_LARGE_BYTES: Final = 256 * MIB
+"""Rewriting the block table of such a process leaves 40 to 60 MiB of holes in the heap."""
+_LARGE_LOOK_SECONDS, _SMALL_LOOK_SECONDS = 0.5, 10.0
 _STATM: Final = Path("/proc/self/statm")
 
 
@@ -46,18 +50,27 @@ def freeze_gc() -> None:
 
 
 class HeapTrimmer:
-    """`trim` does nothing unless the process has grown since the last time."""
+    """Gives free memory back, if the process has grown since the last time."""
 
     def __init__(self) -> None:
-        self._rest_bytes = 0
+        self._rest_bytes = self._busy_bytes = 0
 
     def trim(self) -> None:
-        """Takes a few milliseconds; call it in a thread, when it is quiet."""
+        """Collect garbage, and give back all that is free. Blocking; for when it is quiet."""
         if resident_bytes() <= self._rest_bytes + _GROWN_BYTES:
             return
         gc.collect()
         _call("malloc_trim", 0)
-        self._rest_bytes = resident_bytes()
+        self._rest_bytes = self._busy_bytes = resident_bytes()
+
+    async def run(self) -> None:
+        """Never returns. Trims a large process while it works; a small one keeps its buffers."""
+        while True:
+            is_large = resident_bytes() > _LARGE_BYTES
+            if is_large and resident_bytes() > self._busy_bytes + _GROWN_BYTES:
+                await asyncio.to_thread(_call, "malloc_trim", 0)
+                self._busy_bytes = resident_bytes()
+            await asyncio.sleep(_LARGE_LOOK_SECONDS if is_large else _SMALL_LOOK_SECONDS)
 
 
 def resident_bytes() -> int:
