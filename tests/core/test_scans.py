@@ -1,5 +1,7 @@
 """What goes through all blocks of a large pool does so in bounded parts, and comes to the same."""
 
+from random import Random
+
 import numpy as np
 import pytest
 from hypothesis import given
@@ -10,7 +12,11 @@ from ralnode.api import Peer, Source, Usage
 from ralnode.core.block_lists import Leaves
 from ralnode.core.blocktable import BlockTable
 from ralnode.core.columns import coded_if_few, plain, sparse_if_smaller
+from ralnode.core.events import NamesChanged
 from ralnode.core.evictions import Evictions
+from ralnode.core.files import Files
+from ralnode.core.interiors import Interiors
+from ralnode.core.listing import Listing
 from ralnode.core.questions import Answer
 from ralnode.core.rows import ABSENT, CACHED
 from ralnode.core.survey import Survey
@@ -90,3 +96,18 @@ def test_files_that_have_gone_give_up_their_numbers_a_few_at_a_time(table):
         table.sweep()
         left.append(np.count_nonzero(table.roots.numbers_of(roots)))
     assert (left[-1], len(table), np.diff(left).min()) == (0, 0, -2)
+
+
+def test_files_wait_to_be_listed_while_they_would_rewrite_what_the_planner_has(monkeypatch):
+    shrink_limits(monkeypatch, 32)
+    files = Files()
+    table = BlockTable(files.roots)
+    listing = Listing(files, table, Interiors(files.roots, Random(1)))
+    table.is_lent = True
+    table.put(
+        Source(b"first", "first", 1, 14, 1, 1, 1), Leaves(KEYS[:14], np.ones(14, np.uint32)), np.zeros(14, np.uint8)
+    )
+    listing.follow(files.take(NamesChanged((Source(b"next", "next", 1, 1, 1, 1, 1),))), ())
+    assert (listing.next(), listing.is_busy) == ([], True)
+    table.is_lent = False
+    assert [source.root for effect in listing.next() for source in effect.sources] == [b"next"]
