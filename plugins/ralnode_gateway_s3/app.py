@@ -21,7 +21,7 @@ from ralnode.api import (
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode_gateway_s3.asked import Asked, read_request
 from ralnode_gateway_s3.body import SignedBody
-from ralnode_gateway_s3.buckets import Buckets
+from ralnode_gateway_s3.buckets import SETTINGS, Buckets
 from ralnode_gateway_s3.call import Call, refuse
 from ralnode_gateway_s3.errors import S3Error, translated
 from ralnode_gateway_s3.lists import Lists
@@ -48,8 +48,9 @@ class App:
             "pool": {"GET": buckets.list_all},
             "bucket": {
                 "HEAD": buckets.head, "PUT": buckets.create, "DELETE": buckets.delete, "GET": lists.objects,
-                "GET list-type": lists.objects_v2, "GET versions": lists.versions, "GET location": buckets.location,
-                "GET versioning": buckets.versioning, "GET uploads": uploads.list_all, "POST delete": objects.delete_many,
+                "GET list-type": lists.objects_v2, "GET versions": lists.versions, "PUT versioning": buckets.set_versioning,
+                **{f"GET {name}": buckets.setting for name in SETTINGS},
+                "GET uploads": uploads.list_all, "POST delete": objects.delete_many,
             },
             "file": {
                 "HEAD": objects.get, "GET": objects.get, "PUT": objects.put, "PUT copy": objects.copy,

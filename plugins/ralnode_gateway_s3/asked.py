@@ -18,6 +18,9 @@ PARAMETERS: Final = frozenset({
     "response-content-type", "response-expires",
 })  # fmt: skip
 """Any other one is the name of something that S3 has at a bucket or file: `PUT key?acl` must not replace the file."""
+_OF_POOL: Final = frozenset({"bucket-region", "max-buckets"})
+_OF_LIST: Final = frozenset({"metadata"})
+"""MinIO's clients offer with it to take more than S3 lists, and expect other servers to list as always."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +33,7 @@ class Asked:
     query: Mapping[str, str]
     headers: Mapping[str, str]
     part: str
-    """Of the bucket or file, such as `versioning`; else empty."""
+    """Of the bucket or file, such as `versioning`; else empty. Several are joined by `&`, and name no operation."""
 
     @property
     def path(self) -> str:
@@ -43,6 +46,23 @@ class Asked:
         if not (text.isascii() and text.isdigit() and len(text) < 12):
             raise S3Error("InvalidArgument", f"{name} must be a number from 0 to {largest}")
         return min(int(text), largest)
+
+    def choice(self, name: str, *allowed: str) -> str:
+        """Of the query, in lower case; empty if it is not there. Raises S3Error."""
+        text = self.query.get(name, "").lower()
+        if text and text not in allowed:
+            raise S3Error("InvalidArgument", f"{name} must be {' or '.join(allowed)}")
+        return text
+
+    def takes_only(self, *names: str) -> None:
+        """Refuse parameters that belong to other operations, and values that are not UTF-8. Raises S3Error."""
+        for name, value in self.query.items():
+            if value and name not in (*names, self.part, "x-id"):
+                raise S3Error("InvalidArgument", f"The parameter {name} does not belong to this request")
+            try:
+                value.encode()
+            except UnicodeEncodeError:
+                raise S3Error("InvalidArgument", f"{name} must be UTF-8") from None
 
 
 def read_request(scope: Mapping[str, Any]) -> tuple[Signed, Asked]:
@@ -66,5 +86,9 @@ def read_request(scope: Mapping[str, Any]) -> tuple[Signed, Asked]:
     except UnicodeDecodeError:
         raise S3Error("InvalidObjectName", "Names must be UTF-8") from None
     query = {name: value for name, value in pairs if not name.lower().startswith("x-amz-")}
-    parts = sorted(query.keys() - PARAMETERS)
-    return signed, Asked(scope["method"], bucket, key, query, headers, parts[0] if parts else "")
+    parts = query.keys() - PARAMETERS
+    if not bucket:
+        parts -= _OF_POOL
+    if parts & {"list-type", "versions"}:
+        parts -= _OF_LIST
+    return signed, Asked(scope["method"], bucket, key, query, headers, "&".join(sorted(parts)))

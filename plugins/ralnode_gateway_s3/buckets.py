@@ -2,15 +2,45 @@
 
 from __future__ import annotations
 
-from urllib.parse import quote
+from collections.abc import Mapping, Sequence
+from typing import Final
+from urllib.parse import quote, unquote
 
 from starlette.responses import Response
 
-from ralnode.api import NotEmptyError, NotFoundError, Tree
+from ralnode.api import BadNameError, Item, NotEmptyError, NotFoundError, Tree
+from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.listing import KEYS_MAX, keys, next_name
 from ralnode_gateway_s3.xml import Node, iso_date
+
+OWNER: Final[Node] = ("Owner", [("ID", "ralnode"), ("DisplayName", "ralnode")])
+_BUCKETS_MAX: Final = 10_000
+_XML_BYTES_MAX: Final = 64 * 1024
+_ABSENT: Final[Mapping[str, str]] = {
+    "cors": "NoSuchCORSConfiguration",
+    "encryption": "ServerSideEncryptionConfigurationNotFoundError",
+    "lifecycle": "NoSuchLifecycleConfiguration",
+    "object-lock": "ObjectLockConfigurationNotFoundError",
+    "ownershipControls": "OwnershipControlsNotFoundError",
+    "policy": "NoSuchBucketPolicy",
+    "publicAccessBlock": "NoSuchPublicAccessBlockConfiguration",
+    "replication": "ReplicationConfigurationNotFoundError",
+    "tagging": "NoSuchTagSet",
+    "website": "NoSuchWebsiteConfiguration",
+}
+"""The error of S3 for a bucket without this setting."""
+_FIXED: Final[Mapping[str, tuple[str, Sequence[Node]]]] = {
+    "accelerate": ("AccelerateConfiguration", ()),
+    "location": ("LocationConstraint", ()),  # means `us-east-1`, which all programs know; any region is taken
+    "logging": ("BucketLoggingStatus", ()),
+    "notification": ("NotificationConfiguration", ()),
+    "requestPayment": ("RequestPaymentConfiguration", [("Payer", "BucketOwner")]),
+    "versioning": ("VersioningConfiguration", [("Status", "Enabled")]),
+}
+SETTINGS: Final = (*_ABSENT, *_FIXED)
+"""Of a bucket, that can be read. They are the same for all."""
 
 
 class Buckets:
@@ -18,35 +48,73 @@ class Buckets:
         self._tree = tree
 
     async def list_all(self, call: Call) -> Response:
-        found: list[Node] = []
-        start = ""
-        while page := await self._tree.list("", start, KEYS_MAX):
+        """A bucket is in whichever region a program names."""
+        asked = call.asked
+        asked.takes_only("prefix", "max-buckets", "continuation-token", "bucket-region")
+        limit = asked.number("max-buckets", _BUCKETS_MAX, _BUCKETS_MAX + 1)
+        if not 1 <= limit <= _BUCKETS_MAX:
+            raise S3Error("InvalidArgument", f"max-buckets must be a number from 1 to {_BUCKETS_MAX}")
+        prefix, token = asked.query.get("prefix", ""), asked.query.get("continuation-token", "")
+        is_paged = bool(asked.query.keys() - {"x-id"})
+        found = await self._seen(call, prefix, max(prefix, unquote(token)), limit + 1 if is_paged else None)
+        about: list[Node] = [("Prefix", prefix)] if prefix else []
+        if is_paged and len(found) > limit:
+            about.append(("ContinuationToken", quote(next_name(found[limit - 1]))))
+            del found[limit:]
+        region = [("BucketRegion", name) for name in [asked.query.get("bucket-region")] if name]
+        listed: list[Node] = [
+            ("Bucket", [("Name", item.path), ("CreationDate", iso_date(item.facts.mtime_ms)), *region])
+            for item in found
+        ]
+        return answer("ListAllMyBucketsResult", [OWNER, ("Buckets", listed), *about])
+
+    async def _seen(self, call: Call, prefix: str, start: str, enough: int | None) -> list[Item]:
+        """The buckets that this program sees, from `start` on."""
+        found: list[Item] = []
+        while (enough is None or len(found) < enough) and (page := await self._tree.list("", start, KEYS_MAX)):
             found += [
-                ("Bucket", [("Name", item.path), ("CreationDate", iso_date(item.facts.mtime_ms))])
+                item
                 for item in page
-                if item.is_folder and call.program.sees(item.path)
+                if item.is_folder and item.path.startswith(prefix) and call.program.sees(item.path)
             ]
+            if not page[-1].path.startswith(prefix):
+                break
             start = next_name(page[-1])
-        owner = ("Owner", [("ID", "ralnode"), ("DisplayName", "ralnode")])
-        return answer("ListAllMyBucketsResult", [owner, ("Buckets", found)])
+        return found
 
     async def head(self, call: Call) -> Response:
+        call.asked.takes_only()
         await self.check(call)
         return Response()
 
     async def create(self, call: Call) -> Response:
         """Also the folder of a key that is limited to it: somebody has to make it."""
         bucket = call.asked.bucket
+        call.asked.takes_only()
         if call.program.scope != "write" or not call.program.sees(bucket):
             raise S3Error("AccessDenied", f"The key {call.program.name} may not make the bucket {bucket}")
+        content = await call.body.read(_XML_BYTES_MAX)
+        call.check_key()
+        for wish in xml.read(content, "CreateBucketConfiguration") if content.strip() else ():
+            if wish.tag != "LocationConstraint" and (len(wish) or (wish.text or "").strip()):
+                raise S3Error("NotImplemented", f"{wish.tag} of a bucket is not supported. Nothing was changed")
         try:
-            await self._tree.stat(bucket)
-        except NotFoundError:
+            if await self._is_taken(bucket):
+                raise S3Error("BucketAlreadyOwnedByYou", f"There is a file or folder {bucket} already")
             await self._tree.make_folder(bucket)
-            return Response(headers={"location": f"/{quote(bucket)}"})
-        raise S3Error("BucketAlreadyOwnedByYou", f"There is a file or folder {bucket} already")
+        except BadNameError as error:
+            raise S3Error("InvalidBucketName", str(error)) from None
+        return Response(headers={"location": f"/{quote(bucket)}"})
+
+    async def _is_taken(self, name: str) -> bool:
+        try:
+            await self._tree.stat(name)
+        except NotFoundError:
+            return False
+        return True
 
     async def delete(self, call: Call) -> Response:
+        call.asked.takes_only()
         await self.check(call)
         try:
             await self._delete_if_only_folders(call.path(writes=True))
@@ -60,25 +128,46 @@ class Buckets:
         while True:
             folders: list[str] = []
             after = ""
-            while items := (await keys(self._tree, bucket, "", after, KEYS_MAX, is_flat=False)).items:
-                if not all(item.is_folder for item in items):
+            while entries := (await keys(self._tree, bucket, "", after, KEYS_MAX)).entries:
+                if not all(entry.key.endswith("/") for entry in entries):
                     return
-                folders += [item.path for item in items]
-                after = f"{folders[-1].partition('/')[2]}/"
+                folders += [f"{bucket}/{entry.key[:-1]}" for entry in entries]
+                after = entries[-1].key
             if not folders:
                 return
             for folder, following in zip(folders, [*folders[1:], ""], strict=True):
                 if not following.startswith(f"{folder}/"):  # the innermost; those above follow in the next round
                     await self._tree.delete(folder, with_content=False)
 
-    async def location(self, call: Call) -> Response:
-        """Signatures for any region are taken. Nothing means `us-east-1`, which all programs know."""
+    async def setting(self, call: Call) -> Response:
+        """One of `SETTINGS`."""
+        call.asked.takes_only()
         await self.check(call)
-        return answer("LocationConstraint", "")
+        name = call.asked.part
+        if name in _ABSENT:
+            raise S3Error(_ABSENT[name], f"The bucket has no {name} setting")
+        return answer(*_FIXED[name])
 
-    async def versioning(self, call: Call) -> Response:
+    async def set_versioning(self, call: Call) -> Response:
+        """Only to what it is."""
+        call.asked.takes_only()
         await self.check(call)
-        return answer("VersioningConfiguration", [("Status", "Enabled")])
+        if call.program.scope != "write":
+            raise S3Error("AccessDenied", f"The key {call.program.name} may not change {call.asked.bucket}")
+        for wish in xml.read(await call.body.read(_XML_BYTES_MAX), "VersioningConfiguration"):
+            match wish.tag, (wish.text or "").strip():
+                case ("Status", "Enabled") | ("MfaDelete", "Disabled"):
+                    pass
+                case "Status", "Suspended":
+                    raise S3Error(
+                        "NotImplemented",
+                        "Versioning cannot be suspended; `ralnode set --keep` says how long versions stay",
+                    )
+                case "Status", _:
+                    raise S3Error("MalformedXML", "Status must be Enabled or Suspended")
+                case _:
+                    raise S3Error("NotImplemented", f"{wish.tag} is not supported")
+        return Response()
 
     async def check(self, call: Call) -> None:
         """Raises S3Error when there is no such bucket, or this program does not see it."""

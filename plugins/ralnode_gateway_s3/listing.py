@@ -6,17 +6,26 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from ralnode.api import Item, NotFoundError, OccupiedError, Tree
+from ralnode.api import BadNameError, Item, NotFoundError, OccupiedError, Tree
 
 KEYS_MAX: Final = 1000
 _AFTER: Final = "\x01"
 """Behind the name of a file, the next one that there can be: no name has a zero byte."""
 _AFTER_SLASH: Final = "0"
+_AFTER_ALL: Final = "\U0010ffff" * 64
+"""Behind every ending that a name can have: it has 255 bytes at most."""
+_READ_AFTER_JUMP: Final = 8
+"""Names to read behind a common prefix that was longer than a read: the next one may be as long."""
+
+
+class Entry(NamedTuple):
+    key: str
+    item: Item | None
+    """A file, a marked folder or an empty one that somebody made. None: the key is a common prefix."""
 
 
 class Page(NamedTuple):
-    items: Sequence[Item]
-    """Files, marked folders and empty ones that somebody made; if it is flat, all folders that are not vacant."""
+    entries: Sequence[Entry]
     is_truncated: bool
 
 
@@ -25,26 +34,40 @@ def next_name(item: Item) -> str:
     return item.name + (_AFTER_SLASH if item.is_folder else _AFTER)
 
 
-async def keys(tree: Tree, bucket: str, prefix: str, after: str, limit: int, *, is_flat: bool) -> Page:
-    """Those that begin with the prefix, behind the key or folder `after`. `is_flat`: without what is in the folders there, as with the
-    delimiter `/`."""
+def common_prefix(key: str, prefix: str, delimiter: str) -> str:
+    """Return the key up to and with the first delimiter behind the prefix; empty if there is none."""
+    place = key.find(delimiter, len(prefix)) if delimiter and key.startswith(prefix) else -1
+    return key[: place + len(delimiter)] if place >= 0 else ""
+
+
+async def keys(tree: Tree, bucket: str, prefix: str, after: str, limit: int, *, delimiter: str = "") -> Page:
+    """The keys and common prefixes that begin with the prefix and are greater than `after`."""
     base, slash, begins = prefix.rpartition("/")
     start = after + _AFTER if after else ""
-    if is_flat and after.endswith("/") and after != prefix:
-        start = after.removesuffix("/") + _AFTER_SLASH
-    if start > prefix and not start.startswith(base + slash):
+    if common := common_prefix(after, prefix, delimiter):
+        start = _behind(common)
+    if "//" in f"/{prefix}" or (start > prefix and not start.startswith(prefix)):
         return Page((), False)
     start = start[len(base + slash) :] if start > prefix else begins
-    walk = _Walk(tree, begins, limit + 1, is_flat)
+    walk = _Walk(tree, prefix, delimiter, limit + 1)
     try:
         await walk.run(f"{bucket}/{base}" if base else bucket, start)
         if base and not start:
             top = await tree.stat(f"{bucket}/{base}")
             if top.is_marked or not (walk.found or top.is_vacant):
-                walk.found.insert(0, top)
-    except (NotFoundError, OccupiedError):
+                walk.found.insert(0, Entry(prefix, top))
+    except (BadNameError, NotFoundError, OccupiedError):
         pass  # no key begins like this
     return Page(walk.found[:limit], len(walk.found) > limit)
+
+
+def _behind(common: str) -> str:
+    """From where the keys no longer begin like this."""
+    return common[:-1] + _AFTER_SLASH if common.endswith("/") else common + _AFTER_ALL
+
+
+def _key(item: Item) -> str:
+    return item.path.partition("/")[2] + "/" * item.is_folder
 
 
 class _Level:
@@ -60,18 +83,19 @@ class _Level:
         """Found before."""
         self.page: deque[Item] = deque()
         self.read_count = 0
+        self.read_max = KEYS_MAX + 1
         self.is_last = False
 
 
 class _Walk:
     """Without recursion: a path can have 500 folders."""
 
-    def __init__(self, tree: Tree, begins: str, limit: int, is_flat: bool) -> None:
-        self.found: list[Item] = []
+    def __init__(self, tree: Tree, prefix: str, delimiter: str, limit: int) -> None:
+        self.found: list[Entry] = []
         self._tree = tree
-        self._begins = begins
+        self._prefix = prefix
+        self._delimiter = delimiter
         self._limit = limit
-        self._is_flat = is_flat
 
     async def run(self, top: str, start: str) -> None:
         levels = [_Level(top, start, None, 0)]
@@ -79,27 +103,47 @@ class _Walk:
             level = levels[-1]
             if level.page:
                 item = level.page.popleft()
-                if len(levels) == 1 and not item.name.startswith(self._begins):
+                if not _key(item).startswith(self._prefix):
                     return
-                if item.is_folder and not (self._is_flat or item.is_vacant):
-                    name, _, rest = level.start.partition("/")
-                    levels.append(_Level(item.path, rest if item.name == name else "", item, len(self.found)))
-                    if item.is_marked and not levels[-1].start:
-                        self.found.append(item)
-                elif not item.is_vacant:
-                    self.found.append(item)
-                if not level.page:
-                    level.start = next_name(item)
+                if inner := self._visit(level, item):
+                    levels.append(inner)
             elif not level.is_last:
                 await self._read(level)
             else:
                 levels.pop()
                 if level.empty is not None and len(self.found) == level.count:
-                    self.found.append(level.empty)
+                    self.found.append(Entry(_key(level.empty), level.empty))
+
+    def _visit(self, level: _Level, item: Item) -> _Level | None:
+        """Return the folder to go into, if any."""
+        key, inner = _key(item), None
+        name, _, rest = level.start.partition("/")
+        level.start = next_name(item)
+        if item.is_vacant:
+            return None
+        if common := common_prefix(key, self._prefix, self._delimiter):
+            self.found.append(Entry(common, None))
+            self._jump(level, common)
+        elif item.is_folder:
+            inner = _Level(item.path, rest if item.name == name else "", item, len(self.found))
+            if item.is_marked and not inner.start:
+                self.found.append(Entry(key, item))
+        else:
+            self.found.append(Entry(key, item))
+        return inner
+
+    def _jump(self, level: _Level, common: str) -> None:
+        """Go past the rest of a common prefix without reading it. It ends within a name of this folder, or the walk were not in it."""
+        while level.page and _key(level.page[0]).startswith(common):
+            level.page.popleft()
+        if not level.page:
+            level.start = _behind(common).rpartition("/")[2]
+            level.read_count, level.read_max = 0, _READ_AFTER_JUMP
 
     async def _read(self, level: _Level) -> None:
         name, slash, _ = level.start.partition("/")
-        wanted = max(self._limit - len(self.found), level.read_count)  # growing, to get past many vacant folders
+        wanted = min(self._limit - len(self.found), level.read_max)
+        wanted = max(wanted, level.read_count)  # growing, to get past many vacant folders
         level.read_count = min(level.read_count + wanted, KEYS_MAX)
         level.page.extend(await self._tree.list(level.path, name + slash, wanted))
         level.is_last = len(level.page) < wanted

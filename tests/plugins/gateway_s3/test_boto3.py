@@ -318,7 +318,7 @@ async def test_buckets(connect) -> None:
     assert await refusal(s3.delete_bucket(Bucket="new")) == ("BucketNotEmpty", 409)
     assert [each["Name"] for each in (await s3.list_buckets())["Buckets"]] == ["new"]
     assert (await s3.get_bucket_versioning(Bucket="new"))["Status"] == "Enabled"
-    assert await refusal(s3.get_bucket_policy(Bucket="new")) == ("NotImplemented", 501)
+    assert await refusal(s3.get_bucket_policy(Bucket="new")) == ("NoSuchBucketPolicy", 404)
     assert await refusal(s3.put_object_acl(Bucket="new", Key="k", ACL="private")) == ("NotImplemented", 501)
     await s3.delete_object(Bucket="new", Key="k")
     await s3.delete_bucket(Bucket="new")

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from ralnode.testing.memory_tree import MemoryTree
@@ -18,27 +18,32 @@ NAMES = st.text("a-0é", min_size=1, max_size=2)
 PATHS = st.lists(st.lists(NAMES, min_size=1, max_size=3).map("/".join), max_size=12)
 
 
-def expected(paths: Sequence[str], prefix: str, *, is_flat: bool) -> list[str]:
-    """By the definition: the keys that begin so, those with a delimiter behind the prefix cut there."""
-    found = [path for path in paths if path.startswith(prefix)]
-    if is_flat:
-        found = [
-            prefix + rest.partition("/")[0] + "/" * ("/" in rest) for path in found for rest in [path[len(prefix) :]]
-        ]
-    return sorted(set(found), key=str.encode)
+def expected(paths: Sequence[str], prefix: str, delimiter: str, after: str) -> list[tuple[str, bool]]:
+    """By the definition: the keys that begin so, those with a delimiter behind the prefix cut there; and whether they were cut."""
+    found = set()
+    for path in paths:
+        if path.startswith(prefix):
+            before, cut, _ = path[len(prefix) :].partition(delimiter or "\0")
+            found.add((prefix + before + cut, bool(cut)))
+    return sorted(each for each in found if each[0] > after)
 
 
-@settings(deadline=None)
+@settings(deadline=None, max_examples=300)
+@example(paths=["a/-"], markers=[], deleted=[], prefix="a/", delimiter="/", after="a/", limit=1)
+@example(paths=["a/-"], markers=[], deleted=[], prefix="a/-", delimiter="/", after="a/", limit=1)
+@example(paths=["a/-"], markers=[], deleted=[], prefix="", delimiter="/", after="a/0", limit=1)
+@example(paths=["a"], markers=[], deleted=[], prefix="/", delimiter="", after="", limit=1)
 @given(
     paths=PATHS,
     markers=PATHS,
     deleted=PATHS,
-    prefix=st.sampled_from(["", "a", "a/", "a/-", "0a/", "é"]),
-    is_flat=st.booleans(),
+    prefix=st.sampled_from(["", "", "a", "a/", "a/-", "0a/", "é", "/", "a//"]),
+    delimiter=st.sampled_from(["", "/"]) | st.text("a-0é/", min_size=1, max_size=2),
+    after=st.just("") | st.text("a-0é/", max_size=4),
     limit=st.integers(1, 4),
 )
 async def test_pages_together_are_the_list_by_its_definition(
-    paths: list[str], markers: list[str], deleted: list[str], prefix: str, is_flat: bool, limit: int
+    paths: list[str], markers: list[str], deleted: list[str], prefix: str, delimiter: str, after: str, limit: int
 ) -> None:
     """A file that would be a folder too is left out: there is no such thing here."""
     markers = [f"{path}/" for path in markers]
@@ -51,20 +56,37 @@ async def test_pages_together_are_the_list_by_its_definition(
         await tree.mark_folder(f"b/{path[:-1]}")
     for path in files:
         await tree.put(f"b/{path}", [await tree.stage(_nothing())])
-    found: list[str] = []
+    found: list[tuple[str, bool]] = []
     while True:
-        page = await keys(tree, "b", prefix, found[-1] if found else "", limit, is_flat=is_flat)
-        found += [item.path.removeprefix("b/") + "/" * item.is_folder for item in page.items]
-        assert len(page.items) == limit or not page.is_truncated
+        page = await keys(tree, "b", prefix, found[-1][0] if found else after, limit, delimiter=delimiter)
+        found += [(key, item is None) for key, item in page.entries]
+        assert len(page.entries) == limit or not page.is_truncated
         if not page.is_truncated:
             break
-    assert found == expected(files + markers, prefix, is_flat=is_flat)
+    assert found == expected(files + markers, prefix, delimiter, after)
+
+
+async def test_what_a_common_prefix_stands_for_is_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    tree, read = MemoryTree(), []
+    staged, original = await tree.stage(_nothing()), tree.list
+    for number in range(400):
+        await tree.put(f"b/{number % 8}-{number}", [staged])
+
+    async def counted(folder: str, start: str, limit: int) -> Any:
+        page = await original(folder, start, limit)
+        read.extend(page)
+        return page
+
+    monkeypatch.setattr(tree, "list", counted)
+    page = await keys(tree, "b", "", "", 40, delimiter="-")
+    assert [entry.key for entry in page.entries] == [f"{number}-" for number in range(8)]
+    assert len(read) < 100
 
 
 async def test_a_key_can_have_as_many_folders_as_a_path() -> None:
     tree, path = MemoryTree(), "b" + "/a" * 511
     await tree.put(path, [await tree.stage(_nothing())])
-    assert [item.path for item in (await keys(tree, "b", "", "", 9, is_flat=False)).items] == [path]
+    assert [entry.key for entry in (await keys(tree, "b", "", "", 9)).entries] == [path[2:]]
 
 
 async def _nothing():

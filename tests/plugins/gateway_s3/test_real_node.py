@@ -60,6 +60,10 @@ async def test_deleting_the_listed_keys_empties_a_bucket_whose_folders_stay(conn
             await s3.delete_object(Bucket="b", Key=each["Key"], VersionId=each["VersionId"])
         assert await node.tree.is_folder("b/x/y")
         assert (await s3.list_objects_v2(Bucket="b", Delimiter="/"))["CommonPrefixes"] == [{"Prefix": "made/"}]
+        assert (await s3.list_objects(Bucket="b", Delimiter="de"))["CommonPrefixes"] == [{"Prefix": "made"}]
+        assert "CommonPrefixes" not in await s3.list_objects(Bucket="b", Delimiter="de", Marker="made")
+        for prefix in ("/", "made//", "../", "made/./"):
+            assert "Versions" not in await s3.list_object_versions(Bucket="b", Prefix=prefix)
         await s3.put_object(Bucket="b", Key="x", IfNoneMatch="*")
         await s3.copy_object(Bucket="b", Key="d", CopySource="b/x")
         await s3.put_object(Bucket="b", Key="e\u0301", Body=b"12")
