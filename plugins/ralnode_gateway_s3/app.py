@@ -23,10 +23,12 @@ from ralnode_gateway_s3.asked import Asked, read_request
 from ralnode_gateway_s3.body import SignedBody
 from ralnode_gateway_s3.buckets import SETTINGS, Buckets
 from ralnode_gateway_s3.call import Call, refuse
+from ralnode_gateway_s3.checksums import PREFIX as CHECKSUM
 from ralnode_gateway_s3.errors import S3Error, translated
+from ralnode_gateway_s3.headers import check_honoured, from_query
 from ralnode_gateway_s3.lists import Lists
 from ralnode_gateway_s3.objects import Objects
-from ralnode_gateway_s3.signature import Signed, check, read_claim
+from ralnode_gateway_s3.signature import Signed, Signer, check, read_claim
 from ralnode_gateway_s3.uploads import Uploads
 
 Operation: TypeAlias = Callable[[Call], Awaitable[Response]]
@@ -85,8 +87,15 @@ class App:
     async def _answer(self, scope: Scope, sent: Body) -> Response:
         """Raises S3Error."""
         signed, asked = read_request(scope)
-        program, body = self._sign_in(signed, sent)
-        operation = self._operation(asked)
+        program, signer = self._sign_in(signed)
+        if hoisted := from_query(signed.query):
+            asked = replace(asked, headers={**hoisted, **asked.headers})
+        name, operation = self._operation(asked)
+        headers = asked.headers
+        check_honoured(name, headers)
+        if name == "upload POST":  # its checksums are those of the whole file, not of this request's XML
+            headers = {header: value for header, value in headers.items() if not header.startswith(CHECKSUM)}
+        body = SignedBody(sent, headers, signer)
         try:
             if not (asked.bucket.isascii() or program.folder):
                 asked = replace(asked, bucket=await self._node.tree.resolve(asked.bucket))
@@ -94,16 +103,16 @@ class App:
         except RalnodeError as error:
             raise translated(error) from error
 
-    def _sign_in(self, signed: Signed, sent: Body) -> tuple[ProgramKey, SignedBody]:
+    def _sign_in(self, signed: Signed) -> tuple[ProgramKey, Signer]:
         claim = read_claim(signed, time.time())
         program = self._node.program_keys().get(claim.access_key)
         if program is None:
             raise S3Error(
                 "InvalidAccessKeyId", "There is no such key; on a machine of the pool, `ralnode token list` shows all"
             )
-        return program, SignedBody(sent, signed.headers, check(signed, claim, program.secret))
+        return program, check(signed, claim, program.secret)
 
-    def _operation(self, asked: Asked) -> Operation:
+    def _operation(self, asked: Asked) -> tuple[str, Operation]:
         about = "upload" if "uploadId" in asked.query else "file"
         if not asked.key:
             about = "bucket" if asked.bucket else "pool"
@@ -113,4 +122,4 @@ class App:
         found = self._tables[about].get(f"{asked.method} {name}".strip())
         if found is None:
             raise S3Error("NotImplemented", f"{asked.method} {name or 'here'} is not supported")
-        return found
+        return f"{about} {asked.method} {name}".strip(), found

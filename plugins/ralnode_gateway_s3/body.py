@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import AsyncIterator, Mapping
 from typing import Final
 
 from ralnode.api.httpbody import Body
-from ralnode_gateway_s3.checksums import Checksums
+from ralnode_gateway_s3.checksums import Checksums, check_md5
 from ralnode_gateway_s3.chunks import FORMATS, ChunkDecoder
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.signature import UNSIGNED, Signer
@@ -27,12 +28,19 @@ class SignedBody:
         kind = headers.get("x-amz-content-sha256", UNSIGNED)
         if kind.startswith("STREAMING-") and kind not in FORMATS:
             raise S3Error("NotImplemented", f"Content in the format {kind} is not supported")
+        if kind not in FORMATS and kind not in ("", UNSIGNED) and len(kind) != 64:
+            raise S3Error("InvalidArgument", f"x-amz-content-sha256 must be a SHA-256 in hex, or {UNSIGNED}")
+        self._headers = headers
         self._decoder = ChunkDecoder(signer if FORMATS[kind] else None) if kind in FORMATS else None
         self.size_bytes = _length(headers.get("x-amz-decoded-content-length" if self._decoder else "content-length"))
         """None: the client did not say."""
         if self.size_bytes is None and "transfer-encoding" not in headers:
             self.size_bytes = 0
         self._sums = Checksums(headers)
+
+    def include(self, algorithm: str) -> None:
+        """Have this one among `checksums`, even if the client sends none."""
+        self._sums.include(algorithm)
 
     async def pieces(self) -> AsyncIterator[bytes]:
         """Raises S3Error at the end, too: until then the content must not have a name."""
@@ -55,6 +63,7 @@ class SignedBody:
             found += piece
             if len(found) > bytes_max:
                 raise S3Error("EntityTooLarge", f"This request may have {bytes_max} bytes of content at most")
+        check_md5(self._headers, hashlib.md5(found, usedforsecurity=False).hexdigest())
         return bytes(found)
 
     def _decode(self, data: bytes) -> list[bytes]:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import zlib
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final, Protocol
 
+import anycrc
+
+from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.errors import S3Error
 
 PREFIX: Final = "x-amz-checksum-"
@@ -19,31 +22,89 @@ class _Hash(Protocol):
     def digest(self) -> bytes: ...
 
 
-class _Crc32:
-    def __init__(self) -> None:
-        self._value = 0
+class Crc:
+    def __init__(self, model: str, size_bytes: int) -> None:
+        self._model = anycrc.Model(model)
+        self._size_bytes = size_bytes
+        self._value: int = self._model.calc(b"")
 
     def update(self, data: bytes, /) -> None:
-        self._value = zlib.crc32(data, self._value)
+        self._value = self._model.calc(data, self._value)
+
+    def append(self, digest: bytes, size_bytes: int) -> None:
+        """Go on as if content of this size and CRC had been read."""
+        if size_bytes:
+            self._value = self._model.combine(self._value, int.from_bytes(digest, "big"), size_bytes)
 
     def digest(self) -> bytes:
-        return self._value.to_bytes(4, "big")
+        return self._value.to_bytes(self._size_bytes, "big")
 
 
-_CHECKED: Final[Mapping[str, Callable[[], _Hash]]] = {"crc32": _Crc32, "sha1": hashlib.sha1, "sha256": hashlib.sha256}
-"""Python has neither crc32c nor crc64nvme: these are taken unchecked, and not repeated to the client."""
+CRCS: Final[Mapping[str, Callable[[], Crc]]] = {
+    "crc32": partial(Crc, "CRC32", 4),
+    "crc32c": partial(Crc, "CRC32C", 4),
+    "crc64nvme": partial(Crc, "CRC64-NVME", 8),
+}
+ALGORITHMS: Final[Mapping[str, Callable[[], _Hash]]] = {
+    **CRCS,
+    "md5": partial(hashlib.md5, usedforsecurity=False),
+    "sha1": hashlib.sha1,
+    "sha256": hashlib.sha256,
+    "sha512": hashlib.sha512,
+}
+
+
+def encoded(digest: bytes) -> str:
+    return base64.b64encode(digest).decode("ascii")
+
+
+def algorithm_of(headers: Mapping[str, str]) -> str:
+    """Return the algorithm that a request names, if any. Raises S3Error."""
+    return _known(headers.get(f"{PREFIX}algorithm") or headers.get("x-amz-sdk-checksum-algorithm", ""))
+
+
+def _known(name: str) -> str:
+    if name and name.lower() not in ALGORITHMS:
+        raise S3Error(
+            "NotImplemented", f"Checksums can be {', '.join(ALGORITHMS)}, not {name[:40]}. Nothing was changed"
+        )
+    return name.lower()
+
+
+def with_type(checksums: Mapping[str, str]) -> dict[str, str]:
+    """Add the header that says how a file's checksums were made."""
+    kind = "COMPOSITE" if any("-" in value for value in checksums.values()) else "FULL_OBJECT"
+    return {**checksums, f"{PREFIX}type": kind} if checksums else {}
+
+
+def as_xml(checksums: Mapping[str, str]) -> list[xml.Node]:
+    names = {header: header.removeprefix(PREFIX) for header in checksums}
+    return [
+        (f"Checksum{'Type' if name == 'type' else name.upper()}", checksums[header]) for header, name in names.items()
+    ]
 
 
 class Checksums:
-    """Of one body. `trailer` may name one whose value comes behind it."""
+    """Of one body. `x-amz-trailer` may name some whose values come behind it."""
 
     def __init__(self, headers: Mapping[str, str]) -> None:
-        self._wanted = {name: headers[PREFIX + name] for name in _CHECKED if PREFIX + name in headers}
-        named = {headers.get("x-amz-trailer", "").strip().lower().removeprefix(PREFIX), *self._wanted}
-        self._hashes: dict[str, _Hash] = {name: make() for name, make in _CHECKED.items() if name in named}
+        """Raises S3Error."""
+        self._wanted = {name: headers[PREFIX + name] for name in ALGORITHMS if PREFIX + name in headers}
+        trailer = headers.get("x-amz-trailer", "").lower().replace(",", " ").split()
+        self._announced = {_known(name.removeprefix(PREFIX)) for name in trailer}
+        self._hashes: dict[str, _Hash] = {}
+        self._reported: set[str] = set()
+        for name in (*self._wanted, *self._announced, algorithm_of(headers)):
+            self.include(name)
         self._payload_sha256 = headers.get("x-amz-content-sha256", "")
         if len(self._payload_sha256) == 64:
             self._hashes.setdefault("sha256", hashlib.sha256())
+
+    def include(self, algorithm: str) -> None:
+        """Compute this one too, unless it is empty. Only before the first `update`."""
+        if algorithm:
+            self._hashes[algorithm] = ALGORITHMS[algorithm]()
+            self._reported.add(algorithm)
 
     @property
     def is_free(self) -> bool:
@@ -58,13 +119,12 @@ class Checksums:
         """Headers for the answer: what was checked. Raises S3Error."""
         if len(self._payload_sha256) == 64 and self._hashes["sha256"].digest().hex() != self._payload_sha256:
             raise S3Error("XAmzContentSHA256Mismatch", "The content is not what was signed. Nothing was changed")
-        sent = self._wanted | {
-            name.removeprefix(PREFIX): value for name, value in trailer.items() if name.startswith(PREFIX)
-        }
-        found = {}
-        for name in sent.keys() & self._hashes.keys():
-            found[PREFIX + name] = base64.b64encode(self._hashes[name].digest()).decode("ascii")
-            if found[PREFIX + name] != sent[name]:
+        behind = {name.removeprefix(PREFIX): value for name, value in trailer.items()}
+        if behind.keys() != self._announced:
+            raise S3Error("InvalidRequest", "The trailer is not what x-amz-trailer announced. Nothing was changed")
+        found = {PREFIX + name: encoded(self._hashes[name].digest()) for name in sorted(self._reported)}
+        for name, sent in (*self._wanted.items(), *behind.items()):
+            if found[PREFIX + name] != sent:
                 raise S3Error(
                     "BadDigest", f"The content was damaged on its way: its {name} is another. Nothing was changed"
                 )
@@ -74,5 +134,5 @@ class Checksums:
 def check_md5(headers: Mapping[str, str], md5: str) -> None:
     """`Content-MD5`, with what was computed anyway for the ETag. Raises S3Error."""
     sent = headers.get("content-md5")
-    if sent is not None and sent != base64.b64encode(bytes.fromhex(md5)).decode("ascii"):
+    if sent is not None and sent != encoded(bytes.fromhex(md5)):
         raise S3Error("BadDigest", "The content was damaged on its way: its MD5 is another. Nothing was changed")

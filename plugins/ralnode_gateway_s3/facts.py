@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final
 
 from ralnode.api import Facts, Item
 from ralnode.api.httpconditions import http_date
 from ralnode_gateway_s3.checksums import PREFIX as CHECKSUM
+from ralnode_gateway_s3.checksums import with_type
 
 META: Final = "x-amz-meta-"
 _MTIME: Final = "mtime"
@@ -16,6 +18,8 @@ _MTIME: Final = "mtime"
 _KEPT: Final = ("cache-control", "content-disposition", "content-encoding", "content-language", "expires")
 _MARK: Final = "="
 """Before the names of headers that are no `x-amz-meta-`: theirs cannot have this sign."""
+PART_SIZES: Final = f"{_MARK}part sizes"
+"""With its space it is no header's name, so no release sends it."""
 _TOKEN: Final = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")
 
 
@@ -29,6 +33,18 @@ def facts_of(headers: Mapping[str, str], checksums: Mapping[str, str]) -> Facts:
     meta |= {_MARK + name: value for name, value in (*kept.items(), *checksums.items())}
     clean = {name: value.encode("utf-8", "surrogateescape").decode("utf-8", "replace") for name, value in meta.items()}
     return Facts(_milliseconds(meta.get(_MTIME, "")), content_type=headers.get("content-type", ""), meta=clean)
+
+
+def checksums_of(facts: Facts) -> dict[str, str]:
+    """Return the stored checksums as headers."""
+    return {name.removeprefix(_MARK): value for name, value in facts.meta.items() if name.startswith(_MARK + CHECKSUM)}
+
+
+def with_content_facts(facts: Facts, checksums: Mapping[str, str], part_sizes: str) -> Facts:
+    """Replace what describes the content itself."""
+    meta = {name: value for name, value in facts.meta.items() if not name.startswith((_MARK + CHECKSUM, PART_SIZES))}
+    meta |= {_MARK + name: value for name, value in checksums.items()}
+    return replace(facts, meta=meta | ({PART_SIZES: part_sizes} if part_sizes else {}))
 
 
 def headers_of(item: Item, *, with_checksums: bool = False) -> dict[str, str]:
@@ -48,8 +64,10 @@ def headers_of(item: Item, *, with_checksums: bool = False) -> dict[str, str]:
     for name, value in facts.meta.items():
         header = name.removeprefix(_MARK) if name.startswith(_MARK) else META + name
         is_stale = name == _MTIME and _milliseconds(value) != facts.mtime_ms  # set since through another gateway
-        if not is_stale and (with_checksums or not header.startswith(CHECKSUM)) and _TOKEN.fullmatch(header):
+        if not is_stale and not header.startswith(CHECKSUM) and _TOKEN.fullmatch(header):
             found[header] = value
+    if with_checksums:
+        found |= with_type(checksums_of(facts))
     return {name: latin(value) for name, value in found.items()}
 
 

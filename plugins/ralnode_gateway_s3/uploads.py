@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from typing import Final
+from xml.etree.ElementTree import Element
 
 from starlette.responses import Response
 
-from ralnode.api import Facts, Item, Staged, Tree, joined_etag
-from ralnode.api.httpconditions import condition_of
-from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
+from ralnode.api import BadNameError, Facts, Item, Tree, UsageError, joined_etag
+from ralnode.api.httprange import Span
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
+from ralnode_gateway_s3.checksums import PREFIX, Checksums, as_xml, with_type
 from ralnode_gateway_s3.errors import S3Error
-from ralnode_gateway_s3.facts import facts_of
+from ralnode_gateway_s3.facts import facts_of, with_content_facts
+from ralnode_gateway_s3.headers import CONDITIONS
 from ralnode_gateway_s3.objects import Objects
+from ralnode_gateway_s3.parts import Part, Summing, sizes_text
 
 UPLOADS_MAX: Final = 1000
 """Under way at one time, for each key."""
@@ -29,6 +34,7 @@ _DONE_SECONDS: Final = 300.0
 PARTS_MAX: Final = 10_000
 _COMPLETE_BYTES_MAX: Final = 4 * 1024 * 1024
 """10,000 parts with checksums."""
+_COPY_RANGE: Final = re.compile(r"bytes=([0-9]{1,19})-([0-9]{1,19})")
 
 
 @dataclass(slots=True)
@@ -39,7 +45,12 @@ class Upload:
     begun_ms: int
     touched: float
     """When something was last done with it."""
-    parts: dict[int, Staged] = field(default_factory=dict)
+    summing: Summing
+    conditions: Mapping[str, str]
+    """Those of its beginning, which must still hold at its end."""
+    parts: dict[int, Part] = field(default_factory=dict)
+    checksums: Mapping[str, str] = field(default_factory=dict)
+    """Of the file, when it is done."""
     done: Item | None = None
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -64,79 +75,102 @@ class Uploads:
             >= UPLOADS_MAX
         ):
             raise S3Error("SlowDown", f"{UPLOADS_MAX} uploads have begun and not ended; abort some, or wait a day")
-        name = secrets.token_urlsafe(24)
+        name, headers = secrets.token_urlsafe(24), call.asked.headers
+        summing, conditions = Summing.of(headers), {each: headers[each] for each in CONDITIONS if each in headers}
         self._uploads[name] = Upload(
-            path, facts_of(call.asked.headers, {}), call.program.name, time.time_ns() // 1_000_000, now
+            path, facts_of(headers, {}), call.program.name, time.time_ns() // 1_000_000, now, summing, conditions
         )
         about = [("Bucket", call.asked.bucket), ("Key", call.asked.key), ("UploadId", name)]
-        return answer("InitiateMultipartUploadResult", about)
+        found = answer("InitiateMultipartUploadResult", about)
+        for header, value in (("algorithm", summing.algorithm), ("type", summing.kind)):
+            if value:
+                found.headers[PREFIX + header] = value.upper()
+        return found
 
     async def put_part(self, call: Call) -> Response:
         upload, number = self._find(call), call.asked.number("partNumber", 0, PARTS_MAX + 1)
         if not 1 <= number <= PARTS_MAX:
             raise S3Error("InvalidArgument", f"partNumber must be from 1 to {PARTS_MAX}")
         is_copy = "x-amz-copy-source" in call.asked.headers
-        earlier_bytes = sum(part.size_bytes for other, part in upload.parts.items() if other != number)
+        earlier_bytes = sum(part.staged.size_bytes for other, part in upload.parts.items() if other != number)
         if is_copy:
-            staged = await self._copied(call, earlier_bytes)
+            new = await self._copied(call, upload.summing.algorithm, earlier_bytes)
         else:
+            call.body.include(upload.summing.algorithm)
             staged = await self._objects.stage(call, is_part=True, earlier_bytes=earlier_bytes)
+            new = Part(staged, call.body.checksums)
         async with upload.turn:  # not while its parts become a file
             if upload.done or self._uploads.get(call.asked.query["uploadId"]) is not upload:
-                await self._tree.forget(staged)
+                await self._tree.forget(new.staged)
                 raise _ended()
             before = upload.parts.get(number)
-            upload.parts[number] = staged
+            upload.parts[number] = new
             upload.touched = time.monotonic()
             if before is not None:
-                await self._tree.forget(before)
-        etag = f'"{staged.md5}"'
+                await self._tree.forget(before.staged)
+        etag = f'"{new.staged.md5}"'
         return (
-            answer("CopyPartResult", [("ETag", etag)])
+            answer("CopyPartResult", [("ETag", etag), *as_xml(new.checksums)])
             if is_copy
             else Response(headers={"etag": etag} | call.body.checksums)
         )
 
-    async def _copied(self, call: Call, earlier_bytes: int) -> Staged:
+    async def _copied(self, call: Call, algorithm: str, earlier_bytes: int) -> Part:
         source = await self._objects.source(call)
-        wanted = call.asked.headers.get("x-amz-copy-source-range", "")
-        try:
-            spans = wanted_spans({"range": wanted}, source.size_bytes, "") or [Span(0, source.size_bytes)]
-        except UnsatisfiableError as error:
-            raise S3Error("InvalidRange", str(error)) from None
-        return await self._tree.stage(
-            await self._tree.open(source, *spans[0]),
-            is_part=True,
-            path=call.path(writes=True),
-            earlier_bytes=earlier_bytes,
+        span = _copied_span(call.asked.headers.get("x-amz-copy-source-range", ""), source.size_bytes)
+        sums = Checksums({})
+        sums.include(algorithm)
+
+        async def summed() -> AsyncIterator[bytes]:
+            async with aclosing(await self._tree.open(source, *span)) as pieces:
+                async for piece in pieces:
+                    if not sums.is_free:
+                        await asyncio.to_thread(sums.update, piece)
+                    yield piece
+
+        staged = await self._tree.stage(
+            summed(), is_part=True, path=call.path(writes=True), earlier_bytes=earlier_bytes
         )
+        return Part(staged, sums.finish({}))
 
     async def complete(self, call: Call) -> Response:
         upload = self._find(call)
         content = xml.read(await call.body.read(_COMPLETE_BYTES_MAX), "CompleteMultipartUpload")
-        wanted = [(each.findtext("PartNumber") or "", each.findtext("ETag") or "") for each in content.findall("Part")]
         async with upload.turn:
-            item = upload.done or await self._join(call, upload, wanted)
+            item = upload.done or await self._join(call, upload, content.findall("Part"))
         about = [("Bucket", call.asked.bucket), ("Key", call.asked.key), ("ETag", f'"{item.facts.etag}"')]
-        found = answer("CompleteMultipartUploadResult", about)
+        found = answer("CompleteMultipartUploadResult", [*about, *as_xml(with_type(upload.checksums))])
         found.headers["x-amz-version-id"] = item.version
         return found
 
-    async def _join(self, call: Call, upload: Upload, wanted: Sequence[tuple[str, str]]) -> Item:
-        numbers = [
-            int(number) if number.isascii() and number.isdigit() and len(number) < 6 else 0 for number, _ in wanted
-        ]
+    async def _join(self, call: Call, upload: Upload, wanted: Sequence[Element]) -> Item:
+        texts, headers = [each.findtext("PartNumber") or "" for each in wanted], call.asked.headers
+        numbers = [int(text) if text.isascii() and text.isdigit() and len(text) < 6 else 0 for text in texts]
         parts = [upload.parts.get(number) for number in numbers]
-        found = [part for part, (_, etag) in zip(parts, wanted, strict=True) if part and part.md5 == etag.strip('"')]
+        found = [part for part, named in zip(parts, wanted, strict=True) if part and _is_named(part, named)]
         if not found or len(found) < len(wanted):
             raise S3Error(
-                "InvalidPart", "A part that is named has not come, or its ETag is another. Nothing was changed"
+                "InvalidPart", "A part that is named has not come, or has another ETag or checksum. Nothing was changed"
             )
         if numbers != sorted(set(numbers)):
             raise S3Error("InvalidPartOrder", "Parts must be named in the order of their numbers. Nothing was changed")
+        staged = [part.staged for part in found]
+        size = str(sum(each.size_bytes for each in staged))
+        if (headers.get("x-amz-mp-object-size") or size) != size:
+            raise S3Error(
+                "InvalidRequest", f"The parts have {size} bytes, not x-amz-mp-object-size. Nothing was changed"
+            )
+        upload.checksums = upload.summing.checked(found, headers)
         call.check_key()
-        facts = replace(upload.facts, etag=joined_etag(found))
-        upload.done = await self._tree.put(upload.path, found, facts, condition_of(call.asked.headers))
+        only_if = await self._objects.condition(upload.path, {**upload.conditions, **headers})
+        plain = replace(upload.facts, etag=joined_etag(staged))
+        try:
+            facts = with_content_facts(plain, upload.checksums, sizes_text(found))
+            upload.done = await self._tree.put(upload.path, staged, facts, only_if)
+        except BadNameError:
+            raise
+        except UsageError:  # the client's own metadata has the first claim on the room for facts
+            upload.done = await self._tree.put(upload.path, staged, plain, only_if)
         upload.touched = time.monotonic()
         for number in numbers:
             del upload.parts[number]
@@ -178,7 +212,8 @@ class Uploads:
         ]  # fmt: skip
         for number in numbers[:limit]:
             part = upload.parts[number]
-            about += [("Part", [("PartNumber", number), ("ETag", f'"{part.md5}"'), ("Size", part.size_bytes)])]
+            told: list[xml.Node] = [("ETag", f'"{part.staged.md5}"'), ("Size", part.staged.size_bytes)]
+            about += [("Part", [("PartNumber", number), *told, *as_xml(part.checksums)])]
         if len(numbers) > limit > 0:
             about += [("NextPartNumberMarker", numbers[limit - 1])]
         return answer("ListPartsResult", about)
@@ -193,8 +228,27 @@ class Uploads:
 
     async def _forget(self, upload: Upload) -> None:
         for part in upload.parts.values():
-            await self._tree.forget(part)
+            await self._tree.forget(part.staged)
         upload.parts.clear()
+
+
+def _is_named(part: Part, named: Element) -> bool:
+    """Tell whether a part has the ETag and all checksums that the completing request gives for it."""
+    sent = {each.tag: each.text for each in named if each.tag.startswith("Checksum") and each.text}
+    is_same = part.staged.md5 == (named.findtext("ETag") or "").strip('"')
+    return is_same and all(pair in as_xml(part.checksums) for pair in sent.items())
+
+
+def _copied_span(wanted: str, size_bytes: int) -> Span:
+    """Raises S3Error: unlike a range that is read, this one must be exact."""
+    if not wanted:
+        return Span(0, size_bytes)
+    match = _COPY_RANGE.fullmatch(wanted)
+    if match is None or int(match[1]) > int(match[2]):
+        raise S3Error("InvalidArgument", "x-amz-copy-source-range must be bytes=FIRST-LAST. Nothing was changed")
+    if int(match[2]) >= size_bytes:
+        raise S3Error("InvalidRange", f"The source has only {size_bytes} bytes. Nothing was changed")
+    return Span(int(match[1]), int(match[2]) + 1)
 
 
 def _ended() -> S3Error:

@@ -1,0 +1,73 @@
+"""Which headers each operation honours. Any other `x-amz-` header or condition is refused before the operation begins. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from ralnode_gateway_s3.checksums import ALGORITHMS, PREFIX
+from ralnode_gateway_s3.errors import S3Error
+from ralnode_gateway_s3.facts import META
+
+CONDITIONS: Final = frozenset({"if-match", "if-none-match", "if-unmodified-since"})
+"""Those that HTTP defines for writes too."""
+_SIGNING: Final = frozenset({
+    "x-amz-algorithm", "x-amz-content-sha256", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-security-token",
+    "x-amz-signature", "x-amz-signedheaders",
+})  # fmt: skip
+_EVERYWHERE: Final = _SIGNING | {
+    "x-amz-decoded-content-length", "x-amz-trailer", "x-amz-sdk-checksum-algorithm", *(PREFIX + name for name in ALGORITHMS),
+    "x-amz-checksum-algorithm", "x-amz-checksum-mode", "x-amz-checksum-type",
+    # These tell about the client, or allow the server something.
+    "x-amz-api-version", "x-amz-bypass-governance-retention", "x-amz-optional-object-attributes", "x-amz-request-id",
+    "x-amz-request-payer", "x-amz-te", "x-amz-user-agent",
+}  # fmt: skip
+_VALUES: Final[Mapping[str, tuple[str, ...]]] = {
+    "x-amz-acl": ("private", "bucket-owner-full-control", "bucket-owner-read"),
+    "x-amz-bucket-object-lock-enabled": ("false",),
+    "x-amz-expected-bucket-owner": ("ralnode",),
+    "x-amz-metadata-directive": ("COPY", "REPLACE"),
+    "x-amz-object-lock-legal-hold": ("OFF",),
+    "x-amz-object-ownership": ("BucketOwnerEnforced", "BucketOwnerPreferred"),
+    "x-amz-source-expected-bucket-owner": ("ralnode",),
+    "x-amz-storage-class": (
+        "STANDARD", "STANDARD_IA", "ONEZONE_IA", "REDUCED_REDUNDANCY", "INTELLIGENT_TIERING", "GLACIER_IR",
+    ),
+    "x-amz-tagging-directive": ("COPY", "REPLACE"),
+}  # fmt: skip
+"""Accepted with these values, which ask for no more than the pool does anyway."""
+_READ: Final = CONDITIONS | {"if-modified-since", "if-range"}
+_SOURCE: Final = frozenset({"x-amz-copy-source", *(f"x-amz-copy-source-{name}" for name in _READ - {"if-range"})})
+_HONOURED: Final[Mapping[str, frozenset[str]]] = {
+    "file GET": _READ,
+    "file HEAD": _READ,
+    "file PUT": CONDITIONS,
+    "file PUT copy": CONDITIONS | _SOURCE,
+    "file DELETE": CONDITIONS | {"x-amz-if-match-size", "x-amz-if-match-last-modified-time"},
+    "file POST uploads": CONDITIONS,
+    "upload PUT copy": _SOURCE | {"x-amz-copy-source-range"},
+    "upload POST": CONDITIONS | {"x-amz-mp-object-size"},
+}
+_NO_CONTENT: Final = ("x-amz-checksum-crc32", "AAAAAA==")
+"""Amazon's SDK for JavaScript puts this into every link for uploading, before it knows the content."""
+
+
+def from_query(query: Iterable[tuple[str, str]]) -> dict[str, str]:
+    """Return the headers that a signed link carries as parameters."""
+    pairs = ((name.lower(), value) for name, value in query)
+    return dict(
+        pair for pair in pairs if pair[0].startswith("x-amz-") and pair[0] not in _SIGNING and pair != _NO_CONTENT
+    )
+
+
+def check_honoured(operation: str, headers: Mapping[str, str]) -> None:
+    """Raise S3Error for a header that this operation would ignore."""
+    honoured = _HONOURED.get(operation, frozenset())
+    for name, value in headers.items():
+        if name in _EVERYWHERE or name in honoured or not value or name.startswith(META):
+            continue
+        if name in _VALUES:
+            if value.lower() not in (each.lower() for each in _VALUES[name]):
+                raise S3Error("NotImplemented", f"{name} can only be {' or '.join(_VALUES[name])}. Nothing was changed")
+        elif name.startswith("x-amz-") or name in _READ:
+            raise S3Error("NotImplemented", f"The header {name} is not supported in this request. Nothing was changed")

@@ -1,0 +1,100 @@
+"""A file that came in parts: its checksum, made from theirs, and where each part lies in it. Pure."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from ralnode.api import Item, Staged
+from ralnode.api.httprange import Span
+from ralnode_gateway_s3.checksums import ALGORITHMS, CRCS, PREFIX, algorithm_of, encoded
+from ralnode_gateway_s3.errors import S3Error
+from ralnode_gateway_s3.facts import PART_SIZES
+
+_COMPOSITE: Final = "COMPOSITE"
+_FULL: Final = "FULL_OBJECT"
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    staged: Staged
+    checksums: Mapping[str, str]
+    """As headers."""
+
+
+@dataclass(frozen=True, slots=True)
+class Summing:
+    """How the client wants the file's checksum made. Either field is empty if it did not say."""
+
+    algorithm: str
+    kind: str
+
+    @classmethod
+    def of(cls, headers: Mapping[str, str]) -> Summing:
+        """Raises S3Error."""
+        found = cls(algorithm_of(headers), headers.get(f"{PREFIX}type", "").upper())
+        if found.kind and found.kind not in _kinds(found.algorithm):
+            raise S3Error("InvalidRequest", f"This checksum type needs another {PREFIX}algorithm. Nothing was changed")
+        return found
+
+    def checked(self, parts: Sequence[Part], headers: Mapping[str, str]) -> dict[str, str]:
+        """Return the file's checksums, compared with those in the completing request. Raises S3Error."""
+        kind = headers.get(f"{PREFIX}type", "").upper() or self.kind
+        if self.kind not in ("", kind):
+            raise S3Error("BadDigest", f"The upload began with the checksum type {self.kind}. Nothing was changed")
+        found = {}
+        for name in ALGORITHMS:
+            sent = headers.get(PREFIX + name)
+            if not sent and name != self.algorithm:
+                continue
+            kinds = [each for each in _kinds(name) if kind in ("", each)]
+            if not kinds or not all(PREFIX + name in part.checksums for part in parts):
+                raise S3Error(
+                    "InvalidRequest",
+                    f"The file's {name} cannot be checked: name algorithm and type when the upload begins. Nothing was changed",
+                )
+            sums = (_joined(name, each, parts) for each in kinds)
+            # minio-go leaves out the number of parts.
+            right = next((each for each in sums if not sent or sent in (each, each.partition("-")[0])), None)
+            if right is None:
+                raise S3Error("BadDigest", f"The parts together have another {name}. Nothing was changed")
+            found[PREFIX + name] = right
+        return found
+
+
+def _kinds(algorithm: str) -> tuple[str, ...]:
+    """Return the types that S3 defines for an algorithm, the default first."""
+    if algorithm == "crc64nvme":
+        return (_FULL,)
+    return (_COMPOSITE, _FULL) if algorithm in CRCS else (_COMPOSITE,) if algorithm else ()
+
+
+def _joined(algorithm: str, kind: str, parts: Sequence[Part]) -> str:
+    digests = [base64.b64decode(part.checksums[PREFIX + algorithm]) for part in parts]
+    if kind == _COMPOSITE:
+        total = ALGORITHMS[algorithm]()
+        total.update(b"".join(digests))
+        return f"{encoded(total.digest())}-{len(parts)}"
+    crc = CRCS[algorithm]()
+    for digest, part in zip(digests, parts, strict=True):
+        crc.append(digest, part.staged.size_bytes)
+    return encoded(crc.digest())
+
+
+def sizes_text(parts: Sequence[Part]) -> str:
+    """Return the sizes as runs, such as `8388608*3,1000*1`."""
+    runs = itertools.groupby(part.staged.size_bytes for part in parts)
+    return ",".join(f"{size}*{len(list(run))}" for size, run in runs)
+
+
+def part_spans(item: Item) -> list[Span]:
+    """Return where a file's parts lie. Empty if it came whole, or its parts were not recorded."""
+    text = item.facts.meta.get(PART_SIZES, "")
+    runs = [run.partition("*") for run in text.split(",") if run]
+    ends = list(itertools.accumulate(int(size) for size, _, count in runs for _ in range(int(count))))
+    if not ends or ends[-1] != item.size_bytes:
+        return []
+    return [Span(*pair) for pair in itertools.pairwise([0, *ends])]
