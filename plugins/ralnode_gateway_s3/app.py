@@ -56,7 +56,7 @@ class App:
             },
             "file": {
                 "HEAD": objects.get, "GET": objects.get, "PUT": objects.put, "PUT copy": objects.copy,
-                "DELETE": objects.delete, "POST uploads": uploads.begin,
+                "DELETE": objects.delete, "POST uploads": uploads.begin, "GET attributes": objects.attributes,
             },
             "upload": {
                 "PUT": uploads.put_part, "PUT copy": uploads.put_part, "POST": uploads.complete, "DELETE": uploads.abort,

@@ -41,6 +41,8 @@ _SOURCE: Final = frozenset({"x-amz-copy-source", *(f"x-amz-copy-source-{name}" f
 _HONOURED: Final[Mapping[str, frozenset[str]]] = {
     "file GET": _READ,
     "file HEAD": _READ,
+    # The last two page through single parts, which the answer does not list.
+    "file GET attributes": frozenset({"x-amz-object-attributes", "x-amz-max-parts", "x-amz-part-number-marker"}),
     "file PUT": CONDITIONS,
     "file PUT copy": CONDITIONS | _SOURCE,
     "file DELETE": CONDITIONS | {"x-amz-if-match-size", "x-amz-if-match-last-modified-time"},

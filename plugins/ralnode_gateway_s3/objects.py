@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 from starlette.responses import Response
 
-from ralnode.api import Condition, Facts, Item, NotEmptyError, NotFoundError, RalnodeError, Staged, Tree
+from ralnode.api import Condition, Facts, Item, NotEmptyError, NotFoundError, RalnodeError, Staged, Tree, UsageError
 from ralnode.api.filenames import wants_exact_names
 from ralnode.api.httpconditions import condition_of, status_of
 from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
@@ -50,15 +50,7 @@ class Objects:
     async def get(self, call: Call) -> Response:
         """Also HEAD."""
         headers, query = call.asked.headers, call.asked.query
-        path = await self._to_read(call, call.path())
-        try:
-            item = await self.find(path, call.asked.key.endswith("/"), query.get("versionId", ""))
-        except S3Error:
-            await self._buckets.check(call)
-            raise
-        if item.is_folder:
-            facts = Facts(item.facts.mtime_ms, content_type="application/x-directory", etag=_NOTHING)
-            item = replace(item, facts=facts)
+        item = await self._asked_for(call)
         parts = part_spans(item) if "partNumber" in query else []
         is_whole = "range" not in headers and len(parts) < 2
         about = headers_of(item, with_checksums=is_whole and headers.get("x-amz-checksum-mode") == "ENABLED")
@@ -82,6 +74,40 @@ class Objects:
             await pieces.aclose()
             return Response(first, status, about)
         return Streamed(status, about, first, pieces)
+
+    async def attributes(self, call: Call) -> Response:
+        item = await self._asked_for(call)
+        checksums = {name: value.partition("-")[0] for name, value in checksums_of(item.facts).items()}
+        checksums = with_type(checksums_of(item.facts)) | checksums  # here S3 leaves out the number of parts
+        parts = part_spans(item)
+        known: dict[str, str | int | Sequence[xml.Node]] = {
+            "ETag": item.facts.etag,
+            "Checksum": as_xml(checksums),
+            "ObjectParts": [("PartsCount", len(parts))] if parts else [],
+            "StorageClass": "STANDARD",
+            "ObjectSize": item.size_bytes,
+        }
+        wanted = call.asked.headers.get("x-amz-object-attributes", "").replace(",", " ").split()
+        if not wanted or not known.keys() >= set(wanted):
+            raise S3Error("InvalidArgument", f"x-amz-object-attributes must name some of {', '.join(known)}")
+        told = [(name, value) for name, value in known.items() if name in wanted and value != []]
+        found, about = answer("GetObjectAttributesResponse", told), headers_of(item)
+        found.headers.update({name: about[name] for name in ("last-modified", "x-amz-version-id")})
+        return found
+
+    async def _asked_for(self, call: Call) -> Item:
+        """Return the file that a read is about; a folder looks like an empty one. Raises S3Error."""
+        path = await self._to_read(call, call.path())
+        try:
+            item = await self.find(path, call.asked.key.endswith("/"), call.asked.query.get("versionId", ""))
+        except S3Error:
+            await self._buckets.check(call)
+            raise
+        if item.is_folder:
+            return replace(
+                item, facts=Facts(item.facts.mtime_ms, content_type="application/x-directory", etag=_NOTHING)
+            )
+        return item
 
     async def _to_read(self, call: Call, path: str) -> str:
         """Return the stored spelling of a key. Only for reads: a sync writes one spelling and then deletes the other."""
@@ -117,12 +143,23 @@ class Objects:
         try:
             call.check_key()
             facts = facts_of(call.asked.headers, call.body.checksums)
-            item = await self._tree.put(path, [staged], facts, await self.condition(path, call.asked.headers))
+            item = await self.name(path, [staged], facts, call.asked.headers)
         except Exception:  # not when cancelled: then it may still get its name
             await self._tree.forget(staged)
             raise
         about = {"etag": f'"{item.facts.etag}"', "x-amz-version-id": item.version}
         return Response(headers=about | call.body.checksums)
+
+    async def name(self, path: str, parts: Sequence[Staged], facts: Facts, headers: Mapping[str, str]) -> Item:
+        """Make a file of content that was checked. The client's own metadata has the first claim on the room for facts."""
+        only_if = await self.condition(path, headers)
+        try:
+            return await self._tree.put(path, parts, facts, only_if)
+        except UsageError:
+            plain = with_content_facts(facts, {}, "")
+            if plain == facts:
+                raise
+        return await self._tree.put(path, parts, plain, only_if)
 
     async def stage(self, call: Call, *, is_part: bool = False, earlier_bytes: int = 0) -> Staged:
         """The content of this request. Raises S3Error when it is damaged."""

@@ -14,7 +14,7 @@ from xml.etree.ElementTree import Element
 
 from starlette.responses import Response
 
-from ralnode.api import BadNameError, Facts, Item, Tree, UsageError, joined_etag
+from ralnode.api import Facts, Item, Tree, joined_etag
 from ralnode.api.httprange import Span
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
@@ -162,15 +162,8 @@ class Uploads:
             )
         upload.checksums = upload.summing.checked(found, headers)
         call.check_key()
-        only_if = await self._objects.condition(upload.path, {**upload.conditions, **headers})
-        plain = replace(upload.facts, etag=joined_etag(staged))
-        try:
-            facts = with_content_facts(plain, upload.checksums, sizes_text(found))
-            upload.done = await self._tree.put(upload.path, staged, facts, only_if)
-        except BadNameError:
-            raise
-        except UsageError:  # the client's own metadata has the first claim on the room for facts
-            upload.done = await self._tree.put(upload.path, staged, plain, only_if)
+        facts = with_content_facts(replace(upload.facts, etag=joined_etag(staged)), upload.checksums, sizes_text(found))
+        upload.done = await self._objects.name(upload.path, staged, facts, {**upload.conditions, **headers})
         upload.touched = time.monotonic()
         for number in numbers:
             del upload.parts[number]

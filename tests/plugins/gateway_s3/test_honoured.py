@@ -97,6 +97,9 @@ async def test_completing_checks_parts_size_and_conditions(s3) -> None:
     composite = b64(zlib.crc32(b"".join(zlib.crc32(piece).to_bytes(4) for piece in PIECES)).to_bytes(4))
     done = await s3.complete_multipart_upload(**upload, MpuObjectSize=9, ChecksumCRC32=composite)
     assert done["ChecksumCRC32"] == f"{composite}-3"
+    told = await s3.get_object_attributes(**FILE, ObjectAttributes=["Checksum", "ObjectParts", "ObjectSize"])
+    assert told["Checksum"] == {"ChecksumCRC32": composite, "ChecksumType": "COMPOSITE"}
+    assert (told["ObjectParts"], told["ObjectSize"], "ETag" in told) == ({"TotalPartsCount": 3}, 9, False)
 
 
 async def test_parts_are_read_by_number_and_copied_by_exact_ranges(s3) -> None:
@@ -114,6 +117,10 @@ async def test_metadata_that_leaves_no_room_for_checksums_is_still_stored(s3) ->
     meta: Any = {"a": "x" * 1950}
     await s3.complete_multipart_upload(**await uploaded(s3, ChecksumAlgorithm="SHA256", Metadata=meta))
     assert (await s3.head_object(**FILE))["Metadata"]["a"] == meta["a"]
+    assert await code(s3.put_object(**FILE, Metadata=meta, ChecksumAlgorithm="SHA512")) == "accepted"
+    assert (
+        await code(s3.put_object(**FILE, Metadata={"a": "x" * 2100}, ChecksumAlgorithm="CRC32")) == "MetadataTooLarge"
+    )
 
 
 async def test_conditions_of_deleting_and_copying(s3) -> None:
