@@ -30,7 +30,8 @@ from ralnode.api import (
 )
 from ralnode.api.httpbody import Body, BrokenOffError
 from ralnode.api.httprange import UnsatisfiableError
-from ralnode_gateway_webdav.call import Call, path_in, path_of
+from ralnode_gateway_webdav.call import Call, path_of
+from ralnode_gateway_webdav.destination import destination_of
 from ralnode_gateway_webdav.documents import DavError, error
 from ralnode_gateway_webdav.locks import Locks
 from ralnode_gateway_webdav.reading import XML, Reading
@@ -94,7 +95,7 @@ class WebdavApp:
                 return PlainTextResponse("The password is missing or wrong.\n", 401, challenge)
             if method not in self._methods:
                 return PlainTextResponse("There is no such method.\n", 405, {"allow": self._allow})
-            call = Call(method, path_of(scope["raw_path"].decode("latin-1")), headers, body, key)
+            call = Call(method, path_of(scope["raw_path"].decode("latin-1")), headers, body, key, scope["http_version"])
             path = await self._stored_path(call)
             if scope["query_string"] and method not in READS:
                 raise DavError(400, "a name with ? must be encoded. Nothing was changed")
@@ -132,10 +133,7 @@ class WebdavApp:
         return key if key and hmac.compare_digest(password.encode(), key.secret.encode()) else None
 
     async def _to_new_name(self, call: Call) -> Response:
-        if "destination" not in call.headers:
-            raise DavError(400, "the header Destination is missing")
-        await self._writing.check_source(call)
-        new = await path_to_write(self._node.tree, self._locks, call, path_in(call.headers["destination"]))
+        new = await path_to_write(self._node.tree, self._locks, call, destination_of(call))
         return await self._writing.copy_or_move(call, new)
 
     async def _stored_path(self, call: Call) -> str:

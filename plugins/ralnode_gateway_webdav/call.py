@@ -10,6 +10,7 @@ from starlette.datastructures import Headers
 from ralnode.api import ProgramKey
 from ralnode.api.filenames import escape_path, unescape_path
 from ralnode.api.httpbody import Body
+from ralnode_gateway_webdav.checksums import Checksums
 from ralnode_gateway_webdav.conditions import StateList, read_if
 from ralnode_gateway_webdav.documents import BODY_BYTES_MAX, DavError
 from ralnode_gateway_webdav.locks import SECONDS_MAX
@@ -22,6 +23,7 @@ class Call:
     headers: Headers
     body: Body
     key: ProgramKey
+    http_version: str
 
     @property
     def depth(self) -> str:
@@ -30,6 +32,13 @@ class Call:
         if found not in ("0", "1", "infinity"):
             raise DavError(400, f"there is no depth {found[:20]!r}; it can be 0, 1 or infinity")
         return found
+
+    @property
+    def overwrites(self) -> bool:
+        found = self.headers.get("overwrite", "T").strip().upper()
+        if found not in ("T", "F"):
+            raise DavError(400, f"Overwrite can be T or F, not {found[:20]!r}. Nothing was changed")
+        return found == "T"
 
     @property
     def conditions(self) -> list[StateList]:
@@ -54,6 +63,7 @@ class Call:
         body = await self.body.whole(BODY_BYTES_MAX)
         if body is None:
             raise DavError(413, "the request is too long")
+        Checksums(self.headers).check_whole(body)
         return body
 
 
@@ -62,7 +72,7 @@ def path_in(url: str) -> str:
     if "?" in url or "#" in url:
         raise DavError(400, "a name with ? or # must be encoded. Nothing was changed")
     _, scheme, rest = url.partition("://")
-    return path_of(rest.partition("/")[2] if scheme else url)
+    return path_of(rest.partition("/")[2] if scheme and not url.startswith("/") else url)
 
 
 def path_of(encoded: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from typing import Final
@@ -26,6 +27,7 @@ class Lock:
     """XML from the client."""
     user: str
     seconds: int
+    """That remained when it was handed out or looked up."""
     ends: float
 
     def covers(self, path: str) -> bool:
@@ -55,7 +57,11 @@ class Locks:
         return (lock for lock in self._locks.values() if lock.ends > now)
 
     def covering(self, path: str) -> list[Lock]:
-        return [lock for lock in self._valid() if lock.covers(path)] if self._locks else []
+        if not self._locks:
+            return []
+        now = self._clock()
+        found = (lock for lock in self._valid() if lock.covers(path))
+        return [replace(lock, seconds=min(lock.seconds, math.ceil(lock.ends - now))) for lock in found]
 
     def check(self, path: str, tokens: Collection[str], user: str, *, with_all: bool) -> None:
         """Whether somebody who has these tokens may change what is at this path; `with_all`: also all that is in it, and that

@@ -10,7 +10,7 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.types import Send
 
 from ralnode.api import Item, NodeApi, NotFoundError
-from ralnode.api.httpconditions import http_date, status_of
+from ralnode.api.httpconditions import http_date
 from ralnode.api.httprange import Span, wanted_spans
 from ralnode_gateway_webdav.call import Call, href_of
 from ralnode_gateway_webdav.documents import (
@@ -22,6 +22,7 @@ from ralnode_gateway_webdav.documents import (
     response,
 )
 from ralnode_gateway_webdav.locks import Locks
+from ralnode_gateway_webdav.preconditions import check_if, status_for, unchanged
 from ralnode_gateway_webdav.properties import QUOTA, content_type, described
 
 PAGE: Final = 250
@@ -48,7 +49,11 @@ class Reading:
 
     async def get(self, call: Call) -> Response:
         item = await self._node.tree.stat(call.path)
+        await check_if(self._node.tree, self._locks, call)
+        status = status_for(call, item)
         if item.is_folder or not call.key.allows(call.path):
+            if status == 412:
+                return Response(status_code=status)
             return PlainTextResponse(_FOR_PEOPLE)
         size, etag = item.size_bytes, f'"{item.facts.etag}"'
         headers = {
@@ -56,7 +61,6 @@ class Reading:
             "x-content-type-options": "nosniff",
             "content-security-policy": "sandbox",  # a page in the pool must not use the password that the browser knows
         }  # fmt: skip
-        status = status_of(call.headers, etag, item.facts.mtime_ms / 1000)
         if status != 200:
             return Response(status_code=status, headers=headers)
         spans = wanted_spans(call.headers, size, etag)
@@ -80,6 +84,8 @@ class Reading:
             if not f"{call.key.folder}/".startswith(f"{call.path}/"):
                 raise
             item, page = Item(call.path, is_folder=True), []  # the program's own folder, before the first file is in it
+        unchanged(call, item)
+        await check_if(self._node.tree, self._locks, call)
         if item.is_folder and call.depth == "1" and not call.key.allows(call.path):
             page = [await self._towards_own_folder(call)]
         return Streamed(self._described(call, item, page, wanted), 207, media_type=XML)

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections.abc import AsyncIterator
 from typing import Final
 
 from starlette.responses import Response
 
-from ralnode.api import ANY, Condition, Facts, Item, NodeApi, NotFoundError, UsageError
-from ralnode.api.httpconditions import status_of
-from ralnode_gateway_webdav.call import Call, href_of, path_in
-from ralnode_gateway_webdav.conditions import StateList
+from ralnode.api import Condition, Facts, Item, NodeApi, UsageError
+from ralnode_gateway_webdav.call import Call, href_of
+from ralnode_gateway_webdav.checksums import Checksums
 from ralnode_gateway_webdav.documents import (
     HEAD,
     MULTISTATUS,
@@ -24,13 +22,11 @@ from ralnode_gateway_webdav.documents import (
     response,
 )
 from ralnode_gateway_webdav.locks import Locks
+from ralnode_gateway_webdav.preconditions import check_if, find, unchanged
 from ralnode_gateway_webdav.properties import OTHERS, read_time, updated
 from ralnode_gateway_webdav.reading import XML
-from ralnode_gateway_webdav.spelling import path_to_find
 
-_CONDITIONS: Final = ("if", "if-match", "if-none-match", "if-unmodified-since")
 _LENGTH: Final = re.compile(r"[0-9]{1,19}")
-_CHECKSUM: Final = re.compile(r"(MD5|SHA1):([0-9a-f]+)", re.IGNORECASE)
 
 
 class Writing:
@@ -45,14 +41,14 @@ class Writing:
         await self._check_put(call)
         expected = call.headers.get("x-expected-entity-length", "")  # Finder sends no Content-Length
         size_bytes = call.body.size_bytes or (int(expected) if _LENGTH.fullmatch(expected) else 0)
-        checked = _Checked(call.body.pieces(), call.headers.get("oc-checksum", ""))
-        staged = await self._node.tree.stage(checked.pieces(), path=call.path, size_bytes=size_bytes or None)
+        checksums = Checksums(call.headers)
+        pieces = checksums.watching(call.body.pieces())
+        staged = await self._node.tree.stage(pieces, path=call.path, size_bytes=size_bytes or None)
         mtime_ms = read_time(call.headers.get("x-oc-mtime", ""))
         try:
             if staged.size_bytes < size_bytes:
                 raise DavError(400, f"only {staged.size_bytes} of {size_bytes} bytes have come. Nothing was changed")
-            if not checked.is_right(staged.md5):
-                raise DavError(400, "the file came damaged: its checksum is another one. Nothing was changed")
+            checksums.check_watched(staged.md5)
             if self._node.program_keys().get(call.key.name) != call.key:
                 raise DavError(403, f"the key {call.key.name} is no longer valid. Nothing was changed")
             there, only_if = await self._check_put(call)  # again: the content may have taken hours to come
@@ -73,11 +69,12 @@ class Writing:
             raise DavError(405, "there is a folder with this name")
         await self._check_parent(call, call.path)
         await self._check(call, call.path, with_all=there is None)
-        return there, _unchanged(call, there)
+        return there, unchanged(call, there)
 
     async def proppatch(self, call: Call) -> Response:
         body = await call.document()
         item = await self._node.tree.stat(call.path)
+        unchanged(call, item)
         await self._check(call, call.path)
         facts, statuses = updated(item, read_proppatch(body))
         if all(status == 200 for status in statuses.values()):
@@ -99,6 +96,7 @@ class Writing:
         if await self._find(call.path):
             raise DavError(405, "there is something with this name already")
         await self._check_parent(call, call.path)
+        unchanged(call, None)
         await self._check(call, call.path, with_all=True)
         await self._node.tree.make_folder(call.path)
         return Response(status_code=201)
@@ -107,14 +105,11 @@ class Writing:
         if not call.path:
             raise DavError(403, "the whole pool cannot be deleted at once")
         there = await self._node.tree.stat(call.path)
+        _check_depth(call, there, "infinity")
         await self._check(call, call.path, with_all=True)
-        await self._node.tree.delete(call.path, _unchanged(call, there))
+        await self._node.tree.delete(call.path, unchanged(call, there))
         self._locks.drop(call.path)
         return Response(status_code=204)
-
-    async def check_source(self, call: Call) -> None:
-        """Before it is copied or moved. Raises DavError."""
-        _unchanged(call, await self._find(call.path))
 
     async def copy_or_move(self, call: Call, new: str) -> Response:
         """What is at `new` goes into the trash, if the client allows that."""
@@ -124,9 +119,11 @@ class Writing:
         if f"{new}/".startswith(f"{old}/") or f"{old}/".startswith(f"{new}/"):
             raise DavError(403, "a folder cannot go into itself, nor replace one that it is in")
         source = await self._node.tree.stat(old)
+        _check_depth(call, source, *(["infinity"] if is_move else ["0", "infinity"]))
+        unchanged(call, source)
         await self._check_parent(call, new)
         there = await self._find(new)
-        if there is not None and call.headers.get("overwrite", "T").strip().upper() == "F":
+        if not call.overwrites and there is not None:
             raise DavError(412, "there is something with the new name already")
         await self._check(call, new, with_all=True)
         if is_move:
@@ -144,10 +141,12 @@ class Writing:
     async def lock(self, call: Call) -> Response:
         """With a name that is free it makes an empty file."""
         body, there = await call.document(), await self._find(call.path)
-        await self._check_if(call)
+        unchanged(call, there)
+        await check_if(self._node.tree, self._locks, call)
         if not body:
             lock = self._locks.refresh(call.path, call.tokens, call.key.name, call.lock_seconds)
         else:
+            _check_depth(call, there, "0", "infinity")
             wish, is_deep = read_lockinfo(body), call.depth != "0"
             if there is None:
                 await self._check_parent(call, call.path)
@@ -168,16 +167,15 @@ class Writing:
         return Response(text, 200 if there else 201, headers, media_type=XML)
 
     async def unlock(self, call: Call) -> Response:
+        unchanged(call, await self._find(call.path))
+        await check_if(self._node.tree, self._locks, call)
         self._locks.remove(call.path, call.headers.get("lock-token", "").strip().strip("<>"), call.key.name)
         return Response(status_code=204)
 
     # --- what they share --------------------------------------------------------------------------------------------
 
     async def _find(self, path: str) -> Item | None:
-        try:
-            return await self._node.tree.stat(path)
-        except NotFoundError:
-            return None
+        return await find(self._node.tree, path)
 
     async def _check_parent(self, call: Call, path: str) -> None:
         parent = path.rpartition("/")[0]
@@ -189,52 +187,14 @@ class Writing:
 
     async def _check(self, call: Call, path: str, *, with_all: bool = False) -> None:
         """A condition that fails comes first, then a lock whose token is missing."""
-        await self._check_if(call)
+        await check_if(self._node.tree, self._locks, call)
         self._locks.check(path, call.tokens, call.key.name, with_all=with_all)
 
-    async def _check_if(self, call: Call) -> None:
-        lists = call.conditions
-        if lists and not any([await self._holds(call, each) for each in lists]):
-            raise DavError(412, "the If header does not hold: a lock has ended, or the file has changed")
 
-    async def _holds(self, call: Call, conditions: StateList) -> bool:
-        path = await path_to_find(self._node.tree, call, path_in(conditions.url)) if conditions.url else call.path
-        item = await self._find(path)
-        tokens = {lock.token for lock in self._locks.covering(path)}
-        etag = item.facts.etag if item else ""
-        return all(
-            (state.token in tokens if state.token else state.etag == etag) == state.is_wanted
-            for state in conditions.states
-        )
-
-
-def _unchanged(call: Call, there: Item | None) -> Condition:
-    """For a request with conditions: that `there`, for which they hold, is still there at the moment of the change. Raises DavError."""
-    etag, mtime_seconds = (there.facts.etag, there.facts.mtime_ms / 1000) if there else (None, None)
-    if status_of(call.headers, etag, mtime_seconds, is_read=False) == 412:
-        raise DavError(412, "the file has changed. Nothing was changed by this request")
-    if not any(name in call.headers for name in _CONDITIONS):
-        return ANY
-    return Condition(is_absent=True) if etag is None else Condition(etags=frozenset({etag}))
-
-
-class _Checked:
-    """The pieces of a file whose client has said its checksum. MD5 is worked out by the tree."""
-
-    def __init__(self, source: AsyncIterator[bytes], said: str) -> None:
-        self._source = source
-        found = _CHECKSUM.search(said)
-        self._kind, self._expected = (found[1].upper(), found[2].lower()) if found else ("", "")
-        self._sha1 = hashlib.sha1(usedforsecurity=False)
-
-    async def pieces(self) -> AsyncIterator[bytes]:
-        async for piece in self._source:
-            if self._kind == "SHA1":
-                self._sha1.update(piece)
-            yield piece
-
-    def is_right(self, md5: str) -> bool:
-        return self._expected == {"SHA1": self._sha1.hexdigest(), "MD5": md5, "": ""}[self._kind]
+def _check_depth(call: Call, item: Item | None, *allowed: str) -> None:
+    """A folder is never taken whole when less was asked for. Raises DavError."""
+    if item is not None and item.is_folder and call.depth not in allowed:
+        raise DavError(400, f"{call.method} of a folder needs the depth {' or '.join(allowed)}. Nothing was changed")
 
 
 async def _nothing() -> AsyncIterator[bytes]:

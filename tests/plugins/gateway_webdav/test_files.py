@@ -218,7 +218,7 @@ async def test_folders_are_moved_with_what_is_in_them(drive: Drive) -> None:
     assert (await drive.ask("MOVE", "/a", destination="/c", overwrite="F")).status == 412
     assert (await drive.ask("MOVE", "/a", destination="/a/b/c")).status == 403
     assert (await drive.ask("MOVE", "/a/b", destination="/a")).status == 403
-    assert (await drive.ask("MOVE", "/a", destination="http://proxy/c")).status == 204
+    assert (await drive.ask("MOVE", "/a", destination="http://proxy/c", x_forwarded_host="proxy")).status == 204
     assert [item.path for item in await drive.node.tree.list("c")] == ["c/b"]
     assert (await drive.node.tree.stat("c/b/file")).facts.mtime_ms == 1_500_000_000_000
     assert not await has(drive, "a")

@@ -1,0 +1,83 @@
+"""The checksums that a client says of what it sends: Content-MD5, OC-Checksum, and the digests of RFC 9530 and RFC 3230."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import zlib
+from collections.abc import AsyncIterator, Iterator
+from typing import Final
+
+from starlette.datastructures import Headers
+
+from ralnode_gateway_webdav.documents import DavError
+
+_KINDS: Final = {
+    "md5": "md5", "sha": "sha1", "sha1": "sha1", "sha256": "sha256", "sha-256": "sha256", "sha512": "sha512",
+    "sha-512": "sha512", "sha3-256": "sha3_256", "adler": "adler32", "adler32": "adler32",
+}  # fmt: skip
+"""By their names in headers."""
+
+
+class Checksums:
+    """All that a request says. Raises DavError if one of them cannot be checked."""
+
+    def __init__(self, headers: Headers) -> None:
+        try:
+            self._said = list(_said(headers))
+        except ValueError:
+            raise DavError(400, "a checksum of the request cannot be read. Nothing was changed") from None
+        kinds = {kind for kind, _ in self._said}
+        self._hashes = {kind: hashlib.new(kind, usedforsecurity=False) for kind in kinds - {"md5", "adler32"}}
+        self._adler = zlib.adler32(b"") if "adler32" in kinds else None
+
+    async def watching(self, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        async for piece in pieces:
+            self._update(piece)
+            yield piece
+
+    def check_watched(self, md5: str) -> None:
+        """`md5`: in hex; the tree works it out anyway. Raises DavError."""
+        found = {kind: each.digest() for kind, each in self._hashes.items()}
+        found |= {"md5": bytes.fromhex(md5), "adler32": (self._adler or 0).to_bytes(4, "big")}
+        if any(found[kind] != value for kind, value in self._said):
+            raise DavError(400, "the content came damaged: its checksum is another one. Nothing was changed")
+
+    def check_whole(self, body: bytes) -> None:
+        """Raises DavError."""
+        self._update(body)
+        self.check_watched(hashlib.md5(body, usedforsecurity=False).hexdigest())
+
+    def _update(self, piece: bytes) -> None:
+        for each in self._hashes.values():
+            each.update(piece)
+        if self._adler is not None:
+            self._adler = zlib.adler32(piece, self._adler)
+
+
+def _said(headers: Headers) -> Iterator[tuple[str, bytes]]:
+    """Kinds and values. Raises ValueError, DavError."""
+    for value in _members(headers, "content-md5"):
+        yield "md5", base64.b64decode(value, validate=True)
+    for member in " ".join(_members(headers, "oc-checksum")).split():
+        name, _, value = member.partition(":")
+        yield _kind(name), bytes.fromhex(value.zfill(8))  # Adler-32 comes without its leading zeros
+    for member in _members(headers, "content-digest", "repr-digest", "digest"):
+        name, _, value = member.partition(";")[0].partition("=")
+        is_hex = name.lower() == "adler32"  # in RFC 3230 only
+        yield (
+            _kind(name),
+            bytes.fromhex(value.zfill(8)) if is_hex else base64.b64decode(value.strip(":"), validate=True),
+        )
+
+
+def _members(headers: Headers, *names: str) -> list[str]:
+    return [
+        each.strip() for name in names for line in headers.getlist(name) for each in line.split(",") if each.strip()
+    ]
+
+
+def _kind(name: str) -> str:
+    if name.lower() not in _KINDS:
+        raise DavError(400, f"a checksum {name[:20]!r} cannot be checked; send SHA-256 or MD5. Nothing was changed")
+    return _KINDS[name.lower()]

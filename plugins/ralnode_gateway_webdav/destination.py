@@ -1,0 +1,50 @@
+"""Where COPY and MOVE are to go: the header `Destination` (RFC 4918, section 10.3). Pure."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+from urllib.parse import urlsplit
+
+from starlette.datastructures import Headers
+
+from ralnode_gateway_webdav.call import Call, path_in
+from ralnode_gateway_webdav.documents import DavError
+
+_OF_PROXIES: Final = ("via", "forwarded", "x-forwarded-for", "x-forwarded-proto", "x-real-ip")
+_FORWARDED_HOST: Final = re.compile(r'(?:^|[;,])\s*host="?([^";,]+)', re.IGNORECASE)
+
+
+def destination_of(call: Call) -> str:
+    """Return its path in the pool. Raises DavError, also if it is on another server."""
+    url = call.headers.get("destination")
+    if url is None:
+        raise DavError(400, "the header Destination is missing")
+    path = path_in(url)
+    try:
+        is_here = url.startswith("/") or "://" not in url or _is_here(url, call)
+    except ValueError:
+        raise DavError(400, "the address in Destination or Host cannot be read. Nothing was changed") from None
+    if not is_here:
+        raise DavError(
+            502, "the destination is on another server. Nothing was changed. A proxy must pass on the header Host"
+        )
+    return path
+
+
+def _is_here(url: str, call: Call) -> bool:
+    """Behind a proxy that keeps to itself which host was asked for, any host may be this one. Raises ValueError."""
+    forwarded = _forwarded_hosts(call.headers)
+    is_proxied = call.http_version == "1.0" or any(name in call.headers for name in _OF_PROXIES)  # 1.0: plain nginx
+    if is_proxied and not forwarded:
+        return True
+    wanted = urlsplit(url)
+    return any(
+        own.hostname == wanted.hostname and (own.port == wanted.port or None in (own.port, wanted.port))
+        for own in (urlsplit(f"//{host.strip()}") for host in (call.headers.get("host", ""), *forwarded))
+    )
+
+
+def _forwarded_hosts(headers: Headers) -> list[str]:
+    hosts = [host for line in headers.getlist("x-forwarded-host") for host in line.split(",")]
+    return hosts + _FORWARDED_HOST.findall(",".join(headers.getlist("forwarded")))

@@ -1,0 +1,60 @@
+"""Whether the conditions of a request hold for what is there now: those of RFC 9110, section 13, and `If`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ralnode.api import ANY, Condition, Item, NotFoundError, Tree
+from ralnode.api.httpconditions import status_of
+from ralnode_gateway_webdav.call import Call, path_in
+from ralnode_gateway_webdav.conditions import StateList
+from ralnode_gateway_webdav.documents import DavError
+from ralnode_gateway_webdav.locks import Locks
+from ralnode_gateway_webdav.spelling import path_to_find
+
+_CONDITIONS: Final = ("if", "if-match", "if-none-match", "if-unmodified-since")
+
+
+async def find(tree: Tree, path: str) -> Item | None:
+    try:
+        return await tree.stat(path)
+    except NotFoundError:
+        return None
+
+
+def status_for(call: Call, there: Item | None) -> int:
+    """By the conditions of HTTP: 200 (go on), 304 or 412."""
+    headers = {name: ", ".join(call.headers.getlist(name)) for name in call.headers if name.startswith("if-")}
+    if "if-match" in headers:  # compared strongly: a weak tag matches nothing
+        strong = [tag for tag in headers["if-match"].split(",") if tag.strip() and not tag.strip().startswith("W/")]
+        if not strong:
+            return 412
+        headers["if-match"] = ",".join(strong)
+    etag, mtime_seconds = (there.facts.etag, there.facts.mtime_ms / 1000) if there else (None, None)
+    return status_of(headers, etag, mtime_seconds, is_read=call.method in ("GET", "HEAD"))
+
+
+def unchanged(call: Call, there: Item | None) -> Condition:
+    """For a request with conditions: that `there`, for which they hold, is still there at the moment of the change. Raises DavError."""
+    if not any(name in call.headers for name in _CONDITIONS):
+        return ANY
+    if status_for(call, there) == 412:
+        raise DavError(412, "the file has changed. Nothing was changed by this request")
+    return Condition(is_absent=True) if there is None else Condition(etags=frozenset({there.facts.etag}))
+
+
+async def check_if(tree: Tree, locks: Locks, call: Call) -> None:
+    """The header `If`. Raises DavError."""
+    lists = call.conditions
+    if lists and not any([await _holds(tree, locks, call, each) for each in lists]):
+        raise DavError(412, "the If header does not hold: a lock has ended, or the file has changed")
+
+
+async def _holds(tree: Tree, locks: Locks, call: Call, conditions: StateList) -> bool:
+    path = await path_to_find(tree, call, path_in(conditions.url)) if conditions.url else call.path
+    item = await find(tree, path) if call.key.sees(path) else None
+    tokens = {lock.token for lock in locks.covering(path)}
+    etag = item.facts.etag if item else ""
+    return all(
+        (state.token in tokens if state.token else state.etag == etag) == state.is_wanted for state in conditions.states
+    )
