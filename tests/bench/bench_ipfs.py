@@ -157,6 +157,7 @@ def adding(folder: Path, ours: SingleNode, program: Path) -> list[Figure]:
                 mine, theirs = reversed(both) if turn % 2 else both
                 times.append((mine, theirs))
                 ours.run("rm", name, "--yes")
+                ours.run("rm", "--trash", "--yes")  # or the node is full after a few turns
         ratios = sorted(theirs / mine for mine, theirs in times[1:])
         mine, theirs = (statistics.median(column) for column in zip(*times[1:], strict=True))
         figures.append(
