@@ -3,7 +3,7 @@
 from ralnode.cliapi import FILES, CommandPlugin
 
 COMMAND = CommandPlugin(
-    "Show the pool as a folder of this machine, for any program.",
+    "Show the pool as a folder of this machine.",
     "ralnode_command_mount.command:command",
     FILES,
     before="export",

@@ -14,7 +14,7 @@ from typing import Annotated, Final
 
 import typer
 
-from ralnode.api import LocalError, RalnodeError, UnavailableError
+from ralnode.api import LocalError, RalnodeError, UnavailableError, UsageError
 from ralnode.cliapi.node import NodeClient, node_client
 from ralnode.cliapi.process import notify_ready, program
 from ralnode.cliapi.terminal import clean, count
@@ -46,17 +46,21 @@ def command(
     target: Annotated[Path, typer.Argument(metavar="FOLDER", help="An empty folder, or one to be made.")],
     folder: Annotated[str, typer.Option(metavar="NAME", help="Show only this folder of the pool.")] = "",
     read_only: Annotated[bool, typer.Option("--read-only", help="Nothing can be changed there.")] = False,
+    all_users: Annotated[
+        bool, typer.Option("--all-users", help="For root: all users can read every file there, private ones too.")
+    ] = False,
     unit: Annotated[bool, typer.Option("--unit", help="Print a systemd unit that does this at every start.")] = False,
 ) -> None:
-    """Show the pool as a folder of this machine, for any program.
+    """Show the pool as a folder of this machine.
 
-    Runs until Ctrl-C. Needs rclone and fuse3. Only you can use the folder; if root mounts it, all users can read it.
+    Runs until Ctrl-C. Needs rclone and fuse3. Only you can use the folder, unless root gives --all-users.
+    It has no symbolic links and no permissions of single files, and a file is stored only when it is closed.
     Written files pass through ~/.cache/ralnode, which keeps up to 1 GiB of those that the pool already has.
 
     \b
     Examples:
       ralnode mount ~/pool
-      sudo ralnode mount /mnt/photos --folder photos --read-only
+      sudo ralnode mount /mnt/photos --folder photos --read-only --all-users
       ralnode mount /mnt/pool --unit | sudo tee /etc/systemd/system/ralnode-mount.service
     """
     target = target.absolute()
@@ -66,12 +70,15 @@ def command(
             str(target),
             *(["--folder", folder] if folder else []),
             *(["--read-only"] if read_only else []),
+            *(["--all-users"] if all_users else []),
         ]
         typer.echo(_UNIT.format(folder=target, command=" ".join(map(_quoted, [*program(), *words]))), nl=False)
         return
+    if all_users and os.geteuid() != 0:
+        raise UsageError("only root can mount for all users. Nothing was changed. Run it with sudo")
     for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(each, _interrupt)
-    mount = PoolMount(target, os.environ, folder, is_read_only=read_only)
+    mount = PoolMount(target, os.environ, folder, is_read_only=read_only, is_for_all=all_users)
     mount.prepare()
     client, key = node_client(ctx), _key_name(target)
     try:

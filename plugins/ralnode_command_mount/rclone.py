@@ -53,11 +53,14 @@ pacer_min_sleep = 1ms
 class PoolMount:
     """At `folder`, from `start` to `stop`. Its cache has the same place each time, so that what was not stored is stored next time."""
 
-    def __init__(self, folder: Path, environ: Mapping[str, str], shown: str = "", *, is_read_only: bool) -> None:
+    def __init__(
+        self, folder: Path, environ: Mapping[str, str], shown: str = "", *, is_read_only: bool, is_for_all: bool = False
+    ) -> None:
         """`shown`: the folder of the pool; what was written for one must never go to another. Raises UnavailableError when a program is missing."""
         self._rclone, self._unmount = _programs()
         self._folder = folder
         self._is_read_only = is_read_only
+        self._is_for_all = is_for_all
         caches = Path(environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
         both = hashlib.sha256(os.fsencode(f"{folder}\0{shown.strip('/')}")).hexdigest()[:16]
         self._cache = caches / "ralnode" / f"mount-{both}"
@@ -97,11 +100,15 @@ class PoolMount:
         command = [self._rclone, "mount", "ralnode:", str(self._folder), *_FLAGS]
         command += [f"--cache-dir={self._cache}", f"--config={config}"]
         command += ["--read-only"] if self._is_read_only else []
-        if os.geteuid() == 0:  # for services, which have users of their own; others than root may only read
+        if os.geteuid() == 0:  # for services, which have users of their own: the modes decide who gets in
             command += ["--allow-other", "--default-permissions"]
+        # WebDAV carries no modes, so a private file looks like any other. A user's own RCLONE_UMASK wins.
+        environment = process.environment()
+        if os.geteuid() == 0:
+            environment.setdefault("RCLONE_UMASK", "022" if self._is_for_all else "077")
         with self._log.open("wb") as output:  # in a session of its own: Ctrl-C is for us, who wait for its uploads
             self._process = subprocess.Popen(
-                command, stdout=output, stderr=output, start_new_session=True, env=process.environment()
+                command, stdout=output, stderr=output, start_new_session=True, env=environment
             )
         _wait(lambda: os.path.ismount(self._folder) or not self.is_running, START_SECONDS_MAX)
         if not os.path.ismount(self._folder):

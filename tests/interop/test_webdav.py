@@ -39,6 +39,7 @@ def key(node: SingleNode, name: str) -> dict[str, Any]:
     """What `ralnode token add` tells people to type."""
     lines = node.run("token", "add", name, "--scope", "write").splitlines()
     told = dict(re.split(r"\s{2,}", line.strip()) for line in lines if re.search(r"\S\s{2,}\S", line))
+    assert "need one address" in " ".join(lines)
     address = urlsplit(told["Address"])
     until(lambda: is_open(address.hostname, address.port), 10, "the drive")  # it opens with the first key
     return told

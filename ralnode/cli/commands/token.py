@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 from rich.console import Group, RenderableType
@@ -15,6 +15,8 @@ from ralnode.cli.output import grid, plain
 from ralnode.cli.text import clean
 from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import SignInLines, TokenLine, TokensAnswer
+
+_ONE_ADDRESS: Final = "Locks and conditional writes need one address. Give programs that share files the same one."
 
 
 def command(
@@ -39,7 +41,8 @@ def command(
     """Create, list or remove keys for other programs.
 
     With the scope read or write, backup programs and file managers can use your files through S3 or WebDAV. All they ask for is printed.
-    Such a key is valid on all machines until you remove it.
+    Such a key is valid on all machines until you remove it. Conditional writes and locks hold on one machine only, so give
+    programs that share files the same address.
 
     With the other scopes, programs can use the API of the status page. They send the key as `Authorization: Bearer ral_…`.
     It is shown only once.
@@ -68,7 +71,8 @@ def _asked(words: list[str]) -> dict[str, object]:
 
 def _format(answer: TokensAnswer) -> RenderableType:
     if answer.sign_in:
-        return Group(*(line for each in answer.sign_in for line in (plain(f"{each.programs}:"), _fields(each), "")))
+        lines = (line for each in answer.sign_in for line in (plain(f"{each.programs}:"), _fields(each), ""))
+        return Group(*lines, plain(_ONE_ADDRESS))
     return Text(clean(answer.secret)) if answer.secret else _listed(answer.tokens)
 
 

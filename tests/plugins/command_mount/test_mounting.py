@@ -33,8 +33,9 @@ def folder() -> Iterator[Path]:
 
 
 @pytest.fixture
-def mount(folder: Path, tmp_path: Path) -> Iterator[PoolMount]:
-    found = PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, is_read_only=False)
+def mount(folder: Path, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[PoolMount]:
+    is_for_all = getattr(request, "param", False)
+    found = PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, is_read_only=False, is_for_all=is_for_all)
     yield found
     found.stop()
 
@@ -84,8 +85,9 @@ async def test_what_was_not_stored_before_a_crash_is_stored_at_the_next_mount(
 
 @needs_fuse
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be another user")
-async def test_other_users_read_what_root_has_mounted_and_change_nothing(
-    mount: PoolMount, drive: Drive, folder: Path
+@pytest.mark.parametrize(("mount", "seen"), [(False, None), (True, b"hello")], indirect=["mount"])
+async def test_other_users_read_roots_mount_only_if_it_is_for_all_and_change_nothing(
+    mount: PoolMount, drive: Drive, folder: Path, seen: bytes | None
 ) -> None:
     await drive.ask("PUT", "/a.txt", b"hello")
     await asyncio.to_thread(start, mount, drive)
@@ -97,7 +99,7 @@ async def test_other_users_read_what_root_has_mounted_and_change_nothing(
         )
         return done.stdout if done.returncode == 0 else None
 
-    assert await other("cat", "a.txt") == b"hello"
+    assert await other("cat", "a.txt") == seen
     assert await other("touch", "b.txt") is None
     assert await other("rm", "-f", "a.txt") is None
     assert (await drive.ask("GET", "/a.txt")).body == b"hello"
