@@ -145,5 +145,8 @@ class _Walk:
         wanted = min(self._limit - len(self.found), level.read_max)
         wanted = max(wanted, level.read_count)  # growing, to get past many vacant folders
         level.read_count = min(level.read_count + wanted, KEYS_MAX)
-        level.page.extend(await self._tree.list(level.path, name + slash, wanted))
+        try:
+            level.page.extend(await self._tree.list(level.path, name + slash, wanted))
+        except (NotFoundError, OccupiedError):  # it has gone since the folder above was read
+            level.empty = None
         level.is_last = len(level.page) < wanted

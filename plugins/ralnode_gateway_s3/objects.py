@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from datetime import datetime
 from email.utils import parsedate_to_datetime
+from functools import partial
 from typing import Final
 from urllib.parse import unquote
 
@@ -151,15 +152,9 @@ class Objects:
         return Response(headers=about | call.body.checksums)
 
     async def name(self, path: str, parts: Sequence[Staged], facts: Facts, headers: Mapping[str, str]) -> Item:
-        """Make a file of content that was checked. The client's own metadata has the first claim on the room for facts."""
+        """Make a file of content that was checked."""
         only_if = await self.condition(path, headers)
-        try:
-            return await self._tree.put(path, parts, facts, only_if)
-        except UsageError:
-            plain = with_content_facts(facts, {}, "")
-            if plain == facts:
-                raise
-        return await self._tree.put(path, parts, plain, only_if)
+        return await _with_fitting_facts(lambda each: self._tree.put(path, parts, each, only_if), facts)
 
     async def stage(self, call: Call, *, is_part: bool = False, earlier_bytes: int = 0) -> Staged:
         """The content of this request. Raises S3Error when it is damaged."""
@@ -206,10 +201,11 @@ class Objects:
             await self._tree.mark_folder(path)
             item = await self._tree.stat(path)
         else:
+            write = partial(self._tree.copy, source, path, only_if=await self.condition(path, headers))
             if facts or algorithm_of(headers):
                 checksums = await self._checksums(source, algorithm_of(headers))
                 facts = with_content_facts(facts or source.facts, checksums, source.facts.meta.get(PART_SIZES, ""))
-            item = await self._tree.copy(source, path, facts, await self.condition(path, headers))
+            item = await (_with_fitting_facts(write, facts) if facts else write())
         about = [("LastModified", xml.iso_date(item.facts.mtime_ms)), ("ETag", f'"{item.facts.etag}"')]
         found = answer("CopyObjectResult", [*about, *as_xml(with_type(checksums_of(item.facts)))])
         found.headers["x-amz-version-id"] = item.version
@@ -343,3 +339,14 @@ def _spans(headers: Mapping[str, str], item: Item) -> Sequence[Span]:
         return wanted_spans(headers, item.size_bytes, f'"{item.facts.etag}"')
     except UnsatisfiableError as error:
         raise S3Error("InvalidRange", str(error)) from None
+
+
+async def _with_fitting_facts(write: Callable[[Facts], Awaitable[Item]], facts: Facts) -> Item:
+    """Write a file, without checksums and part sizes if the client's own metadata leaves no room for them."""
+    try:
+        return await write(facts)
+    except UsageError:
+        plain = with_content_facts(facts, {}, "")
+        if plain == facts:
+            raise
+    return await write(plain)

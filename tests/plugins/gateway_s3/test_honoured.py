@@ -123,6 +123,12 @@ async def test_metadata_that_leaves_no_room_for_checksums_is_still_stored(s3) ->
     )
 
 
+async def test_a_copy_takes_new_metadata_that_leaves_no_room_for_checksums(s3) -> None:
+    await s3.put_object(**FILE, Body=b"old", ChecksumAlgorithm="SHA512")
+    await s3.copy_object(**FILE, CopySource="b/k", MetadataDirective="REPLACE", Metadata={"a": "x" * 1950})
+    assert (await s3.head_object(**FILE))["Metadata"]["a"] == "x" * 1950
+
+
 async def test_conditions_of_deleting_and_copying(s3) -> None:
     await s3.put_object(**FILE, Body=b"old")
     time = (await s3.head_object(**FILE))["LastModified"]

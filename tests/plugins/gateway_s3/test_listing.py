@@ -128,3 +128,16 @@ async def test_only_files_keep_a_bucket_from_being_deleted(connect, node) -> Non
     await s3.delete_object(Bucket="b", Key="z")
     await s3.delete_bucket(Bucket="b")
     assert not await node.tree.list("")
+
+
+async def test_a_folder_that_goes_during_a_listing_does_not_end_it() -> None:
+    class Vanishing(MemoryTree):
+        async def list(self, folder, start="", limit=1000):
+            if folder == "b/locks":
+                await self.delete(folder)
+            return await super().list(folder, start, limit)
+
+    tree = Vanishing()
+    for path in ("b/a", "b/locks/1", "b/z"):
+        await tree.put(path, [])
+    assert [entry.key for entry in (await keys(tree, "b", "", "", 10)).entries] == ["a", "z"]
