@@ -8,7 +8,7 @@ from urllib.parse import quote, unquote
 
 from starlette.responses import Response
 
-from ralnode.api import BadNameError, Item, NotEmptyError, NotFoundError, VersionedTree
+from ralnode.api import BadNameError, Item, NotEmptyError, NotFoundError, Tree
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
@@ -44,7 +44,7 @@ SETTINGS: Final = (*_ABSENT, *_FIXED)
 
 
 class Buckets:
-    def __init__(self, tree: VersionedTree) -> None:
+    def __init__(self, tree: Tree) -> None:
         self._tree = tree
 
     async def list_all(self, call: Call) -> Response:
@@ -144,11 +144,6 @@ class Buckets:
         call.asked.takes_only()
         await self.check(call)
         name = call.asked.part
-        if name == "versioning" and call.asked.headers.get("user-agent", "").startswith("rclone/"):
-            # Told `Enabled`, `rclone purge` deletes versions one by one: that brings deleted files back, and then fails.
-            raise S3Error(
-                "AccessDenied", "Versions are kept, but rclone cannot purge them: it can only move files to the trash"
-            )
         if name in _ABSENT:
             raise S3Error(_ABSENT[name], f"The bucket has no {name} setting")
         return answer(*_FIXED[name])

@@ -78,6 +78,4 @@ def answer(name: str, content: str | int | Sequence[xml.Node], status: int = 200
 
 def refuse(error: S3Error, resource: str) -> Response:
     about = [("Code", error.code), ("Message", str(error)), ("Resource", resource), ("RequestId", "0")]
-    found = answer("Error", about, error.status)
-    found.headers.update(error.headers)
-    return found
+    return answer("Error", about, error.status)

@@ -47,35 +47,23 @@ def with_content_facts(facts: Facts, checksums: Mapping[str, str], part_sizes: s
     return replace(facts, meta=meta | ({PART_SIZES: part_sizes} if part_sizes else {}))
 
 
-def modified_ms(item: Item) -> int:
-    """Return S3's `LastModified`: the time of upload, not the file's date."""
-    return item.written_ms or item.facts.mtime_ms
-
-
-def has_own_date(item: Item) -> bool:
-    """Tell whether a writer gave the file's date. Otherwise it is that of the write, whose clock may then tick once."""
-    return not 0 <= item.written_ms - item.facts.mtime_ms <= 1
-
-
 def headers_of(item: Item, *, with_checksums: bool = False) -> dict[str, str]:
     """Of a file that is read."""
     facts = item.facts
     found = {
         "etag": f'"{facts.etag}"',
-        "last-modified": http_date(modified_ms(item) // 1000),
+        "last-modified": http_date(facts.mtime_ms // 1000),
         "content-type": facts.content_type or "binary/octet-stream",
         "content-length": str(item.size_bytes),
         "accept-ranges": "bytes",
         "x-content-type-options": "nosniff",
         "content-security-policy": "sandbox",  # a page in the pool must run no script at the host of the status page
         "x-amz-version-id": item.version,
+        f"{META}{_MTIME}": f"{facts.mtime_ms / 1000:.3f}",
     }
-    if has_date := has_own_date(item):
-        found[META + _MTIME] = f"{facts.mtime_ms / 1000:.3f}"
     for name, value in facts.meta.items():
         header = name.removeprefix(_MARK) if name.startswith(_MARK) else META + name
-        # Another gateway may have set the date since.
-        is_stale = name == _MTIME and has_date and _milliseconds(value) != facts.mtime_ms
+        is_stale = name == _MTIME and _milliseconds(value) != facts.mtime_ms  # set since through another gateway
         if not is_stale and not header.startswith(CHECKSUM) and _TOKEN.fullmatch(header):
             found[header] = value
     if with_checksums:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from datetime import datetime
@@ -15,18 +15,7 @@ from urllib.parse import unquote
 
 from starlette.responses import Response
 
-from ralnode.api import (
-    Condition,
-    Facts,
-    FileVersion,
-    Item,
-    NotEmptyError,
-    NotFoundError,
-    RalnodeError,
-    Staged,
-    UsageError,
-    VersionedTree,
-)
+from ralnode.api import Condition, Facts, Item, NotEmptyError, NotFoundError, RalnodeError, Staged, Tree, UsageError
 from ralnode.api.filenames import wants_exact_names
 from ralnode.api.httpconditions import condition_of, status_of
 from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
@@ -35,19 +24,9 @@ from ralnode_gateway_s3.buckets import Buckets
 from ralnode_gateway_s3.call import Call, Streamed, answer
 from ralnode_gateway_s3.checksums import PREFIX, Checksums, algorithm_of, as_xml, check_md5, with_type
 from ralnode_gateway_s3.errors import S3Error, translated
-from ralnode_gateway_s3.facts import (
-    PART_SIZES,
-    checksums_of,
-    facts_of,
-    has_own_date,
-    headers_of,
-    latin,
-    modified_ms,
-    with_content_facts,
-)
+from ralnode_gateway_s3.facts import PART_SIZES, checksums_of, facts_of, headers_of, latin, with_content_facts
 from ralnode_gateway_s3.headers import CONDITIONS
 from ralnode_gateway_s3.parts import part_spans
-from ralnode_gateway_s3.versions import after_undo, missing, version_headers
 
 _NOTHING: Final = hashlib.md5(b"", usedforsecurity=False).hexdigest()
 _DELETED_MAX: Final = 1000
@@ -63,7 +42,7 @@ _DELETE_IF: Final = {"ETag": "if-match", "Size": _IF_SIZE, "LastModifiedTime": _
 
 
 class Objects:
-    def __init__(self, tree: VersionedTree, buckets: Buckets) -> None:
+    def __init__(self, tree: Tree, buckets: Buckets) -> None:
         self._tree = tree
         self._buckets = buckets
 
@@ -146,9 +125,9 @@ class Objects:
                 return item
         except NotFoundError:
             pass
-        if is_folder and not version:
-            raise S3Error("NoSuchKey", f"There is no folder {path}")
-        raise missing(path, version, () if is_folder else await self._tree.timeline(path))
+        if version:
+            raise S3Error("NoSuchVersion", f"There is no version {version} of {path}, or it is no longer kept")
+        raise S3Error("NoSuchKey", f"There is no {'folder' if is_folder else 'file'} {path}")
 
     # --- writing ----------------------------------------------------------------------------------------------------
 
@@ -223,13 +202,11 @@ class Objects:
             item = await self._tree.stat(path)
         else:
             write = partial(self._tree.copy, source, path, only_if=await self.condition(path, headers))
-            if facts is None and not has_own_date(source):
-                facts = replace(source.facts, mtime_ms=0, mode=None)
             if facts or algorithm_of(headers):
                 checksums = await self._checksums(source, algorithm_of(headers))
                 facts = with_content_facts(facts or source.facts, checksums, source.facts.meta.get(PART_SIZES, ""))
             item = await (_with_fitting_facts(write, facts) if facts else write())
-        about = [("LastModified", xml.iso_date(modified_ms(item))), ("ETag", f'"{item.facts.etag}"')]
+        about = [("LastModified", xml.iso_date(item.facts.mtime_ms)), ("ETag", f'"{item.facts.etag}"')]
         found = answer("CopyObjectResult", [*about, *as_xml(with_type(checksums_of(item.facts)))])
         found.headers["x-amz-version-id"] = item.version
         return found
@@ -251,11 +228,9 @@ class Objects:
         headers = call.asked.headers
         path, _, version = headers[_COPY_SOURCE].partition("?versionId=")
         path = unquote(path).removeprefix("/")
-        stored = await self._to_read(call, call.allowed(path.removesuffix("/")))
-        try:
-            item = await self.find(stored, path.endswith("/"), version)
-        except S3Error as error:  # without its headers, which would seem to be about the target
-            raise S3Error("InvalidRequest" if error.code == "MethodNotAllowed" else error.code, str(error)) from None
+        item = await self.find(
+            await self._to_read(call, call.allowed(path.removesuffix("/"))), path.endswith("/"), version
+        )
         named = f"{_COPY_SOURCE}-if-"
         conditions = {"if-" + name.removeprefix(named): headers[name] for name in headers if name.startswith(named)}
         if _check_condition(conditions, item) == 304:
@@ -267,8 +242,8 @@ class Objects:
     async def delete(self, call: Call) -> Response:
         call.path(writes=True)
         await self._buckets.check(call)
-        done = await self._delete(call, call.asked.key, call.asked.query.get("versionId", ""), call.asked.headers)
-        return Response(status_code=204, headers=version_headers(done) if done else None)
+        await self._delete(call, call.asked.key, call.asked.query.get("versionId", ""), call.asked.headers)
+        return Response(status_code=204)
 
     async def delete_many(self, call: Call) -> Response:
         content = await call.body.read(_DELETE_BYTES_MAX)
@@ -283,57 +258,42 @@ class Objects:
         ]
         if not 0 < len(wanted) <= _DELETED_MAX:
             raise S3Error("MalformedXML", f"From 1 to {_DELETED_MAX} files can be deleted at once")
-        turns, named = asyncio.Semaphore(_AT_ONCE), dict[str, set[str]]()
-        for key, version, _ in wanted:
-            named.setdefault(key, set()).add(version)
+        turns = asyncio.Semaphore(_AT_ONCE)
 
         async def one(key: str, version: str, conditions: Mapping[str, str]) -> xml.Node | None:
-            which = [("Key", key), ("VersionId", version)] if version else [("Key", key)]
             try:
                 async with turns:
-                    done = await self._delete(call, key, version, conditions, named[key])
+                    await self._delete(call, key, version, conditions)
             except (S3Error, RalnodeError) as error:
                 found = error if isinstance(error, S3Error) else translated(error)
-                return ("Error", [*which, ("Code", found.code), ("Message", str(found))])
-            if done and done.is_deletion:
-                which += [("DeleteMarker", "true"), ("DeleteMarkerVersionId", done.item.version)]
-            return None if request.findtext("Quiet") == "true" else ("Deleted", which)
+                return ("Error", [("Key", key), ("Code", found.code), ("Message", str(found))])
+            return None if request.findtext("Quiet") == "true" else ("Deleted", [("Key", key)])
 
         found = await asyncio.gather(*(one(*each) for each in wanted))
         return answer("DeleteResult", [each for each in found if each is not None])
 
-    async def _delete(
-        self, call: Call, key: str, version: str, conditions: Mapping[str, str], unwanted: Collection[str] = ()
-    ) -> FileVersion | None:
-        """Return the marker that was made, or the version that was undone. Raises S3Error.
-
-        What is not there is deleted already. Of a folder only the folder itself goes: rclone deletes it before its files.
-        """
+    async def _delete(self, call: Call, key: str, version: str, conditions: Mapping[str, str]) -> None:
+        """What is not there is deleted already. Of a folder only the folder itself: rclone deletes it before its files. Raises S3Error."""
         path = call.allowed(f"{call.asked.bucket}/{key}".removesuffix("/"), writes=True)
-        if version and not key.endswith("/") and (timeline := await self._tree.timeline(path)):
-            before = after_undo(timeline, version, unwanted)
-            _deletable(conditions, timeline[0].item)
-            await self._tree.revert(path, version, before.version if before else "")
-            return timeline[0]
         try:
             item = await self._tree.stat(path)
             if item.is_folder != key.endswith("/"):
-                return None
+                return
             if version not in ("", item.version or "null"):
-                raise missing(path, version, ())
+                raise S3Error(
+                    "NotImplemented",
+                    "Old versions cannot be deleted; they go by themselves after the folder's keep time. Nothing was changed",
+                )
             await self._tree.delete(path, _deletable(conditions, item), with_content=False)
-            if not item.is_folder:
-                return next((each for each in await self._tree.timeline(path) if each.is_deletion), None)
         except NotEmptyError:
             await self._tree.mark_folder(path, is_marked=False)
         except NotFoundError:
             pass
-        return None
 
 
 def _check_condition(headers: Mapping[str, str], item: Item | None, *, is_read: bool = True) -> int:
     """200, or 304. Raises S3Error."""
-    etag, mtime = (item.facts.etag, modified_ms(item) / 1000) if item else (None, None)
+    etag, mtime = (item.facts.etag, item.facts.mtime_ms / 1000) if item else (None, None)
     status = status_of(headers, etag, mtime, is_read=is_read)
     if status == 412:
         raise _unexpected()
@@ -350,7 +310,7 @@ def _deletable(headers: Mapping[str, str], item: Item) -> Condition:
         return Condition()
     _check_condition(headers, replace(item, facts=replace(item.facts, etag=item.facts.etag or _NOTHING)), is_read=False)
     size, time = headers.get(_IF_SIZE), headers.get(_IF_TIME)
-    if (size and size != str(item.size_bytes)) or (time and _seconds(time) != modified_ms(item) // 1000):
+    if (size and size != str(item.size_bytes)) or (time and _seconds(time) != item.facts.mtime_ms // 1000):
         raise _unexpected()
     return Condition(etags=frozenset({item.facts.etag}))
 

@@ -16,7 +16,6 @@ from ralnode.api import (
     ChangedError,
     Condition,
     Facts,
-    FileVersion,
     Item,
     NotEmptyError,
     NotFoundError,
@@ -35,7 +34,7 @@ from ralnode.names.rows import check_path, decode_facts, encode_facts, folders_a
 
 
 class MemoryTree:
-    """Implements `ralnode.api.VersionedTree`. Nothing ever leaves its trash."""
+    """Implements `ralnode.api.Tree`. Nothing ever leaves its trash."""
 
     def __init__(self, capacity_bytes: int = 1024 * MIB, clock: Callable[[], float] = time.time) -> None:
         self._capacity_bytes = capacity_bytes
@@ -44,7 +43,7 @@ class MemoryTree:
         """Files, and folders that somebody made."""
         self._implied: set[str] = set()
         """Folders that something has left."""
-        self._versions: dict[str, list[FileVersion]] = {}
+        self._versions: dict[str, list[Item]] = {}
         """Of files, the newest first."""
         self._contents: dict[bytes, bytes] = {}
         self._staged: dict[str, bytes] = {}
@@ -53,15 +52,12 @@ class MemoryTree:
 
     async def stat(self, path: str, version: str = "") -> Item:
         if version:
-            found = next((item for item in self._kept(path) if item.version == version), None)
+            found = next((item for item in self._versions.get(path, ()) if item.version == version), None)
         else:
             found = self._look(path)
         if found is None:
             raise NotFoundError(f"there is no file or folder {path!r}")
         return found
-
-    def _kept(self, path: str) -> Sequence[Item]:
-        return [each.item for each in self._versions.get(path, ()) if not each.is_deletion]
 
     def _look(self, path: str) -> Item | None:
         if path in self._there:
@@ -134,7 +130,7 @@ class MemoryTree:
 
     async def forget(self, staged: Staged) -> None:
         self._staged.pop(staged.id, None)
-        named = (item.cid for path in self._versions for item in self._kept(path))
+        named = (item.cid for items in self._versions.values() for item in items)
         if staged.cid not in {*named, *self._staged.values()}:
             self._contents.pop(staged.cid, None)
 
@@ -158,16 +154,15 @@ class MemoryTree:
             raise OccupiedError(f"{path} is a {'folder' if there.is_folder else 'file'}. Nothing was changed")
 
     def _name(self, path: str, facts: Facts, content: bytes, size_bytes: int) -> Item:
-        now_ms = int(self._clock() * 1000)
-        facts = replace(facts, mtime_ms=facts.mtime_ms or now_ms)
+        facts = replace(facts, mtime_ms=facts.mtime_ms or int(self._clock() * 1000))
         try:
             facts = decode_facts(encode_facts(facts))
         except ValueError as error:
             raise UsageError(f"{error}. Nothing was changed") from None
-        item = Item(path, False, size_bytes, facts, content, str(next(self._numbers)), written_ms=now_ms)
+        item = Item(path, False, size_bytes, facts, content, str(next(self._numbers)))
         self._there[path] = item
         self._forget_implied(path)
-        self._versions.setdefault(path, []).insert(0, FileVersion(item))
+        self._versions.setdefault(path, []).insert(0, item)
         return item
 
     async def set_facts(self, path: str, facts: Facts) -> Item:
@@ -198,9 +193,7 @@ class MemoryTree:
         if below and not with_content:
             raise NotEmptyError(f"{path} is not empty. Nothing was changed")
         for each in (path, *below):
-            if (gone := self._there.pop(each, None)) and not gone.is_folder:
-                deletion = Item(each, False, version=f"{gone.version}-deleted", written_ms=int(self._clock() * 1000))
-                self._versions[each] = [FileVersion(deletion, is_deletion=True), *self._versions[each]]
+            self._there.pop(each, None)
         self._forget_implied(path)
         self._implied.update(folders_above(path))
 
@@ -216,12 +209,12 @@ class MemoryTree:
     ) -> Item:
         there = self._look(new)
         if replaces and there is not None and (there.is_folder or source.is_folder) and new != source.path:
-            before = dict(self._there), set(self._implied), dict(self._versions)
+            before = dict(self._there), set(self._implied)
             try:
                 await self.delete(new, only_if)
                 return await self.copy(source, new, facts, is_deep=is_deep)
             except Exception:
-                self._there, self._implied, self._versions = before
+                self._there, self._implied = before
                 raise
         if not source.is_folder:
             self._check(new, only_if, is_folder=False)
@@ -258,29 +251,7 @@ class MemoryTree:
     async def versions(self, path: str) -> Sequence[Item]:
         if path not in self._versions:
             raise NotFoundError(f"there is no file {path!r}, and there was none")
-        return self._kept(path)
-
-    async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
-        present = await self.list(folder, start, limit) if await self.is_folder(folder) else ()
-        found, prefix = {item.name + "/" * item.is_folder: item for item in present}, joined(folder, "")
-        for name, slash, _ in (
-            path[len(prefix) :].partition("/") for path in self._versions if path.startswith(prefix)
-        ):
-            if (key := name + slash) >= start and (key not in found or found[key].is_vacant):
-                found[key] = Item(prefix + name, is_folder=bool(slash))
-        return [found[key] for key in sorted(found)[:limit]]
-
-    async def timeline(self, path: str) -> Sequence[FileVersion]:
-        return list(self._versions.get(path, ()))
-
-    async def revert(self, path: str, latest: str, to: str) -> None:
-        timeline = self._versions.get(path)
-        if not timeline or timeline[0].item.version != latest:
-            raise ChangedError(f"{path} has changed meanwhile. Nothing was changed")
-        if to:
-            await self.copy(await self.stat(path, to), path)
-        elif not timeline[0].is_deletion:
-            await self.delete(path)
+        return list(self._versions[path])
 
     async def room(self) -> Room:
         used = sum(map(len, self._contents.values()))

@@ -1,7 +1,4 @@
-"""The contract of the tree that all doors use. Subclass `TreeContract` and give it a `tree`.
-
-For a `VersionedTree`, subclass `VersionedTreeContract`.
-"""
+"""The contract of the tree that all doors use. Subclass `TreeContract` and give it a `tree`."""
 
 from __future__ import annotations
 
@@ -26,7 +23,6 @@ from ralnode.api import (
     RefusedError,
     Tree,
     UsageError,
-    VersionedTree,
 )
 from ralnode.api.limits import MIB
 
@@ -327,52 +323,3 @@ class TreeContract:
         after = await tree.room()
         assert after.used_bytes >= before.used_bytes + 2 * MIB
         assert after.free_bytes > 0
-
-
-class VersionedTreeContract(TreeContract):
-    async def test_a_timeline_has_versions_and_deletions(self, tree: VersionedTree) -> None:
-        await write(tree, "home/a", b"1", facts=Facts(1000))
-        await write(tree, "home/a", b"22")
-        await tree.delete("home/a")
-        last = await write(tree, "home/a", b"333")
-        await tree.move("home/a", "home/b")
-        found = await tree.timeline("home/a")
-        assert [None if each.is_deletion else each.item.size_bytes for each in found] == [None, 3, None, 2, 1]
-        assert len({each.item.version for each in found}) == 5
-        times = [each.item.written_ms for each in found]
-        assert times == sorted(times, reverse=True)
-        assert times[-1] > 1000
-        assert times[1] == last.written_ms
-        assert not await tree.timeline("home")
-        assert not await tree.timeline("home/never")
-
-    async def test_kept_names_are_listed_in_order_from_any_start(self, tree: VersionedTree) -> None:
-        await write(tree, "home/a", b"1")
-        await tree.delete("home/a")
-        for name in ("a/x", "a/y/z", "a-b/x", "a-b-c/y/z", "a.txt", "a0", "b/y/z", "c", "d/x"):
-            await write(tree, f"home/{name}", b"1")
-        for name in ("a", "a-b/x", "a-b-c", "a0", "b"):
-            await tree.delete(f"home/{name}")
-        wanted = ["a", "a-b-c/", "a-b/", "a.txt", "a/", "a0", "b/", "c", "d/"]
-        for start in ("", "a-", "a-b", "a/x", "z", *wanted):
-            for limit in (1, 2, 100):
-                found = await tree.list_kept("home", start, limit)
-                assert [each.name + "/" * each.is_folder for each in found] == [n for n in wanted if n >= start][:limit]
-                assert not any(each.is_vacant for each in found)
-        assert [each.path for each in await tree.list_kept("home/a")] == ["home/a/x", "home/a/y"]
-        assert [each.path for each in await tree.list_kept("")] == ["home"]
-        assert not await tree.list_kept("home/c")
-
-    async def test_reverting_only_adds_to_history(self, tree: VersionedTree) -> None:
-        first, second = await write(tree, "home/a", b"1"), await write(tree, "home/a", b"22")
-        for to in (first.version, ""):
-            with pytest.raises(ChangedError):
-                await tree.revert("home/a", first.version, to)
-        with pytest.raises(NotFoundError):
-            await tree.revert("home/a", second.version, "0")
-        for to in (first.version, "", second.version):
-            await tree.revert("home/a", (await tree.timeline("home/a"))[0].item.version, to)
-        found = await tree.timeline("home/a")
-        contents = [None if each.is_deletion else await read(tree, each.item) for each in found]
-        assert contents == [b"22", None, b"1", b"22", b"1"]
-        assert found[0].item == await tree.stat("home/a")

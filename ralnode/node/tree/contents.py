@@ -26,7 +26,7 @@ from ralnode.names.rows import Content, Kind, decode_facts
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add.staging import Staging
 from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
-from ralnode.node.tree.item_rows import check_condition, checked_facts, complete_facts, dated_by, item_at, version_of
+from ralnode.node.tree.item_rows import check_condition, checked_facts, complete_facts, item_at, version_of
 from ralnode.node.tree.trash import Trash
 from ralnode.node.write.transaction import WritePath
 
@@ -76,9 +76,8 @@ class ContentWriter:
     async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:
         self._namespace.check_clock()
         check_not_hidden(path)
-        has_date = bool(facts.mtime_ms)
         facts = complete_facts(self._now(), facts, parts[0].md5 if len(parts) == 1 else joined_etag(parts))
-        new = _NewFile(path, facts, checked_facts(facts), only_if, has_date)
+        new = _NewFile(path, facts, checked_facts(facts), only_if)
         try:
             return await self._staging.put(path, parts, new.write)
         except OccupiedError:
@@ -96,7 +95,6 @@ class _NewFile(NamedTuple):
     facts: Facts
     encoded_facts: bytes
     only_if: Condition
-    has_date: bool
 
     def write(self, content: Content, writing: WriteBatch) -> Item:
         """Raises BadNameError, ChangedError and OccupiedError before it changes anything."""
@@ -105,13 +103,9 @@ class _NewFile(NamedTuple):
         if self.only_if != ANY:
             check_condition(item_at(ReadTransaction(writing.table), path), path, self.only_if)
         facts, data = self.facts, self.encoded_facts
-        if not self.has_date:
-            data = dated_by(writing, data)
-        before = writing.table.shown_at(path)
-        if facts.mode is None and before and before.content.kind is Kind.FILE:
+        if facts.mode is None and (before := writing.table.shown_at(path)) and before.content.kind is Kind.FILE:
             data = inherit_mode(data, before)
         if facts.mode is not None or data != self.encoded_facts:
             facts = decode_facts(data)
         row = writing.put(path, content, data, is_separate=True)
-        written_ms = before.born if before and before.id == row else writing.clock
-        return Item(path, False, content.size_bytes, facts, content.root, version_of(row), written_ms=written_ms)
+        return Item(path, False, content.size_bytes, facts, content.root, version_of(row))

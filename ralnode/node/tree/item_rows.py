@@ -19,11 +19,6 @@ def complete_facts(now: Instant, facts: Facts, etag: str = "") -> Facts:
     return replace(facts, mtime_ms=clamp_time(facts.mtime_ms or now.unix_ms), etag=facts.etag or etag)
 
 
-def dated_by(writing: WriteBatch, data: bytes) -> bytes:
-    """Give encoded facts the time of this change. That the two are equal tells gateways that the writer gave no date."""
-    return encode_facts(replace(decode_facts(data), mtime_ms=writing.clock))
-
-
 def checked_facts(facts: Facts) -> bytes:
     """Encode facts for a row. Raises UsageError if they are too large."""
     try:
@@ -80,7 +75,7 @@ def item_of(path: str, row: Row | None) -> Item:
         facts = replace(
             facts, mtime_ms=facts.mtime_ms or row.born, etag=facts.etag or f"{row.content.root[-16:].hex()}-0"
         )
-    return Item(path, False, row.content.size_bytes, facts, row.content.root, version_of(row.id), written_ms=row.born)
+    return Item(path, False, row.content.size_bytes, facts, row.content.root, version_of(row.id))
 
 
 def version_of(row: Id) -> str:

@@ -43,7 +43,6 @@ from ralnode.node.tree.item_rows import (
     check_condition,
     checked_facts,
     complete_facts,
-    dated_by,
     item_at,
     item_of,
     list_items,
@@ -51,7 +50,6 @@ from ralnode.node.tree.item_rows import (
     version_of,
 )
 from ralnode.node.tree.policies import PathPolicies
-from ralnode.node.tree.versions import FileVersions
 
 _FOLDER: Final = Content(Kind.FOLDER)
 _KNOWN_MAX: Final = 4096
@@ -79,9 +77,6 @@ class NodeTree:
         self._known: dict[str, Item] = {}
         self._known_at = 0
         history = History(namespace, now)
-        self._versions = FileVersions(namespace, contents)
-        self.timeline = self._versions.timeline
-        self.revert = self._versions.revert
         self.browse = browser.browse
         self.search = browser.search
         self.describe = browser.describe
@@ -136,13 +131,6 @@ class NodeTree:
             raise OccupiedError(f"{folder} is a file, no folder")
         await self._namespace.expander.above(joined(folder, "-"))
         return await self._namespace.look(partial(list_items, folder=folder, start=start, limit=limit))
-
-    async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
-        try:
-            present = await self.list(folder, start, limit)
-        except (NotFoundError, OccupiedError):
-            present = ()
-        return await self._versions.with_deleted(present, folder, start, limit)
 
     async def versions(self, path: str) -> Sequence[Item]:
         rows = await self._namespace.look(partial(ReadTransaction.versions_at, path=path))
@@ -269,8 +257,6 @@ class NodeTree:
             if row is None:
                 raise NotFoundError(f"this version of {source.path} is not kept any more. Nothing was changed")
             copied = row.facts if data is None else data
-            if facts is not None and not facts.mtime_ms:
-                copied = dated_by(writing, copied)
             if facts is None or facts.mode is None:
                 copied = keep_private(inherit_mode(copied, row), Kind.FILE, writing.table.shown_at(new))
             writing.put(new, row.content, copied)
