@@ -54,7 +54,7 @@ async def keys(tree: Tree, bucket: str, prefix: str, after: str, limit: int, *, 
         await walk.run(f"{bucket}/{base}" if base else bucket, start)
         if base and not start:
             top = await tree.stat(f"{bucket}/{base}")
-            if top.is_marked or not (walk.found or top.is_vacant):
+            if top.is_folder and (top.is_marked or not (walk.found or top.is_vacant)):
                 walk.found.insert(0, Entry(prefix, top))
     except (BadNameError, NotFoundError, OccupiedError):
         pass  # no key begins like this

@@ -33,6 +33,7 @@ def expected(paths: Sequence[str], prefix: str, delimiter: str, after: str) -> l
 @example(paths=["a/-"], markers=[], deleted=[], prefix="a/-", delimiter="/", after="a/", limit=1)
 @example(paths=["a/-"], markers=[], deleted=[], prefix="", delimiter="/", after="a/0", limit=1)
 @example(paths=["a"], markers=[], deleted=[], prefix="/", delimiter="", after="", limit=1)
+@example(paths=["a"], markers=[], deleted=[], prefix="a/", delimiter="", after="", limit=1)
 @given(
     paths=PATHS,
     markers=PATHS,
