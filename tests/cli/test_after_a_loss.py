@@ -143,6 +143,7 @@ def test_two_of_three_die_then_are_forgotten_and_replaced(pool: Pool) -> None:
         assert {tuple(file["machines"]) for file in pool.check_damage(lost, node).values()} == {()}
     assert attic.end() == 0
     attic.start()
+    attic.wait_for(lambda: all(node["liveness"] == "alive" for node in attic.ask("nodes")["nodes"]))
     pool.check_damage(lost)
     assert attic.cli.ok("ls", "--damaged").out.count("no known machine has the missing part") == len(lost)
 
