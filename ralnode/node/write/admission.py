@@ -1,8 +1,8 @@
 """Decides whether a write fits, and finds room for its blocks: here, then on peers, then in old trash.
 
 A write is refused if it exceeds a quota, or if neither this machine has room for it nor the pool for all its copies.
-Where a user has set `copies` or `sync`, only the pool counts. Trash goes when blocks that have arrived need its room,
-never on an announcement alone.
+Where a user has set `copies` or `sync`, only the pool counts. Trash and interrupted writes go when blocks that
+have arrived need their room, never on an announcement alone.
 """
 
 from __future__ import annotations
@@ -41,6 +41,15 @@ _LISTED_COPIES_MAX: Final = 200_000
 """A larger store is not looked through each time that a write waits for room."""
 _FREEING_SECONDS: Final = 30.0
 """The longest that the blocks of evicted trash may take to become free."""
+
+
+@dataclass(frozen=True, slots=True)
+class Interrupted:
+    """The blocks that a resumable write has left staged."""
+
+    since: float
+    keys: Keys
+    size_bytes: int
 
 
 class Trash(Protocol):
@@ -82,8 +91,8 @@ class Admission:
         trash: Trash,
         discard: Callable[[Keys], Awaitable[None]],
     ) -> None:
-        self.interrupted: dict[str, tuple[float, Keys]] = {}
-        """By path, since when the blocks of a resumable write stay staged. They yield to whatever needs their room."""
+        self.interrupted: dict[str, Interrupted] = {}
+        """By path. They yield to whatever needs their room."""
         self._storage = storage
         self._engine = engine
         self._spiller = spiller
@@ -201,8 +210,14 @@ class Admission:
         return reservation is not None
 
     async def admit_oversize(self, claim: Claim, size_bytes: int) -> None:
-        """Admit a write that does not fit here now, if peers or old trash have the room. Raises StorageFullError."""
+        """Admit a write that does not fit here now, if interrupted writes, peers or old trash have the room.
+
+        Raises StorageFullError.
+        """
         destination, began = claim.destination, time.monotonic()
+        yielding_bytes = sum(each.size_bytes for each in self.interrupted.values())
+        if yielding_bytes and await self.fits_here(size_bytes - yielding_bytes):
+            return
         await self.drop_interrupted()
         await self._expire_trash()
         while not await self.fits_here(size_bytes):
@@ -262,6 +277,8 @@ class Admission:
 
     async def _reserve(self, claim: Claim, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
         size_bytes = _stored_bytes(blocks) + margin_bytes
+        if self.interrupted and not await self.fits_here(size_bytes + _HEADROOM_BYTES):
+            await self.drop_interrupted()
         is_roomy = not claim.spill.is_active
         is_roomy = is_roomy and (not self._has_peers() or await self.fits_here(size_bytes + _HEADROOM_BYTES))
         if is_roomy and (reservation := await self.try_reserve(size_bytes)) is not None:
@@ -337,11 +354,9 @@ class Admission:
     async def drop_interrupted(self, older_than_seconds: float = 0) -> bool:
         """Turn the blocks of interrupted writes into cache. Return whether there were any."""
         before = time.monotonic() - older_than_seconds
-        going = [
-            self.interrupted.pop(path)[1] for path, (since, _) in list(self.interrupted.items()) if since <= before
-        ]
-        for keys in going:
-            await self._discard(keys)
+        going = [self.interrupted.pop(path) for path, each in list(self.interrupted.items()) if each.since <= before]
+        for each in going:
+            await self._discard(each.keys)
         return bool(going)
 
     # --- trash ------------------------------------------------------------------------------------------------------

@@ -25,7 +25,7 @@ from ralnode.api import Block, BlockKey, Keys, RalnodeError, Reservation, Root, 
 from ralnode.api.limits import MIB
 from ralnode.api.policy import QuotaError
 from ralnode.core.engine import Engine
-from ralnode.core.keysets import NO_KEYS, Flags
+from ralnode.core.keysets import Flags
 from ralnode.core.rows import ABSENT
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
@@ -41,7 +41,7 @@ from ralnode.node.blocks.listing import aside, count_of, states_of
 from ralnode.node.blocks.writer import Budget, GroupWriter, Notes
 from ralnode.node.limits import GROUPS_UNDER_WAY_MAX
 from ralnode.node.namespace.db import NamespaceDb
-from ralnode.node.write.admission import Admission, Claim, Trash
+from ralnode.node.write.admission import Admission, Claim, Interrupted, Trash
 from ralnode.node.write.commit import Committer, Dags
 from ralnode.node.write.copy_check import CopyCheck
 from ralnode.node.write.destination import Destination, Destinations
@@ -113,8 +113,10 @@ class WriteTransaction:
         self._spooled_counts: UncommittedBlocks | None = None
         self._put_bytes = 0
         self._limit_bytes = 0
-        if options.is_resumable:
-            self._track(writes.admission.interrupted.pop(destination.path, (0, NO_KEYS))[1])
+        self._staged_bytes = 0
+        if options.is_resumable and (earlier := writes.admission.interrupted.pop(destination.path, None)):
+            self._track(earlier.keys)
+            self._staged_bytes = earlier.size_bytes
 
     @property
     def id(self) -> str:
@@ -182,7 +184,10 @@ class WriteTransaction:
         if 0 < self._limit_bytes < self._claim.content_bytes:
             await self._writes.admission.check_quotas(self.destination, self._claim.content_bytes)
 
+        size_bytes = sum(len(block.data) for block in blocks)
+
         def stored() -> None:
+            self._staged_bytes += size_bytes
             self._spill.add(leaves)
             if then is not None:
                 then()
@@ -268,7 +273,8 @@ class WriteTransaction:
             with suppress(RalnodeError):  # staged blocks go by themselves after a day
                 async for some in self._close_and_list():
                     keys.frombytes(some.tobytes())
-            self._writes.admission.interrupted[self.destination.path] = time.monotonic(), np.frombuffer(keys, np.uint64)
+            left = Interrupted(time.monotonic(), np.frombuffer(keys, np.uint64), self._staged_bytes)
+            self._writes.admission.interrupted[self.destination.path] = left
         elif error is not None:
             await self.abort()
 

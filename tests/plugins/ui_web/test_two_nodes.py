@@ -312,6 +312,10 @@ async def test_a_long_upload_that_broke_off_goes_on_where_it_was_noted_last(tmp_
             while not (offset := (await client.get(f"/actions/upload?{query}")).json["offset"]):
                 await asyncio.sleep(0.1)
         assert offset == 64 << 20 and len(attic.status().entries) == 1
+        await until(lambda: not attic.writes.open)
+        # It fits only in the room of the interrupted one, which is not given up for a question.
+        assert (await client.get("/actions/upload?name=other&size=180000000")).json["refusal"] == ""
+        assert (await client.get(f"/actions/upload?{query}")).json["offset"] == offset
         rest = await send(client, f"{query}&offset={offset}", data[offset:])
         assert rest.status == 201, rest.text
         assert (await client.get("/content/film%20(2)")).body == data
