@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from ralnode.api import BadNameError, NotFoundError, OccupiedError, RefusedError, Root, UsageError
+from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedError, RefusedError, Root, UsageError
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
 from ralnode.core.files import HIDDEN
@@ -31,6 +31,7 @@ from ralnode.names.rows import (
     Writer,
     check_options,
     check_path,
+    decode_facts,
     entry_of,
     folders_above,
     split,
@@ -120,19 +121,21 @@ class WriteBatch:
     def _has_ended(self, root: Root) -> bool:
         return root in self._ended_roots or root in self.touched.erased
 
-    def mark_folder(self, path: str, *, is_marked: bool) -> None:
-        """Set or clear the mark of a folder; see folders.py. Raises BadNameError, and OccupiedError for a file."""
+    def mark_folder(self, path: str, *, is_marked: bool, facts: Facts = NO_FACTS) -> None:
+        """Set or clear the mark of a folder; see folders.py. Raises BadNameError, UsageError, and OccupiedError for a file."""
         self.check_name(path)
         row = self.table.shown_at(path)
-        if folders.is_marked(row) == is_marked:
+        had = folders.given_facts(decode_facts(row.facts)) if row else NO_FACTS
+        is_same = had.meta == facts.meta and facts.mtime_ms in (0, had.mtime_ms)
+        if folders.is_marked(row) == is_marked and (is_same or not is_marked):
             return
         if row is not None and row.content.kind is not Kind.FOLDER:
             raise OccupiedError(f"{path} is a file. Nothing was changed")
-        had_added = self.has_added
+        had_added, dated = self.has_added, replace(facts, mtime_ms=facts.mtime_ms or self.clock)
         self.put(
             path,
             Content(Kind.FOLDER),
-            inherit_mode(folders.folder_facts(self.clock, is_marked=True) if is_marked else folders.IMPLIED, row),
+            inherit_mode(folders.folder_facts(dated, is_marked=True) if is_marked else folders.IMPLIED, row),
         )
         self.has_added = had_added or is_marked  # clearing the mark is how S3 removes a folder
 

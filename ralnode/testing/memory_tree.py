@@ -30,6 +30,7 @@ from ralnode.api import (
 from ralnode.api.filenames import is_equivalent
 from ralnode.api.limits import MIB
 from ralnode.dag import cid
+from ralnode.names.folders import folder_facts, given_facts
 from ralnode.names.rows import check_path, decode_facts, encode_facts, folders_above, is_within, joined
 
 
@@ -169,7 +170,10 @@ class MemoryTree:
         item = await self.stat(path)
         if item.is_folder:
             self._there[path] = Item(
-                path, is_folder=True, facts=decode_facts(encode_facts(Facts(facts.mtime_ms))), is_marked=item.is_marked
+                path,
+                is_folder=True,
+                facts=_of_folder(replace(item.facts, mtime_ms=facts.mtime_ms)),
+                is_marked=item.is_marked,
             )
             return self._there[path]
         return self._name(path, replace(facts, etag=facts.etag or item.facts.etag), item.cid, item.size_bytes)
@@ -178,9 +182,11 @@ class MemoryTree:
         self._check(path, ANY, is_folder=True)
         return self._there.setdefault(path, Item(path, is_folder=True, facts=Facts(int(self._clock() * 1000))))
 
-    async def mark_folder(self, path: str, *, is_marked: bool = True) -> None:
+    async def mark_folder(self, path: str, *, is_marked: bool = True, facts: Facts = NO_FACTS) -> None:
         if is_marked:
-            self._there[path] = replace(await self.make_folder(path), is_marked=True)
+            given, made = _of_folder(facts), await self.make_folder(path)
+            dated = replace(given, mtime_ms=given.mtime_ms or made.facts.mtime_ms)
+            self._there[path] = replace(made, facts=dated, is_marked=True)
         elif path in self._there and self._there[path].is_marked:
             del self._there[path]
             self._implied.add(path)
@@ -256,6 +262,10 @@ class MemoryTree:
     async def room(self) -> Room:
         used = sum(map(len, self._contents.values()))
         return Room(used, self._capacity_bytes - used)
+
+
+def _of_folder(facts: Facts) -> Facts:
+    return given_facts(decode_facts(folder_facts(facts, is_marked=True)))
 
 
 async def _pieces(data: bytes) -> AsyncGenerator[bytes, None]:

@@ -170,6 +170,19 @@ class TreeContract:
         await write(tree, "home/d", b"")
         assert await names(tree, "home") == ["d"]
 
+    async def test_a_marked_folder_keeps_metadata_until_it_is_marked_anew(self, tree: Tree) -> None:
+        meta = {"folder": "implied", "mode": "700"}
+        await tree.mark_folder("home/d", facts=Facts(1000, meta=meta))
+        await write(tree, "home/d/a", b"")
+        await tree.delete("home/d/a")
+        assert (await tree.set_facts("home/d", Facts(2000))).facts == Facts(2000, meta=meta)
+        with pytest.raises(UsageError):
+            await tree.mark_folder("home/d", facts=Facts(meta={"x": "y" * 2048}))
+        moved = await tree.move("home/d", "home/e")
+        assert (moved.is_marked, moved.facts.meta) == (True, meta)
+        await tree.mark_folder("home/e")
+        assert not (await tree.stat("home/e")).facts.meta
+
     async def test_names_stay_as_written_and_other_spellings_resolve_to_them(self, tree: Tree) -> None:
         await write(tree, "o\u0308/\xe9", b"1")
         assert await tree.resolve("\xf6/e\u0301") == "o\u0308/\xe9"

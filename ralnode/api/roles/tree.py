@@ -180,15 +180,17 @@ class Tree(Protocol):
         ...
 
     async def set_facts(self, path: str, facts: Facts) -> Item:
-        """The ETag stays if none is given. Folders have a time of change and nothing else."""
+        """The ETag stays if none is given. Of a folder it sets only the time of change."""
         ...
 
     async def make_folder(self, path: str) -> Item:
         """Make a folder, or keep the one that is there. Every folder stays until it is deleted."""
         ...
 
-    async def mark_folder(self, path: str, *, is_marked: bool = True) -> None:
-        """Write or remove the key `folder/` of an object store. Writing makes the folder; removing leaves it there."""
+    async def mark_folder(self, path: str, *, is_marked: bool = True, facts: Facts = NO_FACTS) -> None:
+        """Write or remove the key `folder/` of an object store. Writing makes the folder; removing leaves it there.
+
+        The folder has the `mtime_ms` and `meta` of `facts` for as long as it has this mark."""
         ...
 
     async def delete(self, path: str, only_if: Condition = ANY, *, with_content: bool = True) -> None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from ralnode.api import ChangedError, Condition, Facts, Instant, Item, NotFoundError, UsageError
 from ralnode.core.files import HIDDEN
-from ralnode.names.folders import is_marked, is_vacant
+from ralnode.names.folders import given_facts, is_marked, is_vacant
 from ralnode.names.looking import DirEntry, ReadTransaction
 from ralnode.names.rows import Id, Kind, Row, clamp_time, decode_facts, encode_facts
 from ralnode.names.writing import WriteBatch
@@ -70,7 +70,7 @@ def item_of(path: str, row: Row | None) -> Item:
         return Item(path, is_folder=True)
     facts = decode_facts(row.facts)
     if row.content.kind is not Kind.FILE:
-        return Item(path, is_folder=True, facts=Facts(facts.mtime_ms), is_marked=is_marked(row))
+        return Item(path, is_folder=True, facts=given_facts(facts), is_marked=is_marked(row))
     if not (facts.mtime_ms and facts.etag):
         facts = replace(
             facts, mtime_ms=facts.mtime_ms or row.born, etag=facts.etag or f"{row.content.root[-16:].hex()}-0"

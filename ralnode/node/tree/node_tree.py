@@ -181,7 +181,7 @@ class NodeTree:
             etag = facts.etag or before.facts.etag
             given = replace(decode_facts(data), etag=etag)
             changed = (
-                folders.folder_facts(given.mtime_ms, is_marked=before.is_marked)
+                folders.folder_facts(replace(before.facts, mtime_ms=given.mtime_ms), is_marked=before.is_marked)
                 if item.is_folder
                 else encode_facts(given)
             )
@@ -209,10 +209,10 @@ class NodeTree:
 
         return await self._namespace.change(work)
 
-    async def mark_folder(self, path: str, *, is_marked: bool = True) -> None:
+    async def mark_folder(self, path: str, *, is_marked: bool = True, facts: Facts = NO_FACTS) -> None:
         """Write or remove the key `folder/`."""
         await self._namespace.prepare(joined(path, "-"))
-        await self._namespace.change(partial(WriteBatch.mark_folder, path=path, is_marked=is_marked))
+        await self._namespace.change(partial(WriteBatch.mark_folder, path=path, is_marked=is_marked, facts=facts))
 
     async def delete(self, path: str, only_if: Condition = ANY, *, with_content: bool = True) -> None:
         await self.stat(path)
