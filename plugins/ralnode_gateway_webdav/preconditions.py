@@ -25,11 +25,6 @@ async def find(tree: Tree, path: str) -> Item | None:
 def status_for(call: Call, there: Item | None) -> int:
     """By the conditions of HTTP: 200 (go on), 304 or 412."""
     headers = {name: ", ".join(call.headers.getlist(name)) for name in call.headers if name.startswith("if-")}
-    if "if-match" in headers:  # compared strongly: a weak tag matches nothing
-        strong = [tag for tag in headers["if-match"].split(",") if tag.strip() and not tag.strip().startswith("W/")]
-        if not strong:
-            return 412
-        headers["if-match"] = ",".join(strong)
     etag, mtime_seconds = (there.facts.etag, there.facts.mtime_ms / 1000) if there else (None, None)
     return status_of(headers, etag, mtime_seconds, is_read=call.method in ("GET", "HEAD"))
 

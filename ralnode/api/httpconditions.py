@@ -18,7 +18,7 @@ def status_of(
     Who writes must check again at the moment of the change: others write too."""
     match, none_match = headers.get("if-match"), headers.get("if-none-match")
     if match is not None:
-        if not names(match, etag):
+        if etag is None or _strong_etags_of(match).isdisjoint({"*", etag.strip('"')}):
             return 412
     elif _is_newer(mtime_seconds, headers.get("if-unmodified-since")) is True:
         return 412
@@ -30,13 +30,18 @@ def status_of(
 
 
 def names(value: str, etag: str | None) -> bool:
-    """Whether this `If-Match` or `If-None-Match` names what is there."""
+    """Whether this `If-None-Match` names what is there, also by a weak tag."""
     return etag is not None and not etags_of(value).isdisjoint({"*", *etags_of(etag)})
 
 
 def etags_of(value: str) -> frozenset[str]:
     """Without quotes: S3 clients leave them out. `*` stays."""
     return frozenset(tag.strip().removeprefix("W/").strip('"') for tag in value.split(","))
+
+
+def _strong_etags_of(value: str) -> frozenset[str]:
+    """For `If-Match`: a weak tag keeps its `W/`, so that it matches nothing."""
+    return frozenset(tag.strip().strip('"') for tag in value.split(",") if tag.strip())
 
 
 @lru_cache(maxsize=64)
@@ -60,4 +65,4 @@ def condition_of(headers: Mapping[str, str]) -> Condition:
     `status_of`."""
     match = headers.get("if-match")
     is_absent = headers.get("if-none-match", "").strip() == "*"
-    return Condition(is_absent, etags_of(match) if match is not None else frozenset())
+    return Condition(is_absent, frozenset() if match is None else _strong_etags_of(match) or frozenset({""}))
