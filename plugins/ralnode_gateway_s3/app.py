@@ -24,11 +24,13 @@ from ralnode_gateway_s3.body import SignedBody
 from ralnode_gateway_s3.buckets import SETTINGS, Buckets
 from ralnode_gateway_s3.call import Call, refuse
 from ralnode_gateway_s3.checksums import PREFIX as CHECKSUM
+from ralnode_gateway_s3.cors import Cors
 from ralnode_gateway_s3.errors import S3Error, translated
 from ralnode_gateway_s3.headers import check_honoured, from_query
 from ralnode_gateway_s3.lists import Lists
 from ralnode_gateway_s3.objects import Objects
 from ralnode_gateway_s3.signature import Signed, Signer, check, read_claim
+from ralnode_gateway_s3.tagging import Tagging
 from ralnode_gateway_s3.uploads import Uploads
 
 Operation: TypeAlias = Callable[[Call], Awaitable[Response]]
@@ -40,12 +42,20 @@ class App:
         self._log = log
 
     @cached_property
+    def _buckets(self) -> Buckets:
+        return Buckets(self._node.tree)
+
+    @cached_property
+    def _cors(self) -> Cors:
+        return Cors(self._node.tree, self._buckets)
+
+    @cached_property
     def _tables(self) -> Mapping[str, Mapping[str, Operation]]:
         """By what a request is about, then by its method and part. Made when the first request comes: the node is open then."""
-        tree = self._node.tree
-        buckets = Buckets(tree)
+        tree, buckets, cors = self._node.tree, self._buckets, self._cors
         objects = Objects(tree, buckets)
         uploads, lists = Uploads(tree, objects), Lists(tree, buckets)
+        tagging = Tagging(tree, buckets, objects)
         return {
             "pool": {"GET": buckets.list_all},
             "bucket": {
@@ -53,10 +63,13 @@ class App:
                 "GET list-type": lists.objects_v2, "GET versions": lists.versions, "PUT versioning": buckets.set_versioning,
                 **{f"GET {name}": buckets.setting for name in SETTINGS},
                 "GET uploads": uploads.list_all, "POST delete": objects.delete_many,
+                "GET cors": cors.get, "PUT cors": cors.put, "DELETE cors": cors.delete,
+                "GET tagging": tagging.get_of_bucket, "PUT tagging": tagging.set_of_bucket, "DELETE tagging": tagging.set_of_bucket,
             },
             "file": {
                 "HEAD": objects.get, "GET": objects.get, "PUT": objects.put, "PUT copy": objects.copy,
                 "DELETE": objects.delete, "POST uploads": uploads.begin, "GET attributes": objects.attributes,
+                "GET tagging": tagging.get_of_file, "PUT tagging": tagging.set_of_file, "DELETE tagging": tagging.set_of_file,
             },
             "upload": {
                 "PUT": uploads.put_part, "PUT copy": uploads.put_part, "POST": uploads.complete, "DELETE": uploads.abort,
@@ -66,8 +79,15 @@ class App:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         body = Body(receive, Headers(scope=scope))
+        for_browser: Mapping[str, str] = {}
         try:
-            response = await self._answer(scope, body)
+            signed, asked = read_request(scope)
+            if asked.method == "OPTIONS":
+                response = await self._cors.preflight(asked)
+            else:
+                if "origin" in asked.headers:
+                    for_browser = await self._cors.headers_for(asked)
+                response = await self._answer(signed, asked, body)
         except S3Error as error:
             response = refuse(error, scope["path"])
         except BrokenOffError:
@@ -75,6 +95,7 @@ class App:
         except Exception:
             self._log.exception("a request to the S3 gateway failed: %s", scope["path"][:200])
             response = refuse(S3Error("InternalError", "This is a bug of ralnode; the log of the node has more"), "")
+        response.headers.update(for_browser)
         try:
             if not await body.discard():
                 response.headers["connection"] = "close"
@@ -84,15 +105,15 @@ class App:
         except RalnodeError as error:
             self._log.warning("a download by S3 was cut off: %s", error)  # returning early closes the connection
 
-    async def _answer(self, scope: Scope, sent: Body) -> Response:
+    async def _answer(self, signed: Signed, asked: Asked, sent: Body) -> Response:
         """Raises S3Error."""
-        signed, asked = read_request(scope)
         program, signer = self._sign_in(signed)
         if hoisted := from_query(signed.query):
             asked = replace(asked, headers={**hoisted, **asked.headers})
         name, operation = self._operation(asked)
         headers = asked.headers
         check_honoured(name, headers)
+        asked.check_parameters(name)
         if name == "upload POST":  # its checksums are those of the whole file, not of this request's XML
             headers = {header: value for header, value in headers.items() if not header.startswith(CHECKSUM)}
         body = SignedBody(sent, headers, signer)

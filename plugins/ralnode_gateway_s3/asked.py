@@ -18,6 +18,21 @@ PARAMETERS: Final = frozenset({
     "response-content-type", "response-expires",
 })  # fmt: skip
 """Any other one is the name of something that S3 has at a bucket or file: `PUT key?acl` must not replace the file."""
+_READING: Final = ("versionId", "partNumber", *(name for name in PARAMETERS if name.startswith("response-")))
+_TAKEN: Final[Mapping[str, tuple[str, ...]]] = {
+    "file GET": _READING,
+    "file HEAD": _READING,
+    **{
+        f"file {name}": ("versionId",)
+        for name in ("DELETE", "GET attributes", "GET tagging", "PUT tagging", "DELETE tagging")
+    },
+    "upload PUT": ("uploadId", "partNumber"),
+    "upload PUT copy": ("uploadId", "partNumber"),
+    "upload POST": ("uploadId",),
+    "upload DELETE": ("uploadId",),
+    "upload GET": ("uploadId", "max-parts", "part-number-marker"),
+}
+"""The parameters of operations on files and uploads. Those that are not named take none."""
 _OF_POOL: Final = frozenset({"bucket-region", "max-buckets"})
 _OF_LIST: Final = frozenset({"metadata"})
 """MinIO's clients offer with it to take more than S3 lists, and expect other servers to list as always."""
@@ -53,6 +68,11 @@ class Asked:
         if text and text not in allowed:
             raise S3Error("InvalidArgument", f"{name} must be {' or '.join(allowed)}")
         return text
+
+    def check_parameters(self, operation: str) -> None:
+        """Refuse what an operation on a file or upload would ignore. Raises S3Error."""
+        if self.key:
+            self.takes_only(*_TAKEN.get(operation, ()))
 
     def takes_only(self, *names: str) -> None:
         """Refuse parameters that belong to other operations, and values that are not UTF-8. Raises S3Error."""

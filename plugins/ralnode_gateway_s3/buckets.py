@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 from urllib.parse import quote, unquote
 
 from starlette.responses import Response
 
-from ralnode.api import BadNameError, Item, NotEmptyError, NotFoundError, Tree
+from ralnode.api import NO_FACTS, BadNameError, Facts, Item, NotEmptyError, NotFoundError, Tree
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
+from ralnode_gateway_s3.facts import check_room
 from ralnode_gateway_s3.listing import KEYS_MAX, keys, next_name
 from ralnode_gateway_s3.xml import Node, iso_date
 
@@ -19,7 +21,6 @@ OWNER: Final[Node] = ("Owner", [("ID", "ralnode"), ("DisplayName", "ralnode")])
 _BUCKETS_MAX: Final = 10_000
 _XML_BYTES_MAX: Final = 64 * 1024
 _ABSENT: Final[Mapping[str, str]] = {
-    "cors": "NoSuchCORSConfiguration",
     "encryption": "ServerSideEncryptionConfigurationNotFoundError",
     "lifecycle": "NoSuchLifecycleConfiguration",
     "object-lock": "ObjectLockConfigurationNotFoundError",
@@ -27,7 +28,6 @@ _ABSENT: Final[Mapping[str, str]] = {
     "policy": "NoSuchBucketPolicy",
     "publicAccessBlock": "NoSuchPublicAccessBlockConfiguration",
     "replication": "ReplicationConfigurationNotFoundError",
-    "tagging": "NoSuchTagSet",
     "website": "NoSuchWebsiteConfiguration",
 }
 """The error of S3 for a bucket without this setting."""
@@ -46,6 +46,7 @@ SETTINGS: Final = (*_ABSENT, *_FIXED)
 class Buckets:
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
+        self._changing = asyncio.Lock()
 
     async def list_all(self, call: Call) -> Response:
         """A bucket is in whichever region a program names."""
@@ -168,6 +169,26 @@ class Buckets:
                 case _:
                     raise S3Error("NotImplemented", f"{wish.tag} is not supported")
         return Response()
+
+    async def facts(self, bucket: str) -> Facts:
+        """Return what holds a bucket's tags and CORS rules; nothing if there is no such bucket."""
+        try:
+            item = await self._tree.stat(bucket)
+        except (NotFoundError, BadNameError):
+            return NO_FACTS
+        return item.facts if item.is_folder else NO_FACTS
+
+    async def change(self, call: Call, changed: Callable[[Facts], Facts]) -> None:
+        """Change a bucket's tags or CORS rules, with a key for all of it. Raises S3Error."""
+        call.asked.takes_only()
+        await self.check(call)
+        bucket = call.path(writes=True)
+        call.check_key()
+        async with self._changing:
+            before = await self.facts(bucket)
+            if (facts := changed(before)) != before:
+                check_room(facts)
+                await self._tree.mark_folder(bucket, facts=facts)
 
     async def check(self, call: Call) -> None:
         """Raises S3Error when there is no such bucket, or this program does not see it."""

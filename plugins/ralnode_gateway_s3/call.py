@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
@@ -77,5 +78,8 @@ def answer(name: str, content: str | int | Sequence[xml.Node], status: int = 200
 
 
 def refuse(error: S3Error, resource: str) -> Response:
-    about = [("Code", error.code), ("Message", str(error)), ("Resource", resource), ("RequestId", "0")]
-    return answer("Error", about, error.status)
+    request = secrets.token_hex(8).upper()
+    about = [("Code", error.code), ("Message", str(error)), ("Resource", resource), ("RequestId", request)]
+    found = answer("Error", about, error.status)
+    found.headers["x-amz-request-id"] = request
+    return found

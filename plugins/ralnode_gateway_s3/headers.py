@@ -8,6 +8,7 @@ from typing import Final
 from ralnode_gateway_s3.checksums import ALGORITHMS, PREFIX
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import META
+from ralnode_gateway_s3.tags import TAGGING
 
 CONDITIONS: Final = frozenset({"if-match", "if-none-match", "if-unmodified-since"})
 """Those that HTTP defines for writes too."""
@@ -41,12 +42,11 @@ _SOURCE: Final = frozenset({"x-amz-copy-source", *(f"x-amz-copy-source-{name}" f
 _HONOURED: Final[Mapping[str, frozenset[str]]] = {
     "file GET": _READ,
     "file HEAD": _READ,
-    # The last two page through single parts, which the answer does not list.
     "file GET attributes": frozenset({"x-amz-object-attributes", "x-amz-max-parts", "x-amz-part-number-marker"}),
-    "file PUT": CONDITIONS,
-    "file PUT copy": CONDITIONS | _SOURCE,
+    "file PUT": CONDITIONS | {TAGGING},
+    "file PUT copy": CONDITIONS | _SOURCE | {TAGGING},
     "file DELETE": CONDITIONS | {"x-amz-if-match-size", "x-amz-if-match-last-modified-time"},
-    "file POST uploads": CONDITIONS,
+    "file POST uploads": CONDITIONS | {TAGGING},
     "upload PUT copy": _SOURCE | {"x-amz-copy-source-range"},
     "upload POST": CONDITIONS | {"x-amz-mp-object-size"},
 }

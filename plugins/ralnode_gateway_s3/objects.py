@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import replace
 from datetime import datetime
 from email.utils import parsedate_to_datetime
@@ -24,9 +24,20 @@ from ralnode_gateway_s3.buckets import Buckets
 from ralnode_gateway_s3.call import Call, Streamed, answer
 from ralnode_gateway_s3.checksums import PREFIX, Checksums, algorithm_of, as_xml, check_md5, with_type
 from ralnode_gateway_s3.errors import S3Error, translated
-from ralnode_gateway_s3.facts import PART_SIZES, checksums_of, facts_of, headers_of, latin, with_content_facts
+from ralnode_gateway_s3.facts import (
+    check_room,
+    checksums_of,
+    dated,
+    facts_of,
+    headers_of,
+    latin,
+    parts_of,
+    shorter,
+    with_content_facts,
+)
 from ralnode_gateway_s3.headers import CONDITIONS
-from ralnode_gateway_s3.parts import part_spans
+from ralnode_gateway_s3.parts import part_checksums, part_spans
+from ralnode_gateway_s3.tags import TAGGING, tags_in_header, tags_of, with_tags
 
 _NOTHING: Final = hashlib.md5(b"", usedforsecurity=False).hexdigest()
 _DELETED_MAX: Final = 1000
@@ -35,6 +46,8 @@ _DELETE_BYTES_MAX: Final = 2 * 1024 * 1024
 _AT_ONCE: Final = 32
 """Deletions; they share their syncs of the disk."""
 _COPY_SOURCE: Final = "x-amz-copy-source"
+_TYPE: Final = f"{PREFIX}type"
+_LISTED_PARTS_MAX: Final = 1000
 _IF_SIZE: Final = "x-amz-if-match-size"
 _IF_TIME: Final = "x-amz-if-match-last-modified-time"
 _DELETE_IF: Final = {"ETag": "if-match", "Size": _IF_SIZE, "LastModifiedTime": _IF_TIME}
@@ -51,10 +64,11 @@ class Objects:
     async def get(self, call: Call) -> Response:
         """Also HEAD."""
         headers, query = call.asked.headers, call.asked.query
-        item = await self._asked_for(call)
+        item = await self.asked_for(call)
         parts = part_spans(item) if "partNumber" in query else []
         is_whole = "range" not in headers and len(parts) < 2
-        about = headers_of(item, with_checksums=is_whole and headers.get("x-amz-checksum-mode") == "ENABLED")
+        wants_checksums = headers.get("x-amz-checksum-mode") == "ENABLED"
+        about = headers_of(item, with_checksums=is_whole and wants_checksums)
         if parts:
             about["x-amz-mp-parts-count"] = str(len(parts))
         if _check_condition(headers, item) == 304:
@@ -62,6 +76,8 @@ class Objects:
         about |= {name.removeprefix("response-"): latin(query[name]) for name in query if name.startswith("response-")}
         status, span = 200, Span(0, item.size_bytes)
         spans = [_part(call, parts or [span])] if "partNumber" in query else _spans(headers, item)
+        if parts and wants_checksums and (own := part_checksums(item, call.asked.number("partNumber", 0, len(parts)))):
+            about |= own | {name: kind for name, kind in with_type(checksums_of(item.facts)).items() if name == _TYPE}
         if len(spans) == 1 and spans[0].start == spans[0].stop:  # an empty part, which no range can name
             span, about["content-length"] = spans[0], "0"
         elif len(spans) == 1:  # of several at once the RFC allows to send all
@@ -77,14 +93,13 @@ class Objects:
         return Streamed(status, about, first, pieces)
 
     async def attributes(self, call: Call) -> Response:
-        item = await self._asked_for(call)
+        item = await self.asked_for(call)
         checksums = {name: value.partition("-")[0] for name, value in checksums_of(item.facts).items()}
         checksums = with_type(checksums_of(item.facts)) | checksums  # here S3 leaves out the number of parts
-        parts = part_spans(item)
         known: dict[str, str | int | Sequence[xml.Node]] = {
             "ETag": item.facts.etag,
             "Checksum": as_xml(checksums),
-            "ObjectParts": [("PartsCount", len(parts))] if parts else [],
+            "ObjectParts": _listed_parts(item, call.asked.headers),
             "StorageClass": "STANDARD",
             "ObjectSize": item.size_bytes,
         }
@@ -96,7 +111,7 @@ class Objects:
         found.headers.update({name: about[name] for name in ("last-modified", "x-amz-version-id")})
         return found
 
-    async def _asked_for(self, call: Call) -> Item:
+    async def asked_for(self, call: Call) -> Item:
         """Return the file that a read is about; a folder looks like an empty one. Raises S3Error."""
         path = await self._to_read(call, call.path())
         try:
@@ -105,9 +120,7 @@ class Objects:
             await self._buckets.check(call)
             raise
         if item.is_folder:
-            return replace(
-                item, facts=Facts(item.facts.mtime_ms, content_type="application/x-directory", etag=_NOTHING)
-            )
+            return replace(item, facts=replace(item.facts, content_type="application/x-directory", etag=_NOTHING))
         return item
 
     async def _to_read(self, call: Call, path: str) -> str:
@@ -133,17 +146,17 @@ class Objects:
 
     async def put(self, call: Call) -> Response:
         path = call.path(writes=True)
-        await self.check_before(call)
+        facts = await self.check_before(call)
         if call.asked.key.endswith("/"):
             async for _ in call.body.pieces():
                 raise S3Error("InvalidObjectName", "A name that ends with / is a folder; it has no content of its own")
             check_md5(call.asked.headers, _NOTHING)
-            await self._tree.mark_folder(path)
+            await self._tree.mark_folder(path, facts=facts)
             return Response(headers={"etag": f'"{_NOTHING}"'})
         staged = await self.stage(call)
         try:
             call.check_key()
-            facts = facts_of(call.asked.headers, call.body.checksums)
+            facts = with_content_facts(facts, call.body.checksums, {})
             item = await self.name(path, [staged], facts, call.asked.headers)
         except Exception:  # not when cancelled: then it may still get its name
             await self._tree.forget(staged)
@@ -154,7 +167,7 @@ class Objects:
     async def name(self, path: str, parts: Sequence[Staged], facts: Facts, headers: Mapping[str, str]) -> Item:
         """Make a file of content that was checked."""
         only_if = await self.condition(path, headers)
-        return await _with_fitting_facts(lambda each: self._tree.put(path, parts, each, only_if), facts)
+        return await _with_fitting_facts(lambda each: self._tree.put(path, parts, each, only_if), dated(facts))
 
     async def stage(self, call: Call, *, is_part: bool = False, earlier_bytes: int = 0) -> Staged:
         """The content of this request. Raises S3Error when it is damaged."""
@@ -169,10 +182,14 @@ class Objects:
             raise
         return staged
 
-    async def check_before(self, call: Call) -> None:
-        """What can be refused before the content has come. Raises S3Error."""
+    async def check_before(self, call: Call) -> Facts:
+        """Refuse what can be refused before the content has come, and return what the headers say. Raises S3Error."""
+        headers = call.asked.headers
         await self._buckets.check(call)
-        await self.condition(call.asked.path, call.asked.headers)
+        facts = with_tags(facts_of(headers, {}), tags_in_header(headers.get(TAGGING, "")))
+        check_room(facts)
+        await self.condition(call.asked.path, headers)
+        return facts
 
     async def condition(self, path: str, headers: Mapping[str, str]) -> Condition:
         """Check a write's conditions now, and return what must still hold in the moment of the change. Raises S3Error."""
@@ -183,6 +200,8 @@ class Objects:
         except NotFoundError:
             there = None
         there = None if there and there.is_vacant else there
+        if there is None and "if-match" in headers:
+            raise S3Error("NoSuchKey", f"There is no file {path} that If-Match could name. Nothing was changed")
         _check_condition(headers, there, is_read=False)
         if "if-unmodified-since" not in headers and headers.get("if-none-match", "*") == "*":
             return condition_of(headers)
@@ -190,22 +209,26 @@ class Objects:
 
     async def copy(self, call: Call) -> Response:
         path = call.path(writes=True)
-        await self.check_before(call)
+        given = await self.check_before(call)
         source, headers = await self.source(call), call.asked.headers
         if source.is_folder != call.asked.key.endswith("/"):
             raise S3Error(
                 "InvalidRequest", "A folder can only be copied to a name that ends with /, a file only to another one"
             )
-        facts = facts_of(headers, {}) if headers.get("x-amz-metadata-directive", "").upper() == "REPLACE" else None
+        facts = _copied_facts(source, given, headers)
+        if source.path == path and not _changes_something(headers):
+            raise S3Error("InvalidRequest", "A copy onto itself must change something, such as its metadata")
         if source.is_folder:  # in S3 that is an empty file
-            await self._tree.mark_folder(path)
+            await self._tree.mark_folder(path, facts=facts)
             item = await self._tree.stat(path)
         else:
             write = partial(self._tree.copy, source, path, only_if=await self.condition(path, headers))
-            if facts or algorithm_of(headers):
+            if facts != source.facts or algorithm_of(headers):
                 checksums = await self._checksums(source, algorithm_of(headers))
-                facts = with_content_facts(facts or source.facts, checksums, source.facts.meta.get(PART_SIZES, ""))
-            item = await (_with_fitting_facts(write, facts) if facts else write())
+                facts = with_content_facts(dated(facts), checksums, parts_of(source.facts))
+                item = await _with_fitting_facts(write, facts)
+            else:
+                item = await write()
         about = [("LastModified", xml.iso_date(item.facts.mtime_ms)), ("ETag", f'"{item.facts.etag}"')]
         found = answer("CopyObjectResult", [*about, *as_xml(with_type(checksums_of(item.facts)))])
         found.headers["x-amz-version-id"] = item.version
@@ -246,6 +269,7 @@ class Objects:
         return Response(status_code=204)
 
     async def delete_many(self, call: Call) -> Response:
+        call.asked.takes_only()
         content = await call.body.read(_DELETE_BYTES_MAX)
         request = xml.read(content, "Delete")
         wanted = [
@@ -289,6 +313,52 @@ class Objects:
             await self._tree.mark_folder(path, is_marked=False)
         except NotFoundError:
             pass
+
+
+def _copied_facts(source: Item, given: Facts, headers: Mapping[str, str]) -> Facts:
+    """Take metadata and tags from the source or from the request, each by its own directive. Raises S3Error."""
+    replaces_tags = _replaces(headers, "tagging")
+    if headers.get(TAGGING) and not replaces_tags:
+        raise S3Error("InvalidRequest", f"{TAGGING} needs {TAGGING}-directive: REPLACE. Nothing was changed")
+    tags = tags_of(given if replaces_tags else source.facts)
+    facts = with_tags(given if _replaces(headers, "metadata") else source.facts, tags)
+    check_room(facts)
+    return facts
+
+
+def _replaces(headers: Mapping[str, str], what: str) -> bool:
+    return headers.get(f"x-amz-{what}-directive", "").upper() == "REPLACE"
+
+
+def _changes_something(headers: Mapping[str, str]) -> bool:
+    """Tell whether a copy asks for more than the current file as it is."""
+    asks = algorithm_of(headers) or "x-amz-storage-class" in headers or "?versionId=" in headers[_COPY_SOURCE]
+    return bool(asks) or _replaces(headers, "metadata") or _replaces(headers, "tagging")
+
+
+def _listed_parts(item: Item, headers: Mapping[str, str]) -> list[xml.Node]:
+    """Return a page of a file's parts; nothing if it came whole. Raises S3Error."""
+    limit = min(_count(headers, "x-amz-max-parts", _LISTED_PARTS_MAX), _LISTED_PARTS_MAX)
+    after, spans = _count(headers, "x-amz-part-number-marker", 0), part_spans(item)
+    if not spans:
+        return []
+    page = spans[after : after + limit]
+    found: list[xml.Node] = [
+        ("PartsCount", len(spans)), ("PartNumberMarker", after), ("NextPartNumberMarker", after + len(page)),
+        ("MaxParts", limit), ("IsTruncated", "true" if after + len(page) < len(spans) else "false"),
+    ]  # fmt: skip
+    for number, span in enumerate(page, after + 1):
+        checksums = as_xml(part_checksums(item, number))
+        found.append(("Part", [("PartNumber", number), ("Size", span.stop - span.start), *checksums]))
+    return found
+
+
+def _count(headers: Mapping[str, str], name: str, default: int) -> int:
+    """Raises S3Error."""
+    text = headers.get(name) or str(default)
+    if not (text.isascii() and text.isdigit() and len(text) < 12):
+        raise S3Error("InvalidArgument", f"{name} must be a number")
+    return int(text)
 
 
 def _check_condition(headers: Mapping[str, str], item: Item | None, *, is_read: bool = True) -> int:
@@ -346,7 +416,7 @@ async def _with_fitting_facts(write: Callable[[Facts], Awaitable[Item]], facts: 
     try:
         return await write(facts)
     except UsageError:
-        plain = with_content_facts(facts, {}, "")
-        if plain == facts:
-            raise
+        fewer, plain = shorter(facts)
+    with suppress(UsageError):
+        return await write(fewer)
     return await write(plain)

@@ -12,10 +12,12 @@ from ralnode.api import Item, Staged
 from ralnode.api.httprange import Span
 from ralnode_gateway_s3.checksums import ALGORITHMS, CRCS, PREFIX, algorithm_of, encoded
 from ralnode_gateway_s3.errors import S3Error
-from ralnode_gateway_s3.facts import PART_SIZES
+from ralnode_gateway_s3.facts import PART_CHECKSUMS, PART_SIZES
 
 _COMPOSITE: Final = "COMPOSITE"
 _FULL: Final = "FULL_OBJECT"
+_CHECKSUMS_BYTES_MAX: Final = 1024
+"""Of all parts of a file, as text: 113 of CRC32, 22 of SHA-256. More are not recorded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,10 +86,20 @@ def _joined(algorithm: str, kind: str, parts: Sequence[Part]) -> str:
     return encoded(crc.digest())
 
 
-def sizes_text(parts: Sequence[Part]) -> str:
-    """Return the sizes as runs, such as `8388608*3,1000*1`."""
+def recorded(parts: Sequence[Part], algorithm: str) -> dict[str, str]:
+    """Return the facts about a file's parts: sizes as runs, such as `8388608*3,1000*1`, and checksums behind their algorithm."""
     runs = itertools.groupby(part.staged.size_bytes for part in parts)
-    return ",".join(f"{size}*{len(list(run))}" for size, run in runs)
+    found = {PART_SIZES: ",".join(f"{size}*{len(list(run))}" for size, run in runs)}
+    if algorithm:
+        sums = " ".join(part.checksums[PREFIX + algorithm] for part in parts)
+        found |= {PART_CHECKSUMS: f"{algorithm} {sums}"} if len(sums) <= _CHECKSUMS_BYTES_MAX else {}
+    return found
+
+
+def part_checksums(item: Item, number: int) -> dict[str, str]:
+    """Return the checksum of a part as a header, if it was recorded. Parts count from 1."""
+    words = item.facts.meta.get(PART_CHECKSUMS, "").split()
+    return {PREFIX + words[0]: words[number]} if number < len(words) else {}
 
 
 def part_spans(item: Item) -> list[Span]:

@@ -6,10 +6,11 @@ import asyncio
 import re
 import secrets
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from typing import Final
+from urllib.parse import quote
 from xml.etree.ElementTree import Element
 
 from starlette.responses import Response
@@ -20,10 +21,11 @@ from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.checksums import PREFIX, Checksums, as_xml, with_type
 from ralnode_gateway_s3.errors import S3Error
-from ralnode_gateway_s3.facts import facts_of, with_content_facts
+from ralnode_gateway_s3.facts import with_content_facts
 from ralnode_gateway_s3.headers import CONDITIONS
+from ralnode_gateway_s3.listing import KEYS_MAX, common_prefix
 from ralnode_gateway_s3.objects import Objects
-from ralnode_gateway_s3.parts import Part, Summing, sizes_text
+from ralnode_gateway_s3.parts import Part, Summing, recorded
 
 UPLOADS_MAX: Final = 1000
 """Under way at one time, for each key."""
@@ -63,7 +65,7 @@ class Uploads:
 
     async def begin(self, call: Call) -> Response:
         path = call.path(writes=True)
-        await self._objects.check_before(call)
+        facts = await self._objects.check_before(call)
         if call.asked.key.endswith("/"):
             raise S3Error("InvalidObjectName", "A name that ends with / is a folder; it has no content of its own")
         now = time.monotonic()
@@ -75,10 +77,11 @@ class Uploads:
             >= UPLOADS_MAX
         ):
             raise S3Error("SlowDown", f"{UPLOADS_MAX} uploads have begun and not ended; abort some, or wait a day")
-        name, headers = secrets.token_urlsafe(24), call.asked.headers
+        name = f"{time.time_ns():016x}{secrets.token_urlsafe(24)}"  # lists go by the name, and begin with the oldest
+        headers = call.asked.headers
         summing, conditions = Summing.of(headers), {each: headers[each] for each in CONDITIONS if each in headers}
         self._uploads[name] = Upload(
-            path, facts_of(headers, {}), call.program.name, time.time_ns() // 1_000_000, now, summing, conditions
+            path, facts, call.program.name, time.time_ns() // 1_000_000, now, summing, conditions
         )
         about = [("Bucket", call.asked.bucket), ("Key", call.asked.key), ("UploadId", name)]
         found = answer("InitiateMultipartUploadResult", about)
@@ -162,7 +165,8 @@ class Uploads:
             )
         upload.checksums = upload.summing.checked(found, headers)
         call.check_key()
-        facts = with_content_facts(replace(upload.facts, etag=joined_etag(staged)), upload.checksums, sizes_text(found))
+        about_parts = recorded(found, upload.summing.algorithm)
+        facts = with_content_facts(replace(upload.facts, etag=joined_etag(staged)), upload.checksums, about_parts)
         upload.done = await self._objects.name(upload.path, staged, facts, {**upload.conditions, **headers})
         upload.touched = time.monotonic()
         for number in numbers:
@@ -179,21 +183,49 @@ class Uploads:
 
     async def list_all(self, call: Call) -> Response:
         """Of a bucket."""
-        prefix = f"{call.asked.bucket}/{call.asked.query.get('prefix', '')}"
-        call.allowed(prefix.rstrip("/"))
-        found: list[xml.Node] = [
+        asked, query = call.asked, call.asked.query
+        asked.takes_only("prefix", "delimiter", "key-marker", "upload-id-marker", "max-uploads", "encoding-type")
+        call.allowed(f"{asked.bucket}/{query.get('prefix', '')}".rstrip("/"))
+        limit, encoding = asked.number("max-uploads", KEYS_MAX, KEYS_MAX), asked.choice("encoding-type", "url")
+        text: Callable[[str], str] = quote if encoding else str
+        found = self._after_markers(call)
+        given = {
+            "Prefix": text(query.get("prefix", "")), "Delimiter": text(query.get("delimiter", "")), "EncodingType": encoding,
+            "KeyMarker": text(query.get("key-marker", "")), "UploadIdMarker": query.get("upload-id-marker", ""),
+        }  # fmt: skip
+        is_truncated = len(found) > limit > 0
+        if is_truncated:
+            given |= {"NextKeyMarker": text(found[limit - 1][0]), "NextUploadIdMarker": found[limit - 1][1]}
+        about: list[xml.Node] = [
+            ("Bucket", asked.bucket), ("MaxUploads", limit), ("IsTruncated", "true" if is_truncated else "false"),
+            *((name, value) for name, value in given.items() if value),
+        ]  # fmt: skip
+        about += [
             (
                 "Upload",
-                [
-                    ("Key", upload.path.partition("/")[2]),
-                    ("UploadId", name),
-                    ("Initiated", xml.iso_date(upload.begun_ms)),
-                ],
+                [("Key", text(key)), ("UploadId", name), ("Initiated", xml.iso_date(self._uploads[name].begun_ms))],
             )
-            for name, upload in sorted(self._uploads.items(), key=lambda each: (each[1].path, each[0]))
-            if upload.done is None and upload.path.startswith(prefix) and call.program.allows(upload.path)
+            for key, name in found[:limit]
+            if name
         ]
-        return answer("ListMultipartUploadsResult", [("Bucket", call.asked.bucket), ("IsTruncated", "false"), *found])
+        about += [("CommonPrefixes", [("Prefix", text(key))]) for key, name in found[:limit] if not name]
+        return answer("ListMultipartUploadsResult", about)
+
+    def _after_markers(self, call: Call) -> list[tuple[str, str]]:
+        """Return keys and upload IDs in order. A common prefix has no ID."""
+        query, found = call.asked.query, set()
+        prefix, marker, marked_id = (query.get(name, "") for name in ("prefix", "key-marker", "upload-id-marker"))
+        for name, upload in self._uploads.items():
+            bucket, _, key = upload.path.partition("/")
+            if (
+                not upload.done
+                and bucket == call.asked.bucket
+                and key.startswith(prefix)
+                and call.program.allows(upload.path)
+            ):
+                common = common_prefix(key, prefix, query.get("delimiter", ""))
+                found.add((common, "") if common else (key, name))
+        return sorted(each for each in found if (each > (marker, marked_id) if marked_id else each[0] > marker))
 
     async def list_parts(self, call: Call) -> Response:
         upload, after = self._find(call, writes=False), call.asked.number("part-number-marker", 0, PARTS_MAX)

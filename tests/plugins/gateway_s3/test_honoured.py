@@ -6,6 +6,7 @@ import asyncio
 import base64
 import hashlib
 import zlib
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -52,7 +53,7 @@ async def uploaded(s3: Any, **options: str) -> dict[str, Any]:
 
 async def test_protection_that_is_not_given_is_refused(s3) -> None:
     assert await code(s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)) == "NotImplemented"
-    for asked in ({"ACL": "public-read"}, {"Tagging": "a=b"}, {"StorageClass": "GLACIER"}, {"GrantRead": "id=x"}):
+    for asked in ({"ACL": "public-read"}, {"StorageClass": "GLACIER"}, {"GrantRead": "id=x"}):
         assert await code(s3.put_object(**FILE, **asked)) == "NotImplemented"
     upload = {**FILE, "UploadId": (await uploaded(s3))["UploadId"], "PartNumber": 1}
     assert (
@@ -99,7 +100,86 @@ async def test_completing_checks_parts_size_and_conditions(s3) -> None:
     assert done["ChecksumCRC32"] == f"{composite}-3"
     told = await s3.get_object_attributes(**FILE, ObjectAttributes=["Checksum", "ObjectParts", "ObjectSize"])
     assert told["Checksum"] == {"ChecksumCRC32": composite, "ChecksumType": "COMPOSITE"}
-    assert (told["ObjectParts"], told["ObjectSize"], "ETag" in told) == ({"TotalPartsCount": 3}, 9, False)
+    assert (told["ObjectParts"]["TotalPartsCount"], told["ObjectSize"], "ETag" in told) == (3, 9, False)
+
+
+async def test_parts_are_listed_and_read_with_their_checksums(s3) -> None:
+    await s3.complete_multipart_upload(**await uploaded(s3, ChecksumAlgorithm="CRC32"))
+    await s3.copy_object(Bucket="b", Key="c", CopySource="b/k", MetadataDirective="REPLACE")
+    second = {"ChecksumCRC32": b64(zlib.crc32(PIECES[1]).to_bytes(4))}
+    for file in (FILE, FILE | {"Key": "c"}):
+        told = await s3.get_object_attributes(**file, ObjectAttributes=["ObjectParts"], MaxParts=1, PartNumberMarker=1)
+        page = told["ObjectParts"]
+        assert page["Parts"] == [{"PartNumber": 2, "Size": 4, **second}]
+        assert (page["IsTruncated"], page["NextPartNumberMarker"]) == (True, 2)
+        head = await s3.head_object(**file, PartNumber=2, ChecksumMode="ENABLED")
+        assert head.items() >= (second | {"ChecksumType": "COMPOSITE"}).items()
+
+
+async def test_a_weak_etag_satisfies_no_if_match(s3) -> None:
+    weak = "W/" + (await s3.put_object(**FILE, Body=b"1"))["ETag"]
+    for call in (s3.get_object, s3.put_object, s3.delete_object):
+        assert await code(call(**FILE, IfMatch=weak)) == "PreconditionFailed"
+    assert await code(s3.get_object(**FILE, IfNoneMatch=weak)) == "304"
+    assert await code(s3.put_object(Bucket="b", Key="none", IfMatch="*")) == "NoSuchKey"
+
+
+@pytest.mark.parametrize("parameter", ["versionId=1", "prefix=a", "response-expires=1"])
+async def test_a_parameter_of_another_operation_is_refused(s3, parameter: str) -> None:
+    upload = await uploaded(s3)
+
+    def add(request: Any, **_: Any) -> None:
+        request.url += ("&" if "?" in request.url else "?") + parameter
+
+    s3.s3.meta.events.register("before-sign.s3", add)
+    assert await code(s3.put_object(**FILE)) == "InvalidArgument"
+    assert await code(s3.complete_multipart_upload(**upload)) == "InvalidArgument"
+
+
+async def test_uploads_are_listed_by_delimiter_and_in_pages(s3) -> None:
+    begun = [
+        (key, (await s3.create_multipart_upload(Bucket="b", Key=key))["UploadId"])
+        for key in ["a", "a", "d/1", "d/2", "e"]
+    ]
+    asked = {"Bucket": "b", "Delimiter": "/", "PaginationConfig": {"PageSize": 1}}
+    pages = await asyncio.to_thread(list, s3.s3.get_paginator("list_multipart_uploads").paginate(**asked))
+    assert [(each["Key"], each["UploadId"]) for page in pages for each in page.get("Uploads", ())] == begun[:2] + begun[
+        4:
+    ]
+    assert [page.get("CommonPrefixes") for page in pages] == [None, None, [{"Prefix": "d/"}], None]
+    later = await s3.list_multipart_uploads(Bucket="b", Prefix="d/", KeyMarker="d/1")
+    assert [each["Key"] for each in later["Uploads"]] == ["d/2"]
+
+
+async def test_what_is_read_back_is_what_was_sent(s3, node) -> None:
+    await s3.put_object(**FILE, Metadata={"a": "1"}, ContentEncoding="deflate, gzip")
+    head = await s3.head_object(**FILE)
+    assert (head["Metadata"], head["ContentEncoding"]) == ({"a": "1"}, "deflate, gzip")
+    await node.tree.set_facts("b/k", replace((await node.tree.stat("b/k")).facts, mtime_ms=1500))
+    assert (await s3.head_object(**FILE))["Metadata"] == {"a": "1", "mtime": "1.500"}
+
+
+async def test_a_folder_keeps_its_metadata(s3) -> None:
+    folder = {"Bucket": "b", "Key": "d/"}
+    first, second = ({"mode": mode, "uid": "1000", "mtime": "1500000000"} for mode in ("16832", "16877"))
+    await s3.put_object(**folder, Metadata=first)
+    await s3.copy_object(Bucket="b", Key="e/", CopySource="b/d/")
+    await s3.copy_object(**folder, CopySource="b/d/", Metadata=second, MetadataDirective="REPLACE")
+    assert (await s3.head_object(Bucket="b", Key="e/"))["Metadata"] == first
+    assert (await s3.head_object(**folder))["Metadata"] == second
+
+
+async def test_a_copy_onto_itself_must_change_something(s3) -> None:
+    version = (await s3.put_object(**FILE))["VersionId"]
+    with pytest.raises(ClientError, match="InvalidRequest") as refused:
+        await s3.copy_object(**FILE, CopySource=FILE)
+    assert refused.value.response["ResponseMetadata"]["RequestId"]
+    assert await code(s3.copy_object(**FILE, CopySource=FILE | {"VersionId": version})) == "accepted"
+
+
+async def test_too_much_metadata_is_refused_before_the_first_part(s3) -> None:
+    with pytest.raises(ClientError, match=r"MetadataTooLarge.*2,004 bytes.*below 2,000"):
+        await s3.create_multipart_upload(**FILE, Metadata={"a": "x" * 2000})
 
 
 async def test_parts_are_read_by_number_and_copied_by_exact_ranges(s3) -> None:

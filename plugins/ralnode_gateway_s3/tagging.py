@@ -1,0 +1,81 @@
+"""Reading, replacing and deleting the tags of files and buckets."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
+from starlette.responses import Response
+
+from ralnode.api import ChangedError, Condition, Item, Tree, UsageError
+from ralnode_gateway_s3.buckets import Buckets
+from ralnode_gateway_s3.call import Call, answer
+from ralnode_gateway_s3.errors import S3Error
+from ralnode_gateway_s3.facts import check_room, shorter
+from ralnode_gateway_s3.objects import Objects
+from ralnode_gateway_s3.tags import BUCKET_TAGS_MAX, FILE_TAGS_MAX, tags_in_xml, tags_of, with_tags
+
+_XML_BYTES_MAX: Final = 64 * 1024
+
+
+class Tagging:
+    def __init__(self, tree: Tree, buckets: Buckets, objects: Objects) -> None:
+        self._tree = tree
+        self._buckets = buckets
+        self._objects = objects
+
+    async def get_of_bucket(self, call: Call) -> Response:
+        call.asked.takes_only()
+        await self._buckets.check(call)
+        if not (tags := tags_of(await self._buckets.facts(call.asked.bucket))):
+            raise S3Error("NoSuchTagSet", "The bucket has no tags")
+        return _listed(tags)
+
+    async def set_of_bucket(self, call: Call) -> Response:
+        """Also DELETE."""
+        await self._buckets.change(call, partial(with_tags, tags=await _wanted(call, BUCKET_TAGS_MAX)))
+        return Response(status_code=204)
+
+    async def get_of_file(self, call: Call) -> Response:
+        item = await self._objects.asked_for(call)
+        found = _listed(tags_of(item.facts))
+        found.headers["x-amz-version-id"] = item.version or "null"
+        return found
+
+    async def set_of_file(self, call: Call) -> Response:
+        """Also DELETE. A version never changes, so the file gets a new one with the same content, ETag and date."""
+        path = call.path(writes=True)
+        tags = await _wanted(call, FILE_TAGS_MAX)
+        await self._buckets.check(call)
+        call.check_key()
+        item = await self._objects.find(path, call.asked.key.endswith("/"))
+        if (call.asked.query.get("versionId") or item.version) != item.version:
+            raise S3Error("NotImplemented", "Only the current version's tags can be changed. Nothing was changed")
+        if tags != tags_of(item.facts):
+            try:
+                item = await self._retagged(item, tags)
+            except ChangedError:
+                raise S3Error("OperationAborted", "The file was replaced meanwhile. Nothing was changed") from None
+        return Response(None, 200 if call.asked.method == "PUT" else 204, {"x-amz-version-id": item.version or "null"})
+
+    async def _retagged(self, item: Item, tags: Mapping[str, str]) -> Item:
+        facts = with_tags(item.facts, tags)
+        check_room(facts)
+        if item.is_folder:
+            await self._tree.mark_folder(item.path, facts=facts)
+            return item
+        unchanged = Condition(etags=frozenset({item.facts.etag}))
+        try:
+            return await self._tree.copy(item, item.path, facts, unchanged)
+        except UsageError:  # the checksums of parts give way to tags, that of the file does not
+            return await self._tree.copy(item, item.path, shorter(facts)[0], unchanged)
+
+
+async def _wanted(call: Call, count_max: int) -> Mapping[str, str]:
+    """Raises S3Error."""
+    return tags_in_xml(await call.body.read(_XML_BYTES_MAX), count_max) if call.asked.method == "PUT" else {}
+
+
+def _listed(tags: Mapping[str, str]) -> Response:
+    return answer("Tagging", [("TagSet", [("Tag", [("Key", key), ("Value", tags[key])]) for key in sorted(tags)])])
