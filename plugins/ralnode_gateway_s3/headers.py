@@ -28,6 +28,7 @@ _VALUES: Final[Mapping[str, tuple[str, ...]]] = {
     "x-amz-bucket-object-lock-enabled": ("false",),
     "x-amz-expected-bucket-owner": ("ralnode",),
     "x-amz-metadata-directive": ("COPY", "REPLACE"),
+    "x-amz-object-annotation-directive": ("COPY", "EXCLUDE"),  # no file has any
     "x-amz-object-lock-legal-hold": ("OFF",),
     "x-amz-object-ownership": ("BucketOwnerEnforced", "BucketOwnerPreferred"),
     "x-amz-source-expected-bucket-owner": ("ralnode",),

@@ -64,6 +64,12 @@ async def test_protection_that_is_not_given_is_refused(s3) -> None:
         check_honoured("file PUT", from_query([("X-Amz-Acl", "public-read")]))
 
 
+def test_a_copy_may_leave_out_annotations_as_aws_cli_2_asks() -> None:
+    check_honoured("file PUT copy", {"x-amz-object-annotation-directive": "EXCLUDE"})
+    with pytest.raises(S3Error, match="COPY or EXCLUDE"):
+        check_honoured("file PUT copy", {"x-amz-object-annotation-directive": "REPLACE"})
+
+
 async def test_every_checksum_is_checked(s3) -> None:
     right = {name: bytes.fromhex(value) for name, value in CHECK_VALUES.items()}
     for name, digest in (
