@@ -6,7 +6,7 @@ CONFORMANCE=0.13.2
 HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'
 DEBIAN_PACKAGES='
     acl binutils btrfs-progs ca-certificates chromium curl debootstrap e2fsprogs exfat-fuse exfatprogs fuse3 git iproute2 jq
-    libfaketime lintian litmus mergerfs ntfs-3g rclone restic systemd xfsprogs
+    libfaketime lintian litmus mergerfs ntfs-3g rclone restic syncthing systemd xfsprogs
 '
 export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"
 tools=${RALNODE_INTEROP:-${XDG_CACHE_HOME:-$HOME/.cache}/ralnode-check}
@@ -20,6 +20,7 @@ install_tools() {
     has promtool || attempt promtool "root and apt-get" install_promtool
     curl --version 2>/dev/null | grep -q ipfs || attempt "a curl that knows ipfs://" micromamba from_conda curl 'curl>=8.4'
     ipfs version 2>/dev/null | grep -qF "$KUBO" || attempt "Kubo $KUBO" "micromamba or Go" install_kubo
+    has nginx || attempt nginx micromamba install_nginx
     has gateway-conformance || attempt "gateway-conformance $CONFORMANCE" Go \
         from_go gateway-conformance "github.com/ipfs/gateway-conformance@v$CONFORMANCE"
     [ "$(cat "$tools/helia/.made-from" 2>/dev/null)" = "$HELIA" ] || attempt Helia npm install_helia
@@ -72,6 +73,9 @@ from_go() ( # PROGRAM MODULE@VERSION: keeps the source in $tools/PROGRAM, becaus
 )
 
 install_kubo() { from_conda ipfs "kubo=$KUBO" || from_go ipfs "github.com/ipfs/kubo@v$KUBO"; }
+
+# Debian's package would start a server; conda-forge's bin/nginx is a script that does not work through a link.
+install_nginx() { conda_environment nginx nginx && ln -sf "$tools/conda/nginx/sbin/nginx" "$tools/bin/nginx"; }
 
 install_promtool() (
     # Debian 12 has it only in the server's package, whose installation would start a server.

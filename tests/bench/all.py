@@ -18,8 +18,8 @@ def main() -> int:
     arguments = [argument for argument in sys.argv[1:] if argument != "--json"]
     names = list(takewhile(lambda argument: not argument.startswith("-"), arguments))
     options = arguments[len(names) :]
-    if options and len(names) != 1:
-        raise SystemExit("usage: sh packaging/bench [--json] [NAME… | NAME OPTION…]")
+    if set(options) - {"--small"} and len(names) != 1:
+        raise SystemExit("usage: sh packaging/bench [--json] [--small] [NAME… | NAME OPTION…]")
     scripts = [HERE / f"bench_{name}.py" for name in names] or sorted(HERE.glob("bench_*.py"))
     if {"-h", "--help"}.intersection(options):
         return subprocess.call([sys.executable, str(scripts[0]), "--help"])

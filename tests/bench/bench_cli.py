@@ -1,14 +1,14 @@
-"""The command line: how soon it answers, and what streaming a file to the node and back costs.
+"""The command line: how soon it answers, what a file to the node and back costs, and where the time of an add goes.
 
 python tests/bench/bench_cli.py [--pairs 7] [--mib 512] [--json]
 """
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import pty
+import resource
 import shutil
 import statistics
 import subprocess
@@ -16,16 +16,26 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from pairs import Figure, report, seconds
+from measured import cpu_seconds
+from pairs import Figure, options, report, seconds, sized
+from timed_node import SCRIPT, VARIABLE, spent
 
 RALNODE = [sys.executable, "-m", "ralnode"]
 MIB = 1 << 20
+ADD, COPY = "the whole add", "cp + sync"
 
 
 def quiet(arguments: list[str], **options: object) -> None:
     subprocess.run(arguments, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False, **options)  # type: ignore[call-overload]
+
+
+def with_cpu(command: Callable[[], object]) -> list[float]:
+    """Return the seconds on the clock and of CPU that a command takes."""
+    before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+    return [seconds(command), sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before]
 
 
 def on_terminal(arguments: list[str]) -> None:
@@ -65,13 +75,22 @@ class Node:
     """One `ralnode run` with nobody else."""
 
     def __init__(self, folder: Path) -> None:
-        self.env = os.environ | {"RALNODE_SOCKET": str(folder / "s"), "RALNODE_CONFIG": ""}
+        self.env = os.environ | {
+            "RALNODE_SOCKET": str(folder / "s"),
+            "RALNODE_CONFIG": "",
+            VARIABLE: str(folder / "sums"),
+        }
         arguments = ["run", "--data", str(folder / "d"), "--capacity", "60GB", "--listen", "127.0.0.1"]
         ports = ["--port", "0", "--gossip-port", "0", "--page-port", "0"]
         self.process = subprocess.Popen(
-            [*RALNODE, *arguments, *ports], env=self.env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+            [sys.executable, SCRIPT, *arguments, *ports],
+            env=self.env,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
         )
         while not (folder / "s").exists():
+            if self.process.poll() is not None:
+                raise SystemExit("the node has not started")
             time.sleep(0.05)
 
     def do(self, *arguments: str) -> dict[str, object]:
@@ -79,6 +98,16 @@ class Node:
             [*RALNODE, *arguments, "--json"], env=self.env, capture_output=True, text=True, check=True
         )
         return dict(json.loads(done.stdout or "{}"))
+
+    def add(self, file: Path) -> dict[str, list[float]]:
+        """Return the seconds on the clock and of CPU of the whole add, and of its steps, which overlap."""
+        pid, sums = self.process.pid, Path(self.env[VARIABLE])
+        spent(pid, sums)
+        before = cpu_seconds(pid)
+        clock, command = with_cpu(lambda: self.do("add", str(file)))
+        node, steps = cpu_seconds(pid) - before, spent(pid, sums)
+        rest = node - sum(cpu for _, cpu in steps.values())
+        return {ADD: [clock, command + node], **steps, "event loop and socket": [rest, rest]}
 
     def close(self) -> None:
         self.process.terminate()
@@ -89,7 +118,7 @@ def streaming(mib: int, pairs: int) -> list[Figure]:
     """A file to the node (durable) against `cp` and `sync`; and back against `cp`."""
     folder = Path(tempfile.mkdtemp(prefix="ral-", dir="/tmp"))
     node = Node(folder)
-    adds, gets = [], []
+    adds, gets, turns = [], [], []
     try:
         for number in range(pairs + 1):
             file, copy, back = folder / f"f{number}", folder / "copy", folder / "back"
@@ -97,11 +126,16 @@ def streaming(mib: int, pairs: int) -> list[Figure]:
                 for _ in range(mib):
                     out.write(os.urandom(MIB))
             os.sync()
-            ours = seconds(lambda file=file: node.do("add", str(file)))  # type: ignore[misc]
-            theirs = seconds(lambda file=file, copy=copy: quiet(["sh", "-c", f"cp {file} {copy} && sync {copy}"]))  # type: ignore[misc]
+            turn = node.add(file)
+            turn[COPY] = with_cpu(partial(quiet, ["sh", "-c", f"cp {file} {copy} && sync {copy}"]))
+            back.write_bytes(os.urandom(1))
+            turn["the command, for one byte"] = with_cpu(partial(node.do, "add", str(back), "--replace"))
+            back.unlink(), copy.unlink()
+            ours, theirs = turn[ADD][0], turn[COPY][0]
             got = seconds(lambda file=file, back=back: node.do("get", file.name, "-o", str(back)))  # type: ignore[misc]
             copied = seconds(lambda file=file, copy=copy: quiet(["cp", str(file), str(copy)]))  # type: ignore[misc]
             if number:  # the first pair is the warm-up
+                turns.append(turn)
                 adds.append((theirs / ours, mib / ours))
                 gets.append((copied / got, mib / got))
             node.do("rm", "--yes", file.name)
@@ -114,15 +148,20 @@ def streaming(mib: int, pairs: int) -> list[Figure]:
     for what, rows in ((f"ralnode add, {mib} MiB, durable ÷ cp + sync", adds), (f"ralnode get, {mib} MiB ÷ cp", gets)):
         ratio, speed = (statistics.median(column) for column in zip(*rows, strict=True))
         made.append(Figure(what, ratio, "×", None, at_least=True, detail=f"{speed:.0f} MiB/s"))
+    for step in turns[0]:
+        clock, cpu = (statistics.median(turn[step][at] for turn in turns) for at in (0, 1))
+        made.append(
+            Figure(f"{mib} MiB, {step}: CPU", cpu, "s", None, at_least=False, detail=f"{clock:.2f} s on the clock")
+        )
     return made
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--pairs", type=int, default=7)
-    parser.add_argument("--mib", type=int, default=512)
-    arguments, _rest = parser.parse_known_args()
-    return report([*startup(arguments.pairs), *streaming(arguments.mib, 5)])
+    parser = options(__doc__)
+    parser.add_argument("--pairs", type=int, default=sized(7, 1))
+    parser.add_argument("--mib", type=int, default=sized(512, 4))
+    arguments = parser.parse_args()
+    return report([*startup(arguments.pairs), *streaming(arguments.mib, min(5, arguments.pairs))])
 
 
 if __name__ == "__main__":

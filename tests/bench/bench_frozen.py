@@ -5,7 +5,6 @@ python tests/bench/bench_frozen.py [--pairs 7] [--json]; RALNODE_DIST names anot
 
 from __future__ import annotations
 
-import argparse
 import os
 import resource
 import shutil
@@ -18,7 +17,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from pairs import Figure, report
+from pairs import IS_SMALL, Figure, leave_out, options, report, sized
 
 DIST = Path(os.environ.get("RALNODE_DIST", Path(__file__).parents[2] / "dist"))
 FOLDER, ONE_FILE = DIST / "ralnode-dir", DIST / "ralnode"
@@ -73,7 +72,8 @@ def figures(timed: Timed, what: str, bars: dict[str, float], pairs: int) -> list
     programs = {"onedir": [str(FOLDER / "ralnode")], "onefile": [str(ONE_FILE)]}
     made = []
     for kind, bar in bars.items():
-        timed(programs[kind]), timed(SOURCE)
+        if not IS_SMALL:
+            timed(programs[kind]), timed(SOURCE)
         rows = [(timed(programs[kind]), timed(SOURCE)) for _ in range(pairs)]
         seconds = statistics.median(ours[0] for ours, _ in rows)
         ratio = statistics.median(ours[0] / theirs[0] for ours, theirs in rows)
@@ -93,11 +93,11 @@ def sizes() -> list[Figure]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--pairs", type=int, default=7)
-    arguments, _rest = parser.parse_known_args()
+    parser = options(__doc__)
+    parser.add_argument("--pairs", type=int, default=sized(7, 1))
+    arguments = parser.parse_args()
     if not (FOLDER.exists() and ONE_FILE.exists()):
-        print("nothing frozen to measure: sh packaging/build", file=sys.stderr)
+        leave_out("the executables, which `sh packaging/build` makes")
         return report([])
     return report(
         [

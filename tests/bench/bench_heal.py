@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import statistics
 
-from pairs import Figure, report
+from pairs import Figure, options, report, sized
 
 from ralnode.api.limits import MIB
 from ralnode.testing.simulation import Cluster, NodeSpec
@@ -13,7 +13,7 @@ from ralnode_gossip_swim import NullCipher, Swim, SwimOptions
 from ralnode_planner_rendezvous import RendezvousPlanner
 
 CAPACITIES_MIB = (400, 400, 800, 800, 1600, 3200)
-LEAVES = 800
+LEAVES, DEATHS = sized((800, 7), (40, 1))
 
 
 def ratio(seed: int, victim: str) -> float:
@@ -32,7 +32,8 @@ def ratio(seed: int, victim: str) -> float:
 
 
 def main() -> int:
-    ratios = [ratio(seed, f"n{1 + seed % 5}") for seed in range(1, 8)]
+    options(__doc__).parse_args()
+    ratios = [ratio(seed, f"n{1 + seed % 5}") for seed in range(1, 1 + DEATHS)]
     detail = f"{len(ratios)} deaths, {min(ratios):.3f} to {max(ratios):.3f}"
     what = "bytes fetched when one of 6 nodes dies ÷ the lower bound"
     return report([Figure(what, statistics.median(ratios), "×", 1.05, at_least=False, detail=detail)])

@@ -8,12 +8,10 @@ is in the catalogue.
 
 from __future__ import annotations
 
-import argparse
 import sys
 import time
-from collections.abc import Sequence
 
-from pairs import Figure, report
+from pairs import Figure, options, report, sized
 
 from ralnode.api import Instant
 from ralnode.api.limits import GIB
@@ -71,11 +69,11 @@ def idle(count: int) -> list[Figure]:
     ]
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--nodes", type=int, nargs="*", default=sorted(BARS_MS))
-    arguments, rest = parser.parse_known_args(argv)
-    return report([figure for count in arguments.nodes for figure in idle(count)], rest)
+def main() -> int:
+    parser = options(__doc__)
+    parser.add_argument("--nodes", type=int, nargs="*", default=sized(sorted(BARS_MS), [3]))
+    arguments = parser.parse_args()
+    return report([figure for count in arguments.nodes for figure in idle(count)])
 
 
 if __name__ == "__main__":

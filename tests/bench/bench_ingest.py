@@ -22,7 +22,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from pairs import Figure, report, seconds
+from pairs import Figure, options, report, seconds, sized
 
 from ralnode.api import Context, Settings
 from ralnode.core.rows import CACHED, LINKED
@@ -172,13 +172,13 @@ def make_file(path: Path, mib: int) -> None:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--mib", type=int, default=1024)
-    parser.add_argument("--big-mib", type=int, default=4096)
-    parser.add_argument("--pairs", type=int, default=5)
+    parser = options(__doc__)
+    parser.add_argument("--mib", type=int, default=sized(1024, 4))
+    parser.add_argument("--big-mib", type=int, default=sized(4096, 8))
+    parser.add_argument("--pairs", type=int, default=sized(5, 1))
     parser.add_argument("--dir", type=Path, default=None)
     parser.add_argument("--peak", type=Path, default=None, help=argparse.SUPPRESS)
-    wanted, rest = parser.parse_known_args()
+    wanted = parser.parse_args()
     keep_buffers()  # as a node does
     if wanted.peak is not None:
         print_peak(wanted.peak, wanted.dir)
@@ -188,7 +188,7 @@ def main() -> int:
         found = figures(folder, wanted.mib, wanted.pairs)
         if wanted.big_mib:
             found.append(memory(folder, wanted.big_mib))
-    return report(found, rest)
+    return report(found)
 
 
 if __name__ == "__main__":

@@ -1,26 +1,30 @@
 """Beside Kubo and nginx, in turn in one call: reading a file and single blocks over HTTP, adding, copying to a second node,
-memory. Kubo comes from `sh packaging/interop`; without it there are no figures. `--small` uses 256 MiB instead of 1 GiB;
-`--only reading,blocks,adding,copying` leaves the other parts out."""
+memory. Kubo comes from `sh packaging/interop`; without it there are no figures.
+
+Ratios are of seconds on the clock. The CPU seconds beside them are those of the nodes, and of the command that adds.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import http.client
-import json
 import os
 import random
+import resource
 import shutil
 import statistics
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
-from pairs import Figure, report, seconds, speed_ratio
+from measured import cpu_seconds
+from pairs import Figure, has_programs, leave_out, options, report, seconds, sized, speed_ratio
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
@@ -28,25 +32,61 @@ from interop_kubo import Kubo
 from interop_pool import SingleNode, free_port
 from interop_tools import TOOLS, until
 
+from ralnode.cliapi.process import program
+
 MIB = 1 << 20
-SIZE_BYTES = (256 if "--small" in sys.argv else 1024) * MIB
-ONLY = next((word for before, word in zip(sys.argv, sys.argv[1:], strict=False) if before == "--only"), "").split(",")
+KUBO = TOOLS / "bin" / "ipfs"
+PARTS = ("reading", "blocks", "adding", "copying")
 CONNECTIONS = 16
-BLOCK_REQUESTS = 3000
+BLOCK_REQUESTS = sized(1500, 32)
+PAIRS, SLOW_PAIRS = sized((5, 3), (1, 1))
+DURABILITIES = sized((False, True), (True,))
+"""Kubo runs as installed, and with every block synced."""
+REST_SECONDS = sized(3, 0)
+SPARE_BYTES = 100 * MIB
 PROFILE = "unixfs-v1-2025"
 NGINX = """\
-daemon off; worker_processes 1; pid {folder}/nginx.pid; error_log {folder}/nginx.err;
+daemon off; user root; worker_processes 1; pid {folder}/nginx.pid; error_log {folder}/nginx.err;
 events {{ worker_connections 128; }}
 http {{ access_log off; sendfile on; client_body_temp_path {folder}; proxy_temp_path {folder}; fastcgi_temp_path {folder};
 uwsgi_temp_path {folder}; scgi_temp_path {folder}; server {{ listen 127.0.0.1:{port}; root {folder}/www; }} }}
 """
 
 
-def make_file(path: Path, seed: int) -> None:
-    dice = random.Random(seed)
+class Cost(NamedTuple):
+    seconds: float
+    cpu_seconds: float
+
+
+def cost(action: Callable[[], object], *pids: int, with_command: bool = False) -> Cost:
+    def used() -> float:
+        commands = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return sum(map(cpu_seconds, pids)) + with_command * (commands.ru_utime + commands.ru_stime)
+
+    before = used()
+    return Cost(seconds(action), used() - before)
+
+
+def compared(what: str, pairs: Sequence[Sequence[Cost]], bar: float | None) -> Figure:
+    """How many times as fast as Kubo we are; each pair has our cost first."""
+    ratios = sorted(theirs.seconds / mine.seconds for mine, theirs in pairs)
+    mine, theirs = (Cost(*map(statistics.median, zip(*side, strict=True))) for side in zip(*pairs, strict=True))
+    detail = (
+        f"{mine.seconds:.2f} s against {theirs.seconds:.2f} s; ratios {ratios[0]:.2f} to {ratios[-1]:.2f}; "
+        f"CPU {mine.cpu_seconds:.2f} s against {theirs.cpu_seconds:.2f} s"
+    )
+    return Figure(what, statistics.median(ratios), "×", bar, at_least=True, detail=detail)
+
+
+def make_file(path: Path, mib: int) -> Path:
     with path.open("wb") as file:
-        for _ in range(SIZE_BYTES // MIB):
-            file.write(dice.randbytes(MIB))
+        for _ in range(mib):
+            file.write(os.urandom(MIB))
+    return path
+
+
+def size_of(film: Path) -> str:
+    return f"{film.stat().st_size // MIB} MiB"
 
 
 def fetch(url: str) -> Callable[[], object]:
@@ -66,14 +106,15 @@ def nginx(folder: Path) -> Iterator[str]:
     (folder / "nginx.conf").write_text(NGINX.format(folder=folder, port=port))
     process = subprocess.Popen(["nginx", "-c", str(folder / "nginx.conf"), "-e", str(folder / "nginx.err")])
     try:
-        time.sleep(0.5)
+        until(lambda: process.poll() or (folder / "nginx.pid").exists(), 60, "nginx")
+        assert process.poll() is None, "nginx has not started"
         yield f"http://127.0.0.1:{port}"
     finally:
         process.terminate()
         process.wait()
 
 
-def requests_per_second(gateway: str, leaves: Sequence[str]) -> float:
+def ask_for_blocks(gateway: str, leaves: Sequence[str]) -> None:
     """Single raw blocks over 16 connections that are kept."""
     host = gateway.removeprefix("http://")
     shares = [leaves[at::CONNECTIONS] for at in range(CONNECTIONS)]
@@ -90,159 +131,139 @@ def requests_per_second(gateway: str, leaves: Sequence[str]) -> float:
                 pass
         connection.close()
 
-    threads = [threading.Thread(target=work, args=(share,)) for share in shares]
-    spent = seconds(lambda: ([thread.start() for thread in threads], [thread.join() for thread in threads]))
-    return len(leaves) / spent
+    with ThreadPoolExecutor(CONNECTIONS) as threads:
+        list(threads.map(work, shares))
 
 
-def reading(folder: Path, ours: SingleNode, kubo: Kubo, root: str) -> list[Figure]:
-    path = f"/ipfs/{root}"
-    with nginx(folder) as server:
-        (folder / "www").mkdir()
-        (folder / "www" / "film").hardlink_to(folder / "film")
-        mine = fetch(ours.gateway + path)
-        return [
-            speed_ratio("1 GiB from our path gateway ÷ from Kubo's", mine, fetch(kubo.gateway + path), 1.5, pairs=5),
-            speed_ratio("1 GiB from our path gateway ÷ from nginx", mine, fetch(f"{server}/film"), 0.4, pairs=5),
-        ]
+def read_both(ours: SingleNode, kubo: Kubo, root: str) -> list[Cost]:
+    return [cost(fetch(f"{side.gateway}/ipfs/{root}"), side.pid) for side in (ours, kubo)]
 
 
-def reading_first(ours: SingleNode, kubo: Kubo, root: str) -> Figure:
+def reading(film: Path, ours: SingleNode, kubo: Kubo, root: str) -> Iterator[Figure]:
+    what = f"{size_of(film)} from our path gateway"
+    read_both(ours, kubo, root)
+    yield compared(f"{what} ÷ from Kubo's", [read_both(ours, kubo, root) for _ in range(PAIRS)], 2)
+    if has_programs("nginx"):
+        (film.parent / "www").mkdir()
+        (film.parent / "www" / "film").hardlink_to(film)
+        with nginx(film.parent) as server:
+            mine, theirs = fetch(f"{ours.gateway}/ipfs/{root}"), fetch(f"{server}/film")
+            yield speed_ratio(f"{what} ÷ from nginx", mine, theirs, 0.4, pairs=PAIRS)
+
+
+def reading_first(film: Path, ours: SingleNode, kubo: Kubo, root: str) -> Figure:
     """After a start, when each block is hashed. Kubo never hashes what it reads from its own disk."""
     pairs = []
-    for _ in range(3):
+    for _ in range(SLOW_PAIRS):
         ours.stop()
         ours.start()
-        time.sleep(3)
-        pairs.append([seconds(fetch(f"{gateway}/ipfs/{root}")) for gateway in (ours.gateway, kubo.gateway)])
-    mine, theirs = (statistics.median(column) for column in zip(*pairs, strict=True))
-    return Figure(
-        "the same for the first time, each block hashed", statistics.median(theirs / mine for mine, theirs in pairs), "×",
-        None, at_least=True, detail=f"{mine:.2f} s against {theirs:.2f} s",
-    )  # fmt: skip
+        time.sleep(REST_SECONDS)
+        pairs.append(read_both(ours, kubo, root))
+    return compared(f"{size_of(film)} for the first time, each block hashed ÷ from Kubo", pairs, 1)
 
 
 def single_blocks(ours: SingleNode, kubo: Kubo, root: str) -> Figure:
     leaves = [line for line in kubo("refs", "--recursive", root).split() if line.startswith("bafkrei")]
-    dice = random.Random(3)
-    asked = [dice.choice(leaves) for _ in range(BLOCK_REQUESTS)]
-    pairs = [(requests_per_second(ours.gateway, asked), requests_per_second(kubo.gateway, asked)) for _ in range(5)]
-    ratio = statistics.median(mine / theirs for mine, theirs in pairs)
-    mine, theirs = (statistics.median(column) for column in zip(*pairs, strict=True))
-    return Figure(
-        "raw blocks of 1 MiB, 16 connections: requests/s ÷ Kubo's", ratio, "×", 0.7, at_least=True,
-        detail=f"{mine:.0f}/s against {theirs:.0f}/s",
-    )  # fmt: skip
+    asked = random.Random(3).choices(leaves, k=BLOCK_REQUESTS)
+    pairs = [
+        [cost(partial(ask_for_blocks, side.gateway, asked), side.pid) for side in (ours, kubo)] for _ in range(PAIRS)
+    ]
+    return compared(f"{BLOCK_REQUESTS:,} raw blocks of 1 MiB, {CONNECTIONS} connections ÷ from Kubo", pairs, 1)
 
 
-def adding(folder: Path, ours: SingleNode, program: Path) -> list[Figure]:
+def adding(film: Path, ours: SingleNode, *, is_durable: bool) -> Figure:
     """A new file each time, so that nothing is known already. They take turns in being first, and what was written before is
     on the disk when a run begins."""
-    figures = []
-    for is_durable, what in ((False, "as installed"), (True, "both durable")):
-        place = folder / f"kubo-add-{is_durable}"
-        place.mkdir()
-        spec = json.dumps(_datastore(is_sync=True)) if is_durable else None
-        with Kubo(program, place, [], PROFILE, more={"Datastore.Spec": json.loads(spec)} if spec else None) as kubo:
-            times = []
-            for turn in range(4):
-                new = folder / "new"
-                make_file(new, 100 * is_durable + turn)
-                name = f"new {is_durable} {turn}"
-                adds = [
-                    partial(ours.run, "add", new, "--name", name),
-                    partial(kubo, "add", "--quieter", "--pin=true", new),
-                ]
-                both = [_settled_seconds(add) for add in (reversed(adds) if turn % 2 else adds)]
-                mine, theirs = reversed(both) if turn % 2 else both
-                times.append((mine, theirs))
-                ours.run("rm", name, "--yes")
-                ours.run("rm", "--trash", "--yes")  # or the node is full after a few turns
-        ratios = sorted(theirs / mine for mine, theirs in times[1:])
-        mine, theirs = (statistics.median(column) for column in zip(*times[1:], strict=True))
-        figures.append(
-            Figure(
-                f"adding 1 GiB, {what} (ours always is durable) ÷ ipfs add", statistics.median(ratios), "×",
-                1.5 if is_durable else None, at_least=True,
-                detail=f"{mine:.2f} s against {theirs:.2f} s; ratios {ratios[0]:.2f} to {ratios[-1]:.2f}",
-            )
-        )  # fmt: skip
-    return figures
+    (place := film.parent / f"kubo-add-{is_durable}").mkdir()
+    pairs = []
+    with Kubo(KUBO, place, [], PROFILE, more=_store(is_durable=is_durable)) as kubo:
+        for turn in range(SLOW_PAIRS):
+            new = make_file(film.with_name("new"), film.stat().st_size // MIB)
+            adds = {ours.pid: partial(ours.run, "add", new), kubo.pid: partial(kubo, "add", "--quieter", new)}
+            costs = {}
+            for pid in sorted(adds, reverse=bool(turn % 2)):
+                os.sync()
+                costs[pid] = cost(adds[pid], pid, with_command=True)
+            pairs.append((costs[ours.pid], costs[kubo.pid]))
+            ours.run("rm", "new", "--yes")
+            ours.run("rm", "--trash", "--yes")  # or the node is full after a few turns
+    return compared(f"adding {size_of(film)} ÷ ipfs add, {_kind(is_durable=is_durable)}", pairs, 2)
 
 
-def _settled_seconds(action: Callable[[], object]) -> float:
-    os.sync()
-    return seconds(action)
+def _kind(*, is_durable: bool) -> str:
+    return "both durable" if is_durable else "as installed (only ours is durable)"
 
 
-def _datastore(*, is_sync: bool) -> dict[str, object]:
-    """Kubo's default one, with every block on the disk before it is acknowledged."""
+def _store(*, is_durable: bool) -> dict[str, object]:
+    """Settings for Kubo's default store; if it `is_durable`, every block is on the disk before it is acknowledged."""
     mounts = [
         {
             "mountpoint": "/blocks", "prefix": "flatfs.datastore", "type": "measure",
-            "child": {"type": "flatfs", "path": "blocks", "sync": is_sync, "shardFunc": "/repo/flatfs/shard/v1/next-to-last/2"},
+            "child": {"type": "flatfs", "path": "blocks", "sync": True, "shardFunc": "/repo/flatfs/shard/v1/next-to-last/2"},
         },
         {
             "mountpoint": "/", "prefix": "leveldb.datastore", "type": "measure",
             "child": {"type": "levelds", "path": "datastore", "compression": "none"},
         },
     ]  # fmt: skip
-    return {"type": "mount", "mounts": mounts}
+    return {"Datastore.Spec": {"type": "mount", "mounts": mounts}} if is_durable else {}
 
 
-def copying(folder: Path, program: Path) -> list[Figure]:
-    """Cold: the second node has nothing and knows the first one. Both first nodes have made their own copy before, and have
-    written it out: added by reference, ours would only make it now."""
-    film, times = folder / "film", []
-    for turn in range(3):
-        mine = _our_copy(folder / f"ours-{turn}", film)
-        theirs = [_their_copy(folder / f"theirs-{turn}", program, film, is_durable=each) for each in (False, True)]
-        times.append((mine, *theirs))
-    figures = []
-    for place, what, bar in ((1, "as installed", 2.0), (2, "both durable", None)):
-        figures.append(
-            Figure(
-                f"1 GiB to a second, empty node, {what} (ours always is durable) ÷ Kubo over Bitswap",
-                statistics.median(each[place] / each[0] for each in times), "×", bar, at_least=True,
-                detail=", ".join(f"{each[0]:.2f} s against {each[place]:.2f} s" for each in times),
-            )
-        )  # fmt: skip
-    return figures
+def copying(film: Path) -> Iterator[Figure]:
+    """The second node has nothing and knows the first one. Ours counts from the moment the file has its name."""
+    turns = [
+        (_our_copy(film), {each: _their_copy(film, is_durable=each) for each in DURABILITIES})
+        for _ in range(SLOW_PAIRS)
+    ]
+    for is_durable in DURABILITIES:
+        what = f"{size_of(film)} to a second, empty node ÷ Bitswap, {_kind(is_durable=is_durable)}"
+        yield compared(what, [(mine, theirs[is_durable]) for mine, theirs in turns], 2)
 
 
-def _our_copy(folder: Path, film: Path) -> float:
-    folder.mkdir()
-    with SingleNode(folder / "a", 3 * SIZE_BYTES) as a, SingleNode(folder / "b", 3 * SIZE_BYTES, a) as b:
-        until(lambda: len(b.status()["nodes"]) == 2 == len(a.status()["nodes"]), 30, "two nodes")
+def _our_copy(film: Path) -> Cost:
+    (folder := film.with_name("ours")).mkdir()
+    size_bytes = film.stat().st_size
+    capacity_bytes = 3 * size_bytes + SPARE_BYTES
+    with SingleNode(folder / "a", capacity_bytes) as a, SingleNode(folder / "b", capacity_bytes, a) as b:
+        until(lambda: len(b.status()["nodes"]) == 2 == len(a.status()["nodes"]), 120, "two nodes")
         os.sync()
-        a.run("add", film)
-        before = time.perf_counter()
-        until(lambda: _is_whole(b), 120, "the copy")
-        spent = time.perf_counter() - before
+        with subprocess.Popen([*program(), "--socket", a.socket, "add", film], stdout=subprocess.DEVNULL) as add:
+            _soon(lambda: add.poll() or a.status()["entries"])
+            spent = cost(lambda: _soon(lambda: add.poll() or _has_copy(b, size_bytes)), a.pid, b.pid)
+        assert add.returncode == 0
     shutil.rmtree(folder)
     return spent
 
 
-def _is_whole(node: SingleNode) -> bool:
-    return any(each["is_me"] and each["copy_bytes"] >= SIZE_BYTES for each in node.status()["nodes"])
+def _soon(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 300
+    while not condition():
+        assert time.monotonic() < deadline, "waited in vain for the copy"
+        time.sleep(0.03)
 
 
-def _their_copy(folder: Path, program: Path, film: Path, *, is_durable: bool) -> float:
+def _has_copy(node: SingleNode, size_bytes: int) -> bool:
+    """Ask the node only once its segments are long enough: answering takes time from the copy."""
+    if sum(segment.stat().st_size for segment in node.data_dir.rglob("*.car")) < size_bytes:
+        return False
+    return any(each["is_me"] and each["copy_bytes"] >= size_bytes for each in node.status()["nodes"])
+
+
+def _their_copy(film: Path, *, is_durable: bool) -> Cost:
     def swarm(port: int) -> dict[str, object]:
-        store = {"Datastore.Spec": _datastore(is_sync=True)} if is_durable else {}
-        return {"Addresses.Swarm": [f"/ip4/127.0.0.1/tcp/{port}"], **store}
+        return {"Addresses.Swarm": [f"/ip4/127.0.0.1/tcp/{port}"], **_store(is_durable=is_durable)}
 
+    folder, port = film.with_name("theirs"), free_port()
     for name in "ab":
         (folder / name).mkdir(parents=True)
-    port = free_port()
     with (
-        Kubo(program, folder / "a", [], PROFILE, more=swarm(port)) as a,
-        Kubo(program, folder / "b", [], PROFILE, more=swarm(free_port())) as b,
+        Kubo(KUBO, folder / "a", [], PROFILE, more=swarm(port)) as a,
+        Kubo(KUBO, folder / "b", [], PROFILE, more=swarm(free_port())) as b,
     ):
         root = a("add", "--quieter", film).strip()
         b("swarm", "connect", f"/ip4/127.0.0.1/tcp/{port}/p2p/{a('id', '-f', '<id>').strip()}")
         os.sync()
-        spent = seconds(lambda: b("pin", "add", "--progress=false", root))
+        spent = cost(lambda: b("pin", "add", "--progress=false", root), a.pid, b.pid)
     shutil.rmtree(folder)
     return spent
 
@@ -255,45 +276,47 @@ def memory(ours: SingleNode, kubo: Kubo, rest: tuple[float, float]) -> list[Figu
     ]
 
 
-def is_asked_for(*parts: str) -> bool:
-    return ONLY == [""] or any(part in ONLY for part in parts)
+def serving(film: Path, ours: SingleNode, parts: Sequence[str]) -> Iterator[Figure]:
+    (place := film.with_name("kubo")).mkdir()
+    with Kubo(KUBO, place, [], PROFILE) as kubo:
+        time.sleep(REST_SECONDS)
+        rest = memory_mib(ours.pid, "VmRSS"), memory_mib(kubo.pid, "VmRSS")
+        ours.run("add", film)
+        root = kubo("add", "--quieter", film).strip()
+        os.sync()
+        reads = "reading" in parts and has_programs("curl")
+        if reads:
+            yield from reading(film, ours, kubo, root)
+        if "blocks" in parts:
+            yield single_blocks(ours, kubo, root)
+        yield from memory(ours, kubo, rest)
+        if reads:
+            yield reading_first(film, ours, kubo, root)
 
 
-def measure(folder: Path, program: Path) -> list[Figure]:
-    make_file(folder / "film", 1)
-    figures = beside_one_node(folder, program) if is_asked_for("reading", "blocks", "adding") else []
-    return [*figures, *copying(folder, program)] if is_asked_for("copying") else figures
-
-
-def beside_one_node(folder: Path, program: Path) -> list[Figure]:
-    for name in ("node", "kubo"):
-        (folder / name).mkdir()
-    figures: list[Figure] = []
-    with (
-        SingleNode(folder / "node", 8 * SIZE_BYTES) as ours,
-        Kubo(program, folder / "kubo", [], PROFILE) as kubo,
-    ):
-        if is_asked_for("reading", "blocks"):
-            time.sleep(10)
-            rest = memory_mib(ours.pid, "VmRSS"), memory_mib(kubo.pid, "VmRSS")
-            ours.run("add", folder / "film")
-            root = kubo("add", "--quieter", folder / "film").strip()
-            figures += reading(folder, ours, kubo, root) if is_asked_for("reading") else []
-            figures += [single_blocks(ours, kubo, root)] if is_asked_for("blocks") else []
-            figures += memory(ours, kubo, rest)
-            figures += [reading_first(ours, kubo, root)] if is_asked_for("reading") else []
-        if is_asked_for("adding"):
-            figures += adding(folder, ours, program)
-    return figures
+def measure(film: Path, parts: Sequence[str]) -> Iterator[Figure]:
+    (place := film.with_name("node")).mkdir()
+    with SingleNode(place, 8 * film.stat().st_size + SPARE_BYTES) as ours:
+        if "reading" in parts or "blocks" in parts:
+            yield from serving(film, ours, parts)
+        if "adding" in parts:
+            yield from (adding(film, ours, is_durable=each) for each in DURABILITIES)
+    if "copying" in parts:
+        yield from copying(film)
 
 
 def main() -> int:
-    program = TOOLS / "bin" / "ipfs"
-    if not program.exists() or not all(map(shutil.which, ("curl", "nginx"))):
-        print("left out: Kubo, curl or nginx is not here; `sh packaging/interop` fetches Kubo", file=sys.stderr)
+    parser = options(__doc__)
+    parser.add_argument("--mib", type=int, default=sized(1024, 4), help="of the file (default: %(default)s)")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
+    arguments = parser.parse_args()
+    if arguments.mib < 2:
+        parser.error("it takes at least 2 MiB")
+    if not KUBO.exists():
+        leave_out("the figures that need Kubo, which `sh packaging/interop` fetches")
         return report([])
     with tempfile.TemporaryDirectory(prefix="ral-") as folder:
-        return report(measure(Path(folder), program))
+        return report(list(measure(make_file(Path(folder, "film"), arguments.mib), arguments.only)))
 
 
 if __name__ == "__main__":

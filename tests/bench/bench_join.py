@@ -6,7 +6,6 @@ is no engine, so the memory is that of the exchange alone. The files are in one 
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import re
 import secrets
@@ -23,7 +22,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 
 from many_files import FILES_PER_FOLDER, figure
-from pairs import Figure, report
+from pairs import Figure, options, report, sized
 
 from ralnode.api import Facts, Peer
 from ralnode.names.looking import ReadTransaction
@@ -164,11 +163,12 @@ def measure(top: Path, count: int) -> list[Figure]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = options(__doc__)
     sizes = "one run for each; five million take 7 GB of disk (default: %(default)s)"
-    parser.add_argument("--rows", type=int, nargs="+", default=[200_000, 1_000_000], metavar="COUNT", help=sizes)
+    parser.add_argument(
+        "--rows", type=int, nargs="+", default=sized([200_000, 1_000_000], [1000]), metavar="COUNT", help=sizes
+    )
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="keep the full tables here, for a later run")
-    parser.add_argument("--json", action="store_true", help="print the figures as a list")
     arguments = parser.parse_args()
     if min(arguments.rows) < 1 or (arguments.keep and not arguments.keep.is_dir()):
         parser.error("it takes at least one row, and --keep a folder that exists")

@@ -1,7 +1,6 @@
 """Over libp2p, beside Kubo: a Kubo reads from us and from another Kubo, we and a Kubo read from a Kubo, always in turn in one call.
 
-Kubo comes from `sh packaging/interop`; without it there are no figures. Each measurement reads a new file of 128 MiB. `--small`: two rounds
-instead of five.
+Kubo comes from `sh packaging/interop`; without it there are no figures. Each measurement reads a new file of 128 MiB.
 """
 
 from __future__ import annotations
@@ -21,7 +20,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import uvloop
-from pairs import Figure, report, seconds
+from measured import cpu_seconds
+from pairs import Figure, leave_out, options, report, seconds, sized
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
@@ -35,11 +35,10 @@ from ralnode_gateway_libp2p import multiaddr
 from ralnode_gateway_libp2p.host import Host
 
 MIB = 1 << 20
-SIZE_BYTES = 128 * MIB
-ROUNDS = 2 if "--small" in sys.argv else 5
-IDLE_COUNT = 60
+SIZE_BYTES = sized(128, 2) * MIB
+ROUNDS = sized(5, 1)
+IDLE_COUNT = sized(60, 3)
 PROFILE = "unixfs-v1-2025"
-TICKS = os.sysconf("SC_CLK_TCK")
 
 
 @dataclass
@@ -49,11 +48,6 @@ class Read:
     seconds: float
     cpu_seconds: float
     """Of the side that serves."""
-
-
-def cpu_seconds(pid: int) -> float:
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS
 
 
 def memory_kib(pid: int) -> int:
@@ -101,7 +95,7 @@ class Bench:
         return read
 
     def read_from_kubo(self, *, by_us: bool) -> float:
-        """Of 512 MiB: our command alone takes half a second to start."""
+        """Of four times the size: our command alone takes half a second to start."""
         root = self.giver("add", "--quieter", self.new_file(4 * SIZE_BYTES)).strip()
         if by_us:
             return seconds(lambda: self.ours.run("add", "--from", self.giver_at, root, "--name", "film", "--replace"))
@@ -132,7 +126,8 @@ class Bench:
         what = f"ipfs {' '.join(command[:2]).removesuffix(' --progress=false')}, blocks of {chunk_kib} KiB: from us ÷ from a Kubo"
         yield _ratio(what, [(mine.seconds, theirs.seconds) for mine, theirs in reads], bar)
         mine, theirs = (
-            statistics.median(read.cpu_seconds for read in column) * 8 for column in zip(*reads, strict=True)
+            statistics.median(read.cpu_seconds for read in column) * 1024 * MIB / SIZE_BYTES
+            for column in zip(*reads, strict=True)
         )
         yield Figure(
             "… processor time of the server, us ÷ Kubo", mine / theirs, "×", 1.0, at_least=False,
@@ -148,7 +143,7 @@ class Bench:
             before = memory_kib(self.ours.pid)
             for host in hosts:
                 await host.dial(multiaddr.parse(self.ours.swarm))
-            await asyncio.sleep(2)
+            await asyncio.sleep(sized(2, 0))
             grown = memory_kib(self.ours.pid) - before
             for host in hosts:
                 await host.close()
@@ -157,7 +152,7 @@ class Bench:
         return Figure(f"memory for {IDLE_COUNT} idle connections", asyncio.run(connect()), "MB", 8.0, at_least=False)
 
     def _held(self) -> Figure:
-        """Processor time of one turn of the event loop, with all its callbacks, while a Kubo takes 128 blocks of 1 MiB from a gateway in
+        """Processor time of one turn of the event loop, with all its callbacks, while a Kubo takes blocks of 1 MiB from a gateway in
         this process."""
 
         async def serve() -> float:
@@ -185,9 +180,10 @@ def _ratio(what: str, pairs: list[tuple[float, float]], bar: float) -> Figure:
 
 
 def main() -> int:
+    options(__doc__).parse_args()
     program = TOOLS / "bin" / "ipfs"
     if not program.exists():
-        print("left out: Kubo is not here; `sh packaging/interop` fetches it", file=sys.stderr)
+        leave_out("the figures that need Kubo, which `sh packaging/interop` fetches")
         return report([])
     with tempfile.TemporaryDirectory(prefix="ral-") as folder, ExitStack() as stack:
         return report(list(Bench(Path(folder), program, stack).all()))

@@ -11,7 +11,7 @@ from hashlib import sha256
 from itertools import count
 from pathlib import Path
 
-from pairs import Figure, report, seconds
+from pairs import Figure, options, report, seconds, sized
 
 from ralnode.api import Facts
 from ralnode.names.adding import NewFile, Place, add
@@ -19,8 +19,8 @@ from ralnode.names.rows import Content, Kind, encode_facts
 from ralnode.names.store import Names
 
 NOW = 1_800_000_000_000
-MANY = 100_000
-PAIRS = 3
+SOME, MANY, PAGE = sized((11_000, 100_000, 1000), (200, 1000, 50))
+PAIRS, WRITES = sized((3, 100), (1, 5))
 
 
 def new_file(number: int, path: str = "") -> NewFile:
@@ -44,11 +44,11 @@ def ratio(what: str, ours: Callable[[], object], theirs: Callable[[], object], b
     return Figure(what, value, "×", bar, at_least=False, detail=f"{middle * 1000:.1f} ms {detail}")
 
 
-def writer(names: Names, numbers: count[int], writes: int = 100) -> Callable[[], None]:
+def writer(names: Names, numbers: count[int]) -> Callable[[], None]:
     """One file after the other, each durable before the next."""
 
     def write() -> None:
-        for number in (next(numbers) for _ in range(writes)):
+        for number in (next(numbers) for _ in range(WRITES)):
             file = new_file(number)
             names.change(
                 lambda writing, file=file, number=number: writing.put(f"many/new-{number}", file.content), NOW + number
@@ -57,10 +57,10 @@ def writer(names: Names, numbers: count[int], writes: int = 100) -> Callable[[],
     return write
 
 
-def appender(path: Path, writes: int = 100) -> Callable[[], None]:
+def appender(path: Path) -> Callable[[], None]:
     def write() -> None:
         with path.open("ab") as file:
-            for _ in range(writes):
+            for _ in range(WRITES):
                 file.write(bytes(4096))
                 file.flush()
                 os.fsync(file.fileno())
@@ -88,7 +88,7 @@ def plain_insert(folder: Path) -> Callable[[], None]:
 
 def measure(folder: Path) -> list[Figure]:
     few, numbers = filled(folder, "few", 100), count(MANY)
-    some, many = filled(folder, "some", 11_000), filled(folder, "many", MANY)
+    some, many = filled(folder, "some", SOME), filled(folder, "many", MANY)
     news, others, plain = many.news_for({}), count(), plain_insert(folder)
 
     def take_in() -> None:
@@ -101,17 +101,26 @@ def measure(folder: Path) -> list[Figure]:
         many.change(lambda writing: add(writing, files, Place("many", replaces=True)), NOW + 10**7)
 
     found = [
-        ratio("100 writes against 100 appends with fsync", writer(few, numbers), appender(folder / "plain"), 3.0),
-        ratio("100 writes among 11,000 files against among 100", writer(some, numbers), writer(few, numbers), 1.5),
-        ratio("100 writes among 100,000 files against among 100", writer(many, numbers), writer(few, numbers), 1.5),
         ratio(
-            "a page of 1,000 in a folder of 100,000 files against in one of 11,000",
-            lambda: many.looking.page("many", "file-050000.txt", 1000),
-            lambda: some.looking.page("many", "file-005000.txt", 1000),
+            f"{WRITES} writes against {WRITES} appends with fsync",
+            writer(few, numbers),
+            appender(folder / "plain"),
+            3.0,
+        ),
+        ratio(
+            f"{WRITES} writes among {SOME:,} files against among 100", writer(some, numbers), writer(few, numbers), 1.5
+        ),
+        ratio(
+            f"{WRITES} writes among {MANY:,} files against among 100", writer(many, numbers), writer(few, numbers), 1.5
+        ),
+        ratio(
+            f"a page of {PAGE:,} in a folder of {MANY:,} files against in one of {SOME:,}",
+            lambda: many.looking.page("many", f"file-{MANY // 2:06}.txt", PAGE),
+            lambda: some.looking.page("many", f"file-{SOME // 2:06}.txt", PAGE),
             1.5,
         ),
-        ratio("taking in 100,000 files against plain inserts", take_in, plain, 20.0),
-        ratio("adding 100,000 unchanged files against plain inserts", add_again, plain, 10.0),
+        ratio(f"taking in {MANY:,} files against plain inserts", take_in, plain, 20.0),
+        ratio(f"adding {MANY:,} unchanged files against plain inserts", add_again, plain, 10.0),
     ]
     for names in (few, some, many):
         names.close()
@@ -119,6 +128,7 @@ def measure(folder: Path) -> list[Figure]:
 
 
 def main() -> int:
+    options(__doc__).parse_args()
     with tempfile.TemporaryDirectory() as folder:
         return report(measure(Path(folder)))
 

@@ -1,5 +1,5 @@
 """Figures of whole nodes, real processes on loopback: memory and processor at rest, memory while 4 GiB are added and
-fetched, hold-ups of the event loop, start to ready. `--small` uses 512 MiB instead of 4 GiB."""
+fetched, hold-ups of the event loop, start to ready."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
-from pairs import Figure, report
+from pairs import Figure, options, report, sized
 
 MIB = 1024 * 1024
-SIZE_BYTES = 512 * MIB if "--small" in sys.argv else 4096 * MIB
-REST_SECONDS = 30
+SIZE_BYTES = sized(4096, 8) * MIB
+SETTLING_SECONDS, REST_SECONDS = sized((10, 30), (0, 0.5))
 RALNODE = [sys.executable, "-m", "ralnode"]
 
 
@@ -52,6 +52,8 @@ class Node:
             env=self.env, stdout=subprocess.DEVNULL, stderr=subprocess.STDOUT,
         )  # fmt: skip
         while not self.is_ready():
+            if self.process.poll() is not None:
+                raise SystemExit(f"node {name} has not started")
             time.sleep(0.02)
         self.start_seconds = time.perf_counter() - begin
 
@@ -106,7 +108,7 @@ def two_nodes() -> Iterator[tuple[Node, Node, Path]]:
 
 
 def at_rest(nodes: tuple[Node, ...]) -> list[Figure]:
-    time.sleep(10)
+    time.sleep(SETTLING_SECONDS)
     before = [node.processor_seconds() for node in nodes]
     time.sleep(REST_SECONDS)
     used = [(node.processor_seconds() - was) / REST_SECONDS for node, was in zip(nodes, before, strict=True)]
@@ -145,6 +147,7 @@ def loaded(a: Node, b: Node, folder: Path) -> list[Figure]:
 
 
 def main() -> int:
+    options(__doc__).parse_args()
     with two_nodes() as (a, b, folder):
         started = statistics.median([a.start_seconds, b.start_seconds])
         figures = [

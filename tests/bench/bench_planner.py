@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import numpy as np
-from pairs import Figure, report
+from pairs import Figure, options, report, sized
 
 from ralnode.api import View
 from ralnode.api.measures import Movement, shares_of
@@ -23,7 +23,7 @@ from ralnode.testing.planner_views import make_blocks, make_view
 from ralnode_planner_rendezvous import RendezvousPlanner
 
 SHARES = [1, 1, 2, 4, 4, 8]
-BLOCKS = 10_000_000
+BLOCKS = sized(10_000_000, 10_000)
 PLANNER = RendezvousPlanner()
 
 
@@ -57,18 +57,18 @@ def memory(room: float) -> Figure:
     PLANNER.plan(view)
     peak = tracemalloc.get_traced_memory()[1] / (1 << 20)
     tracemalloc.stop()
-    return Figure(f"memory for planning 10M blocks, room for {room} copies", peak, "MiB", 300.0, at_least=False)
+    return Figure(f"memory for planning {BLOCKS:,} blocks, room for {room} copies", peak, "MiB", 300.0, at_least=False)
 
 
-def plans(pairs: int = 5) -> list[Figure]:
+def plans(pairs: int = sized(5, 1)) -> list[Figure]:
     figures = []
     blocks = make_blocks(1, BLOCKS)
     baseline = hashing(BLOCKS)
     for nodes, room, bar, rounds in (
         (6, 3.0, 3.0, pairs),
         (6, 2.05, 3.0, pairs),
-        (50, 3.0, 7.0, 3),
-        (1000, 3.0, None, 1),
+        (50, 3.0, 7.0, min(3, pairs)),
+        (sized(1000, 100), 3.0, None, 1),
     ):
         shares = SHARES if nodes == 6 else [1 + number % 9 for number in range(nodes)]
         view = make_view(shares, blocks, room)
@@ -76,15 +76,15 @@ def plans(pairs: int = 5) -> list[Figure]:
         ratio = statistics.median(ours / theirs for ours, theirs in timed)
         middle = statistics.median(ours for ours, _ in timed)
         hashed = statistics.median(theirs for _, theirs in timed)
-        shown = f"{ratio:.1f} times the {hashed:.2f} s of hashing 10M numbers 6 times in plain NumPy"
-        what = f"plan for 10M blocks on {nodes} nodes, {2 / room:.0%} full, one core"
+        shown = f"{ratio:.1f} times the {hashed:.2f} s of hashing {BLOCKS:,} numbers 6 times in plain NumPy"
+        what = f"plan for {BLOCKS:,} blocks on {nodes} nodes, {2 / room:.0%} full, one core"
         figures.append(Figure(what, middle, "s", bar, at_least=False, detail=shown))
     return figures
 
 
 def death() -> Figure:
     """The worst of 3 pools, each losing each of its six nodes, with room for the copies to be made again."""
-    ratios = [_lost(seed, dead) for seed in range(3) for dead in range(len(SHARES))]
+    ratios = [_lost(seed, dead) for seed in range(sized(3, 1)) for dead in range(len(SHARES))]
     shown = f"{min(ratios):.4f} to {max(ratios):.4f} over {len(ratios)} deaths"
     return Figure(
         "bytes moved when one of 6 nodes dies ÷ lower bound", max(ratios), "×", 1.05, at_least=False, detail=shown
@@ -92,12 +92,13 @@ def death() -> Figure:
 
 
 def _lost(seed: int, dead: int) -> float:
-    before = make_view(SHARES, make_blocks(seed, 20_000), 4.5)
+    before = make_view(SHARES, make_blocks(seed, sized(20_000, 1000)), 4.5)
     after: View = replace(before, nodes=tuple(node for at, node in enumerate(before.nodes) if at != dead))
     return Movement.of(before.blocks, shares_of(PLANNER, before), shares_of(PLANNER, after)).ratio
 
 
 def main() -> int:
+    options(__doc__).parse_args()
     return report([*map(memory, (3.0, 2.05, 1.5, 0.9)), *plans(), death()])
 
 

@@ -10,14 +10,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from pairs import Figure, report
+from pairs import Figure, options, report, sized
 
 from ralnode.api import ClusterStatus, Health, RalnodeError
 from ralnode_command_demo.processes import DemoCluster, DemoNode, program
 
 MB = 1_000_000
-FILE_MB = 5
-POOLS = (((200, 200, 200, 200), 400), ((100, 400, 400), 450))
+FILE_MB = sized(5, 20)
+PHOTOS = sized(60, 8)
+POOLS = sized((((200, 200, 200, 200), 400), ((100, 400, 400), 450)), (((50, 50), 50),))
 """(capacities, what two copies of everything leave for files), in MB."""
 WHOLE_SECONDS_MAX = 120.0
 
@@ -78,12 +79,12 @@ def taken(capacities_mb: tuple[int, ...], ideal_mb: int) -> int:
 
 
 def changed() -> float:
-    """Bytes stored more on all nodes ÷ two copies of one changed file of 60."""
+    """Bytes stored more on all nodes ÷ two copies of one changed file of a folder."""
     rng = random.Random(2)
-    with pool((400, 400, 400)) as cluster:
+    with pool(sized((400, 400, 400), (100, 100))) as cluster:
         folder = cluster.folder / "photos"
         folder.mkdir()
-        for number in range(60):
+        for number in range(PHOTOS):
             (folder / f"{number}.raw").write_bytes(rng.randbytes(2 * MB))
         stored = []
         for _ in range(2):
@@ -94,12 +95,13 @@ def changed() -> float:
 
 
 def main() -> int:
+    options(__doc__).parse_args()
     figures = []
     for capacities, ideal in POOLS:
         got = taken(capacities, ideal)
         what = f"files in a pool of {' + '.join(map(str, capacities))} MB ÷ the ideal"
         figures.append(Figure(what, got / ideal, "×", 0.95, at_least=True, detail=f"{got} of {ideal} MB"))
-    what = "stored more when 1 file of 60 has changed ÷ its two copies"
+    what = f"stored more when 1 file of {PHOTOS} has changed ÷ its two copies"
     return report([*figures, Figure(what, changed(), "×", 1.2, at_least=False)])
 
 

@@ -5,14 +5,13 @@ Needs twice the size free in the temporary folder.
 
 from __future__ import annotations
 
-import argparse
 import hashlib
 import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from pairs import Figure, report
+from pairs import Figure, options, report, sized
 
 from ralnode.api.limits import KIB, MIB
 from ralnode.dag.profile import Profile
@@ -50,9 +49,8 @@ def measure(size_bytes: int, chunk_bytes: int, chunks_per_file: int | None) -> R
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--mib", type=int, default=4096, help="of content")
-    parser.add_argument("--json", action="store_true")
+    parser = options(__doc__)
+    parser.add_argument("--mib", type=int, default=sized(4096, 10), help="of content")
     size_mib = parser.parse_args().mib
     figures = []
     for shape, sizes in SHAPES.items():

@@ -6,7 +6,6 @@ Ratios above 1 mean that this checkout is faster. CPU seconds are those of the n
 hold on a loaded machine, where wall seconds do not. `--factor` scales all sizes and counts.
 """
 
-import argparse
 import os
 import resource
 import shutil
@@ -19,7 +18,7 @@ from functools import partial
 from pathlib import Path
 
 from bench_s3 import AT_ONCE, MIB, SMALL_BYTES, Client
-from pairs import Figure, report
+from pairs import IS_SMALL, Figure, options, report, sized
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
@@ -89,10 +88,9 @@ def run_pair(sides, number, mib, count):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--factor", type=float, default=1)
-    parser.add_argument("--pairs", type=int, default=5)
-    parser.add_argument("--json", action="store_true")
+    parser = options(__doc__)
+    parser.add_argument("--factor", type=float, default=sized(1, 0.01))
+    parser.add_argument("--pairs", type=int, default=sized(5, 1))
     arguments = parser.parse_args()
     mib, count = max(2, int(192 * arguments.factor)), max(1, int(1000 * arguments.factor))
     with Pool() as pool:
@@ -100,7 +98,8 @@ def main():
             Side(pool.machine(name, gateway="s3", joins=False), program, (3 * mib * arguments.pairs + 100) * MIB)
             for name, program in (("new", SOURCE), ("old", release(FORMAT_2)))
         ]
-        run_pair(sides, 0, 2, 10)
+        if not IS_SMALL:
+            run_pair(sides, 0, 2, 10)
         for side in sides:
             side.seconds.clear()  # that was to warm up
         for number in range(1, arguments.pairs + 1):

@@ -7,7 +7,6 @@ the machine inflates it. With Syncthing installed, it scans the same files besid
 
 from __future__ import annotations
 
-import argparse
 import http.client
 import random
 import shutil
@@ -24,14 +23,14 @@ from pathlib import Path
 
 from filling import drop_cache, fill
 from many_files import CAPACITY_BYTES, FILE_BYTES, Node, figure, syncthing_scan, write_file
-from measured import Measured
-from pairs import Figure, report
+from measured import POLL_SECONDS, QUIET_SECONDS, Measured
+from pairs import Figure, has_programs, options, report, sized
 
 from ralnode.api import Health, Liveness, RalnodeError
 from ralnode.cliapi.process import new_join_code
 
 FOLDER = "Camera"
-NEW_FILES = 5
+NEW_FILES = sized(5, 1)
 MORE_FILES = 12_000
 SAMPLE_FOLDERS = 20
 """Of 500 files each."""
@@ -44,8 +43,8 @@ SMALL_BYTES_PER_FILE, SMALL_BYTES_MIN = 4500, 100 << 20
 """The third node's capacity with `--shortcut`."""
 STEPS = ("add", "alone", "join", "repair", "reorganise")
 OWN_FILES = ("identity.key", "NODE", "boot.json", "node.json", "*lock")
-SYNCTHING_FILES = 100_000
-GRACE = 'repair_grace = "30s"\nrepair_grace_last_copy = "30s"'
+SYNCTHING_FILES = sized(100_000, 20)
+GRACE = 'repair_grace = "{0}s"\nrepair_grace_last_copy = "{0}s"'.format(sized(30, 2))
 
 
 class Trial:
@@ -84,7 +83,7 @@ class Trial:
             with self._first.run() as first:
                 self._settle(first, [self._first])
                 self._reorganise(first)
-        if "add" in steps and self._count == SYNCTHING_FILES and shutil.which("syncthing"):
+        if "add" in steps and self._count == SYNCTHING_FILES and has_programs("syncthing"):
             self.figures += syncthing_scan(self._top).figures(f"{self._title}: Syncthing's first scan")
             self.figures += syncthing_scan(self._top, is_first=False).figures(f"{self._title}: Syncthing's restart")
 
@@ -124,7 +123,7 @@ class Trial:
         cpu = []
         for _ in range(NEW_FILES):
             (file := self._top / f"new-{random.getrandbits(32)}").write_bytes(random.randbytes(FILE_BYTES))
-            idle_share, before, began = first.cpu_share(2), first.cpu_seconds(), time.monotonic()
+            idle_share, before, began = first.cpu_share(QUIET_SECONDS), first.cpu_seconds(), time.monotonic()
             self._cli(self._first, "add", str(file))
             first.wait_until_quiet()
             cpu.append(first.cpu_seconds() - before - idle_share * (time.monotonic() - began))
@@ -222,7 +221,7 @@ class Trial:
                 and sum(each.liveness is Liveness.ALIVE for each in status.nodes) == len(nodes)
             )
 
-        process.wait_until(lambda: all(map(is_settled, nodes)), 2)
+        process.wait_until(lambda: all(map(is_settled, nodes)), 2 * POLL_SECONDS)
         process.wait_until_quiet()
 
     def _can_read(self) -> bool:
@@ -254,16 +253,17 @@ def probe(port: int, waits: list[float], is_over: threading.Event) -> None:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = options(__doc__)
     sizes = "one run for each; a million takes hours (default: %(default)s)"
-    parser.add_argument("--files", type=int, nargs="+", default=[10_000, 100_000], metavar="COUNT", help=sizes)
+    parser.add_argument(
+        "--files", type=int, nargs="+", default=sized([10_000, 100_000], [20]), metavar="COUNT", help=sizes
+    )
     parser.add_argument("--blocks", type=int, default=10, help="of each file (default: %(default)s)")
     parser.add_argument("--steps", nargs="+", choices=STEPS, default=STEPS, help="default: all, in this order")
     shortcut = "for a million files: fill the first node directly, copy it to the second, and let the third join with a small share"
     parser.add_argument("--shortcut", action="store_true", help=shortcut)
     kept = "keep files and nodes in this folder, so that a later run can take the next steps"
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help=kept)
-    parser.add_argument("--json", action="store_true", help="print the figures as a list")
     arguments, figures = parser.parse_args(), []
     if min(arguments.files) < 10 or arguments.blocks < 1:
         parser.error("it takes at least 10 files of one block")

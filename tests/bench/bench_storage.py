@@ -7,7 +7,6 @@ Blocks are made and hashed beforehand: this measures the store, not the ingest.
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import hashlib
 import logging
@@ -23,7 +22,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from pairs import Figure, report
+from pairs import Figure, options, report, sized
 
 from ralnode.api import Block, Context, FileSlice, Settings
 from ralnode.api.limits import KEYS_MAX
@@ -33,6 +32,8 @@ from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.store import SqliteStorage
 
 MIB = 1 << 20
+MANY = sized(100_000, 1000)
+FOUND = min(MANY, KEYS_MAX)
 PUT_BYTES = 8 * MIB
 """limits.PUT_BATCH_BYTES: how ingest and fetching hand blocks over."""
 
@@ -131,7 +132,7 @@ async def measure_links(source: Path, blocks: Sequence[Block], folder: Path) -> 
     return {"link_seconds": seconds, "link_disk_ratio": ratio}
 
 
-async def measure_many(folder: Path, count: int = 100_000) -> dict[str, float]:
+async def measure_many(folder: Path, count: int = MANY) -> dict[str, float]:
     """Many small blocks: puts, look-ups, and how long it takes to be ready after kill -9."""
     datas = (index.to_bytes(8, "big") * 512 for index in range(count))
     blocks = [Block(cid.make(cid.RAW, data), data) for data in datas]
@@ -154,14 +155,14 @@ async def measure_many(folder: Path, count: int = 100_000) -> dict[str, float]:
     start = time.perf_counter()
     await store.keep(keys)
     keep = time.perf_counter() - start
-    asked = cid.short_keys(keys[:KEYS_MAX])
+    asked = cid.short_keys(keys[:FOUND])
     start = time.perf_counter()
-    assert len(await store.find(asked)) == KEYS_MAX
+    assert len(await store.find(asked)) == FOUND
     find = time.perf_counter() - start
     ratio = disk_usage(folder / "store") / (count * 4096)
     await store.close()
     shutil.rmtree(folder / "store")
-    seconds = {"held_300k_seconds": held, "release_seconds": release, "keep_seconds": keep, "find_seconds": find}
+    seconds = {"held_seconds": held, "release_seconds": release, "keep_seconds": keep, "find_seconds": find}
     return {"ready_seconds": ready, "disk_ratio_4k": ratio, **seconds}
 
 
@@ -202,20 +203,20 @@ async def bench(mib: int, pairs: int, folder: Path) -> list[Figure]:
         Figure("on disk ÷ data: references", median("link_disk_ratio"), "×", 0.01, False),
         Figure("on disk ÷ data: blocks of 4 KiB", many["disk_ratio_4k"], "×", None, False),
         Figure("longest block of the event loop while storing", stall_ms, "ms", 50, False),
-        Figure("ready after kill -9 with 100,000 blocks", many["ready_seconds"], "s", 5, False),
-        Figure("looking up 300,000 keys", many["held_300k_seconds"], "s", None, False),
-        Figure("100,000 copies become cache", many["release_seconds"], "s", None, False),
-        Figure("100,000 cached blocks become copies", many["keep_seconds"], "s", None, False),
-        Figure("finding 65,536 blocks by their short keys", many["find_seconds"], "s", None, False),
+        Figure(f"ready after kill -9 with {MANY:,} blocks", many["ready_seconds"], "s", 5, False),
+        Figure(f"looking up {3 * MANY:,} keys", many["held_seconds"], "s", None, False),
+        Figure(f"{MANY:,} copies become cache", many["release_seconds"], "s", None, False),
+        Figure(f"{MANY:,} cached blocks become copies", many["keep_seconds"], "s", None, False),
+        Figure(f"finding {FOUND:,} blocks by their short keys", many["find_seconds"], "s", None, False),
     ]
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--mib", type=int, default=1024)
-    parser.add_argument("--pairs", type=int, default=5)
+    parser = options(__doc__)
+    parser.add_argument("--mib", type=int, default=sized(1024, 8))
+    parser.add_argument("--pairs", type=int, default=sized(5, 1))
     parser.add_argument("--dir", type=Path, default=None)
-    wanted, _rest = parser.parse_known_args()
+    wanted = parser.parse_args()
     with tempfile.TemporaryDirectory(dir=wanted.dir) as name:
         figures = asyncio.run(bench(wanted.mib, wanted.pairs, Path(name)))
     return report(figures)

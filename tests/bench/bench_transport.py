@@ -7,19 +7,20 @@ Two real halves of nodes, the sending one a process of its own: block store, DAG
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import hashlib
 import logging
+import os
 import random
 import resource
 import shutil
+import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from pathlib import Path
@@ -28,9 +29,9 @@ from typing import Any, Final
 
 import uvloop
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from pairs import Figure, report, speed_ratio
+from pairs import Figure, has_programs, options, report, seconds, sized, speed_ratio
 
-from ralnode.api import Address, Block, Context, Peer, Settings, limits
+from ralnode.api import Address, Block, Context, Peer, Settings, Source, limits
 from ralnode.dag.build import FileBuilder, make_leaf
 from ralnode.dag.profile import V1_2025
 from ralnode.node.api import Peers
@@ -64,10 +65,12 @@ class Half:
         self.storage = SqliteStorage(context, SqliteOptions())
         self.transport = HttpTransport(context, HttpOptions())
         self.dag = DagIndex(self.storage)
+        self._files: dict[bytes, Source] = {}
 
     async def __aenter__(self) -> Half:
         await self.storage.open(lambda keys: None)
         node: Any = SimpleNamespace(storage=self.storage, dag=self.dag, meters=Meters(self.storage), is_open=False)
+        node.engine = SimpleNamespace(files=self._files)
         await self.transport.start(Peers(node))
         return self
 
@@ -84,6 +87,7 @@ class Half:
                 await self.storage.put([block, *builder.add(leaf)])
         built, last = builder.finish()
         await self.storage.put(last)
+        self._files[built.cid] = await describe(self.storage, built.cid)
         return built.cid
 
     async def fetch(self, peer: Peer, root: bytes) -> None:
@@ -123,12 +127,14 @@ def start_nginx(folder: Path) -> int:
         free.bind(("127.0.0.1", 0))
         port: int = free.getsockname()[1]
     (folder / "nginx.conf").write_text(
-        f"worker_processes 1; pid {folder}/nginx.pid; error_log {folder}/nginx.log error;"
-        "events {} http { access_log off; sendfile on; server {"
+        f"user root; worker_processes 1; pid {folder}/nginx.pid; error_log {folder}/nginx.log error;"
+        "events {} http { access_log off; sendfile on;"
+        + "".join(f"{kind}_temp_path {folder}/temp;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+        + "server {"
         f"listen 127.0.0.1:{port} ssl; ssl_certificate {folder}/nginx.pem; ssl_certificate_key {folder}/nginx.pem;"
         f"ssl_protocols TLSv1.3; root {folder}; }} }}"
     )
-    subprocess.run(["nginx", "-c", f"{folder}/nginx.conf"], check=True)
+    subprocess.run(["nginx", "-c", f"{folder}/nginx.conf", "-e", f"{folder}/nginx.log"], check=True)
     return port
 
 
@@ -151,7 +157,6 @@ def measure(folder: Path, mib: int, pairs: int, server: subprocess.Popen[str], d
     assert server.stdout is not None
     port, root = server.stdout.readline().split()
     peer = Peer(open_identity(folder / "server", SECRET).id, (Address("127.0.0.1", int(port)),))
-    nginx_port = start_nginx(folder)
     longest, runs = [0.0], iter(range(1000))
 
     def ours() -> None:
@@ -169,24 +174,32 @@ def measure(folder: Path, mib: int, pairs: int, server: subprocess.Popen[str], d
         uvloop.run(run())
         shutil.rmtree(place)
 
-    def curl_to(*tool: str) -> None:
-        assert digest in curl(nginx_port, tool)
-
     peak_before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    what = f"node to node, mTLS, verified, stored durably, {mib} MiB ÷ curl over TLS from nginx"
+    what = f"node to node, mTLS, verified, stored durably, {mib} MiB"
+    figures = [Figure(what, seconds(ours), "s", None, at_least=False)]
+    if has_programs("nginx", "curl", "openssl", "sha256sum"):
+        figures += beside_nginx(folder, f"{what} ÷ curl over TLS from nginx", ours, pairs, digest)
+    grown = (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - peak_before) / 1024
+    figures.append(Figure("peak memory of the receiver above its start", grown, "MiB", 64, at_least=False))
+    figures.append(Figure("longest block of the receiver's event loop", longest[0] * 1000, "ms", None, at_least=False))
+    return figures
+
+
+def beside_nginx(folder: Path, what: str, ours: Callable[[], None], pairs: int, digest: str) -> list[Figure]:
+    port = start_nginx(folder)
+
+    def curl_to(*tool: str) -> None:
+        assert digest in curl(port, tool)
+
     try:
-        figures = [
+        return [
             speed_ratio(f"{what} | sha256sum", ours, lambda: curl_to("sha256sum"), 0.5, pairs=pairs),
             _told(
                 speed_ratio(f"{what} | openssl", ours, lambda: curl_to("openssl", "dgst", "-sha256"), 0, pairs=pairs)
             ),
         ]
     finally:
-        subprocess.run(["nginx", "-c", f"{folder}/nginx.conf", "-s", "quit"], check=False, stderr=subprocess.DEVNULL)
-    grown = (resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - peak_before) / 1024
-    figures.append(Figure("peak memory of the receiver above its start", grown, "MiB", 64, at_least=False))
-    figures.append(Figure("longest block of the receiver's event loop", longest[0] * 1000, "ms", None, at_least=False))
-    return figures
+        os.kill(int((folder / "nginx.pid").read_text()), signal.SIGTERM)
 
 
 def _told(figure: Figure) -> Figure:
@@ -195,26 +208,19 @@ def _told(figure: Figure) -> Figure:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser()
+    parser = options(__doc__)
     parser.add_argument("--serve", type=Path)
-    parser.add_argument("--mib", type=int, default=1024)
-    parser.add_argument("--pairs", type=int, default=5)
-    arguments, rest = parser.parse_known_args()
+    parser.add_argument("--mib", type=int, default=sized(1024, 4))
+    parser.add_argument("--pairs", type=int, default=sized(5, 1))
+    arguments = parser.parse_args()
     if arguments.serve:
         uvloop.run(serve(arguments.serve))
-    missing = [tool for tool in ("nginx", "curl", "openssl", "sha256sum") if shutil.which(tool) is None]
-    if missing:
-        print(
-            f"not measured, missing: {', '.join(missing)} (apt-get install nginx-light curl openssl)", file=sys.stderr
-        )
-        return report([], rest)
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        folder.chmod(0o755)  # nginx reads as another user
         digest = make_content(folder / "content", arguments.mib)
         server = subprocess.Popen([sys.executable, __file__, "--serve", name], stdout=subprocess.PIPE, text=True)
         try:
-            return report(measure(folder, arguments.mib, arguments.pairs, server, digest), rest)
+            return report(measure(folder, arguments.mib, arguments.pairs, server, digest))
         finally:
             server.kill()
             server.wait()

@@ -6,24 +6,21 @@ file, and Syncthing has indexed them. Nothing leaves the loopback interface.
 
 from __future__ import annotations
 
-import argparse
-import shutil
 import statistics
-import sys
 import tempfile
 import time
 from functools import partial
 from pathlib import Path
 
 from many_files import FILE_BYTES, Node, cost_until, figure, syncthing_scan, warm_cache, write_file
-from pairs import Figure, report
+from pairs import Figure, has_programs, options, report, sized
 
 from ralnode.cliapi.process import new_join_code
 
 PHOTO_BYTES = 3_000_000
-NEW_FILES = 5
-IDLE_SECONDS = 10
-STARTUP_SECONDS = 12
+NEW_FILES = sized(5, 1)
+IDLE_SECONDS = sized(10, 0.2)
+STARTUP_SECONDS = sized(12, 0)
 """By then a node has begun the checks that follow its start."""
 
 
@@ -36,8 +33,7 @@ def first_scans(top: Path, count: int, file_bytes: int, bar: float | None) -> tu
     with node.run() as process:
         ours = cost_until(process, partial(node.holds, count, file_bytes))
     what = f"first scan of {count:,} files of {file_bytes:,} B"
-    if not shutil.which("syncthing"):
-        print("syncthing is not installed, so the first scan is compared with nothing", file=sys.stderr)
+    if not has_programs("syncthing"):
         return node, ours.figures(what)
     warm_cache(top)
     theirs = syncthing_scan(top)
@@ -71,10 +67,11 @@ def daily_use(top: Path, first: Node, count: int) -> list[Figure]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--files", type=int, default=100_000, help="files of 64 bytes (default: %(default)s)")
-    parser.add_argument("--photos", type=int, default=300, help="files of 3 MB (default: %(default)s)")
-    parser.add_argument("--json", action="store_true", help="print the figures as a list")
+    parser = options(__doc__)
+    parser.add_argument(
+        "--files", type=int, default=sized(100_000, 20), help="files of 64 bytes (default: %(default)s)"
+    )
+    parser.add_argument("--photos", type=int, default=sized(300, 1), help="files of 3 MB (default: %(default)s)")
     arguments, figures = parser.parse_args(), []
     if min(arguments.files, arguments.photos) < 0:
         parser.error("a count cannot be negative; 0 leaves its rows out")

@@ -11,8 +11,16 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-WAIT_SECONDS_MAX = 4 * 3600.0
-QUIET_CPU_SHARE = 0.025
+from pairs import sized
+
+WAIT_SECONDS_MAX = sized(4 * 3600.0, 300.0)
+QUIET_CPU_SHARE, QUIET_SECONDS = sized((0.025, 2), (0.25, 0.2))
+POLL_SECONDS = sized(1.0, 0.1)
+
+
+def cpu_seconds(pid: int) -> float:
+    """Return the user and system time of all threads of a process since its start."""
+    return time.clock_gettime(~pid << 3 | 2)  # the number that clock_getcpuclockid(3) gives on Linux
 
 
 @dataclass(frozen=True)
@@ -22,9 +30,7 @@ class Measured:
     started_at: float
 
     def cpu_seconds(self) -> float:
-        """Return the user and system time of all threads since the start."""
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return cpu_seconds(self.process.pid)
 
     def peak_mib(self) -> float:
         return int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text())[0]) / 1024
@@ -36,7 +42,7 @@ class Measured:
         """Return what the process has sent to the disk since its start."""
         return int(re.findall(r"\nwrite_bytes: (\d+)", Path(f"/proc/{self.process.pid}/io").read_text())[0]) / 2**20
 
-    def wait_until(self, condition: Callable[[], bool], pause_seconds: float = 1.0) -> None:
+    def wait_until(self, condition: Callable[[], bool], pause_seconds: float = POLL_SECONDS) -> None:
         deadline = time.monotonic() + WAIT_SECONDS_MAX
         while not condition():
             if self.process.poll() is not None or time.monotonic() > deadline:
@@ -50,7 +56,7 @@ class Measured:
         return (self.cpu_seconds() - before) / seconds
 
     def wait_until_quiet(self) -> None:
-        self.wait_until(lambda: self.cpu_share(2) < QUIET_CPU_SHARE, 0)
+        self.wait_until(lambda: self.cpu_share(QUIET_SECONDS) < QUIET_CPU_SHARE, 0)
 
 
 @contextmanager

@@ -2,17 +2,27 @@
 
 A figure is a `Figure`: what was measured, the median, its bar, and which side of the bar is good. A ratio is the median
 of pairs A/B, A and B run one after the other in the same call, so that it holds when the machine's speed drifts.
+
+Every benchmark takes `--json` and `--small`. With `--small` it runs once at a tiny size, only to show that it works: no
+bar applies. test_benchmarks.py runs them all so.
 """
 
 from __future__ import annotations
 
 import argparse
 import json
+import shutil
 import statistics
 import sys
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
+from typing import TypeVar
+
+T = TypeVar("T")
+IS_SMALL = "--small" in sys.argv
+LEFT_OUT = "left out: "
+"""Begins a line on stderr that names what could not be measured here."""
 
 
 @dataclass(frozen=True)
@@ -31,6 +41,30 @@ class Figure:
         if self.bar is None:
             return True
         return self.value >= self.bar if self.at_least else self.value <= self.bar
+
+
+def sized(full: T, small: T) -> T:
+    return small if IS_SMALL else full
+
+
+def options(description: str | None) -> argparse.ArgumentParser:
+    """Return a parser with the options of all benchmarks."""
+    parser = argparse.ArgumentParser(description=description, allow_abbrev=False)
+    parser.add_argument("--json", action="store_true", help="print the figures as a list")
+    parser.add_argument("--small", action="store_true", help="run once at a tiny size, without bars")
+    return parser
+
+
+def leave_out(reason: str) -> None:
+    print(LEFT_OUT + reason, file=sys.stderr)
+
+
+def has_programs(*programs: str) -> bool:
+    """Tell whether all are installed, and name those that are not."""
+    missing = [program for program in programs if shutil.which(program) is None]
+    for program in missing:
+        leave_out(f"the figures that need {program}, which is not installed")
+    return not missing
 
 
 def seconds(action: Callable[[], object]) -> float:
@@ -69,6 +103,8 @@ def report(figures: Sequence[Figure], argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser()
     parser.add_argument("--json", action="store_true")
     arguments, _rest = parser.parse_known_args(argv)
+    if IS_SMALL:
+        figures = [replace(figure, bar=None) for figure in figures]
     if arguments.json:
         json.dump([asdict(figure) | {"holds": figure.holds} for figure in figures], sys.stdout)
         print()

@@ -1,0 +1,71 @@
+"""Every benchmark runs once with `--small`, so that none can rot. Nothing here judges a figure's value."""
+
+import json
+import math
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from interop_tools import TOOLS
+from releases import FORMAT_2, release
+
+HERE = Path(__file__).parent
+BENCHMARKS = sorted(HERE.glob("bench_*.py"))
+SECONDS_MAX = 540
+
+
+def run_small(script, folder):
+    """Return the figures, and what was left out. No process of the benchmark outlives this."""
+    environment = os.environ | {"PATH": f"{TOOLS / 'bin'}:{os.environ['PATH']}:/usr/sbin"}
+    out, err = folder / "out", folder / "err"
+    with out.open("w") as stdout, err.open("w") as stderr, tempfile.TemporaryDirectory(prefix="ral-") as scratch:
+        process = subprocess.Popen(
+            [sys.executable, script, "--small", "--json"], env=environment | {"TMPDIR": scratch},
+            stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, start_new_session=True,
+        )  # fmt: skip
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(SECONDS_MAX)
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+    assert process.returncode == 0, f"it has crashed or hangs:\n{err.read_text()[-6000:]}"
+    figures = json.loads((out.read_text().splitlines() or ["[]"])[-1])
+    left_out = sorted(set(re.findall(r"^left out: (.*)", err.read_text(), re.MULTILINE)))
+    assert figures or left_out, "it has printed no figures"
+    assert all(figure["what"] and math.isfinite(figure["value"]) for figure in figures), figures
+    return figures, left_out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("script", BENCHMARKS, ids=lambda script: script.stem)
+def test_the_benchmark_runs_and_prints_figures(script, tmp_path):
+    if script.stem == "bench_release":
+        release(FORMAT_2)  # only this process can leave the private network to install it
+    figures, left_out = run_small(script, tmp_path)
+    if left_out:
+        pytest.skip(f"{script.name} gave {len(figures)} figures, and left out {'; '.join(left_out)}")
+
+
+def test_every_other_file_serves_a_benchmark():
+    imported = set(re.findall(r"^from (\w+) import", "".join(map(Path.read_text, BENCHMARKS)), re.MULTILINE))
+    others = {path.stem: path for path in HERE.rglob("*.py") if path not in BENCHMARKS and path != Path(__file__)}
+    for name in imported & others.keys():
+        imported |= set(re.findall(r"^from (\w+) import", others[name].read_text(), re.MULTILINE))
+    assert BENCHMARKS
+    assert others.keys() - imported == {"all"}, "a benchmark must be called bench_NAME.py, or nothing runs it"
+
+
+@pytest.mark.parametrize(
+    ("source", "complaint"),
+    [("print('[]')", "no figures"), ("", "no figures"), ("raise OSError('rotten')", "(?s)crashed.*rotten")],
+)
+def test_a_broken_benchmark_is_noticed(source, complaint, tmp_path):
+    (script := tmp_path / "bench_broken.py").write_text(source)
+    with pytest.raises(AssertionError, match=complaint):
+        run_small(script, tmp_path)
