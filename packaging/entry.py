@@ -2,12 +2,11 @@
 
 import multiprocessing
 import os
-import sys
 
-from ralnode.cli.main import main
+from ralnode.cli.main import entry
 from ralnode.cli.system import use_host_certificates
 
 if __name__ == "__main__":
     use_host_certificates(os.environ)
     multiprocessing.freeze_support()
-    sys.exit(main())
+    entry()

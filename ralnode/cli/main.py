@@ -7,6 +7,7 @@ module imported (`ralnode.cli.lazy`). Plugins are looked for only when the core 
 from __future__ import annotations
 
 import errno
+import gc
 import inspect
 import os
 import sys
@@ -33,6 +34,9 @@ ONE_THREAD: Final = ("OPENBLAS_NUM_THREADS", "1")
 """numpy's library for matrices, which we do not use, else begins a thread per core when it is imported: 50 to 100 ms."""
 SMALL_PAGES: Final = ("NUMPY_MADVISE_HUGEPAGE", "0")
 """Else numpy asks for pages of 2 MiB, and a large array takes all of its memory when little of it is used."""
+
+YOUNG_OBJECTS_MAX: Final = 50_000
+"""Between two collections of garbage. At Python's default, importing sets off a hundred that find nothing."""
 
 EVERYWHERE: Final = (
     "All commands take --json, --node NAME, --socket PATH, --config FILE and --debug (see ralnode --help)."
@@ -201,5 +205,9 @@ def root(
 
 
 def entry() -> Any:
-    """For `python -m ralnode` and the executable."""
-    sys.exit(main())
+    """Run the command line as a process of its own, and end it."""
+    gc.set_threshold(YOUNG_OBJECTS_MAX)
+    code = main()
+    if hoist(sys.argv[1:]).word in BY_NAME:  # a plugin's command may leave a file for the collector to close
+        gc.freeze()  # or Python takes all modules apart, object by object: a seventh of a short command's time
+    sys.exit(code)
