@@ -78,12 +78,14 @@ async def begin(headers: Mapping[str, str], body: Body, length: int | None = Non
 
 async def send_answer(answer: Answer, receive: Receive, send: Send, *, is_head: bool) -> None:
     """Raises CutShortError when the body fails midway; returns early when the client has gone."""
+    start = {"type": "http.response.start", "status": answer.status, "headers": _encode(answer)}
+    if isinstance(answer.body, bytes):
+        await send(start)
+        await _send_piece(send, b"" if is_head else answer.body, more=False)
+        return
     gone = asyncio.ensure_future(_disconnected(receive))
     try:
-        await send({"type": "http.response.start", "status": answer.status, "headers": _encode(answer)})
-        if isinstance(answer.body, bytes):
-            await _send_piece(send, b"" if is_head else answer.body, more=False)
-            return
+        await send(start)
         if not is_head:
             count = 0
             async for piece in answer.body:
@@ -96,8 +98,7 @@ async def send_answer(answer: Answer, receive: Receive, send: Send, *, is_head: 
         await _send_piece(send, b"", more=False)
     finally:
         gone.cancel()
-        if not isinstance(answer.body, bytes):
-            await answer.body.aclose()
+        await answer.body.aclose()
 
 
 async def _send_piece(send: Send, piece: bytes, *, more: bool) -> None:

@@ -31,9 +31,9 @@ async def answer_trustless(node: NodeApi, asked: Asked, *, local_only: bool) -> 
     if wanted.format is Format.RAW and asked.names:
         roots = await resolve_path(view, asked.root, asked.names)
         wanted = replace(wanted, cid=roots[-1])
-    if asked.has_tag(wanted.etag):
-        return Answer(304, _headers(wanted, asked, roots))
     headers = _headers(wanted, asked, roots)
+    if asked.has_tag(headers["etag"]):
+        return Answer(304, headers)
     if wanted.format is Format.CAR:
         await _root_block(node, view, wanted, local_only=local_only)
         return await begin(headers, _car(view, wanted))
