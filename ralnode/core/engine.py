@@ -194,6 +194,8 @@ class Engine:
         """When to look for copies that no file has."""
         self._pulling: dict[NodeId, bytes] = {}
         """Whose names are being asked for, and the mark of their table."""
+        self._hurried: set[NodeId] = set()
+        """Peers whose names are being pulled without an exchange before."""
         self._marks: dict[NodeId, bytes] = {}
         """Of the tables of others, as they told last."""
         self._absences: Mapping[NodeId, int] = {}
@@ -722,7 +724,7 @@ class Engine:
         try:
             with self.border.around():
                 if questions.is_question(event.body):
-                    return [ev.ReplySync(event.request, self._answer_about_blocks(event, now))]
+                    return self._answer_about_blocks(event, now)
                 news = self._exchange.take(event.body, event.peer, event.seen_at, now)
                 effects += self._carry(news.gossip, now) + self._news_came(news, event.peer, now)
                 answer = self._exchange.answer(news.body, now)
@@ -767,7 +769,7 @@ class Engine:
             effects.append(ev.SyncWith(peer, questions.encode_question(question), number))
         return effects
 
-    def _answer_about_blocks(self, event: ev.SyncRequested, now: Instant) -> bytes:
+    def _answer_about_blocks(self, event: ev.SyncRequested, now: Instant) -> list[Effect]:
         """Raises PeerError for a malformed question, or one of an outdated node."""
         if self._catalogue.is_outdated(event.peer):
             raise PeerError(TURNED_AWAY)
@@ -785,7 +787,17 @@ class Engine:
             answer = replace(answer, copies=nothing, there=nothing if self.usage.unreadable_reason else answer.there)
         if self._listing.is_checking and question.seen is None:  # it may have more than it knows yet
             answer = replace(answer, is_behind=True)
-        return questions.encode_answer(answer)
+        reply = ev.ReplySync(event.request, questions.encode_answer(answer))
+        return [reply, *self._hurry(event.peer, now, is_behind=is_behind)] if question.is_urgent else [reply]
+
+    def _hurry(self, peer: NodeId, now: Instant, *, is_behind: bool) -> list[Effect]:
+        """Skip the pauses that gather changes, since a write on that peer waits for this node."""
+        self._planning.hurry(now)
+        if not is_behind or peer in self._pulling or not self._membership.is_live(peer):
+            return []
+        self._pulling[peer] = self._marks.get(peer, b"")
+        self._hurried.add(peer)
+        return [ev.PullNames(self.peer(peer))]
 
     def _question_answered(self, event: ev.SyncAnswered, now: Instant) -> list[Effect]:
         peer, question = self._asked.get(event.question, (event.asked, None))
@@ -861,7 +873,10 @@ class Engine:
 
     def _names_pulled(self, event: ev.NamesPulled, now: Instant) -> list[Effect]:
         """Once more if that node has said something new meanwhile."""
-        mark = self._pulling.pop(event.peer, b"")
+        mark, was_hurried = self._pulling.pop(event.peer, b""), event.peer in self._hurried
+        self._hurried.discard(event.peer)
+        if event.reason and was_hurried:  # it may have overtaken a record; an ordinary pull reports what lasts
+            return self._pull(event.peer) if self._marks.get(event.peer, b"") != mark else []
         if event.reason:
             self._complain(now, f"{self._name(event.peer)}: {event.reason}")
             if self._membership.is_live(event.peer):

@@ -89,6 +89,7 @@ class Planning:
         self._files_at = -_NEVER
         self._placement_changes_at = _NEVER
         self._put_off_until = self._rested_at = -_NEVER
+        self._hurried_until = self._breathed_at = -_NEVER
 
     @property
     def wake_at(self) -> float:
@@ -124,6 +125,14 @@ class Planning:
         if self.made is not None:
             settled_at = self._files_at + self._options.debounce_seconds
             self._due_at = min(self._due_at, max(now.seconds + self._options.urgent_seconds, settled_at))
+            if now.seconds < self._hurried_until:
+                self._due_at = min(self._due_at, max(now.seconds, self._breathed_at))
+
+    def hurry(self, now: Instant) -> None:
+        """Plan for new files at once, now and for a moment. Planning still takes at most a quarter of the time."""
+        self._hurried_until = now.seconds + self._options.debounce_seconds
+        if self._is_for_files and self._due_at < _NEVER:
+            self.soon(now)
 
     def is_urgent(self) -> bool:
         """Whether a block may have one copy left while those are away that are."""
@@ -188,6 +197,7 @@ class Planning:
         if outcome is None or making is None:
             self._due_at = min(self._due_at, now.seconds + _RETRY_SECONDS)
             return False
+        self._breathed_at = now.seconds + 3 * event.seconds
         self.made = replace(making, rule=outcome.rule)
         self._table.take_plan(making.version, outcome.placed, outcome.totals, is_whole=outcome.is_whole)
         self._given = frozenset(making.holders[place] for place in outcome.given)

@@ -32,6 +32,8 @@ class Question:
 
     keys: Keys
     seen: Mapping[bytes, int] | None = None
+    is_urgent: bool = False
+    """A write waits for these names and copies. Older releases ignore it, and get them at their usual pace."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,19 +56,20 @@ def is_question(body: bytes) -> bool:
 
 def encode_question(question: Question) -> bytes:
     seen = None if question.seen is None else b"".join(_SEEN.pack(*each) for each in sorted(question.seen.items()))
-    return dagcbor.encode([VERSION, TYPE_HAVE, question.keys.astype(">u8").tobytes(), seen])
+    urgent = [True] if question.is_urgent else []
+    return dagcbor.encode([VERSION, TYPE_HAVE, question.keys.astype(">u8").tobytes(), seen, *urgent])
 
 
 def decode_question(body: bytes) -> Question:
     """Raises ValueError."""
-    _, _, packed, seen = fields.array(dagcbor.decode(body), "the question", 4)[:4]
+    _, _, packed, seen, *more = fields.array(dagcbor.decode(body), "the question", 4)
     packed = fields.binary(packed, "the keys", 8 * limits.KEYS_MAX)
     if len(packed) % 8:
         raise ValueError("the keys have a wrong length")
     keys = np.frombuffer(packed, ">u8").astype(np.uint64)
     if (keys[1:] <= keys[:-1]).any():
         raise ValueError("the keys are not in order")
-    return Question(keys, None if seen is None else _read_seen(seen))
+    return Question(keys, None if seen is None else _read_seen(seen), bool(more) and more[0] is True)
 
 
 def encode_answer(answer: Answer) -> bytes:

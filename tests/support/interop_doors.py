@@ -1,4 +1,4 @@
-"""Machines of one pool as processes, each open for S3 on loopback, and a key for programs."""
+"""Machines of one pool as processes, each open for S3 and WebDAV on loopback, and a key for programs."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ join_code = "{code}"
 [use]
 discovery = ["static"]
 ui = []
-gateway = ["s3"]
+gateway = ["s3", "webdav"]
+[gateway.webdav]
+port = {webdav_port}
 [gateway.s3]
 port = {port}
 tls_port = {tls_port}
@@ -47,6 +49,7 @@ class Doors:
     ) -> None:
         self.urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
         self.tls_urls = [f"https://127.0.0.1:{free_port()}" for _ in range(count)]
+        self.webdav_urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
         ports = free_ports(count)
         self.nodes = [DemoNode(f"n{at}", folder / f"n{at}", capacity_bytes, ports[at]) for at in range(count)]
         self.secret = ""
@@ -62,6 +65,7 @@ class Doors:
                     name=node.name, group=group, data=node.folder / "data", capacity=node.capacity_bytes, ports=node.ports,
                     peers=f'"127.0.0.1:{self.nodes[0].ports.transport}"' if at else "", code=code, tls=tls,
                     port=self.urls[at].rpartition(":")[2], tls_port=self.tls_urls[at].rpartition(":")[2],
+                    webdav_port=self.webdav_urls[at].rpartition(":")[2],
                 )
             )  # fmt: skip
         try:
@@ -73,7 +77,7 @@ class Doors:
             raise AssertionError("\n".join(node.last_words() for node in self.nodes)) from None
         asked = {"action": "add", "name": "all", "scopes": ["write"]}
         self.secret = str(self.nodes[0].client.command("token", asked)["secret"])
-        until(lambda: all(map(is_open, self.urls)), 20, "S3 to open")
+        until(lambda: all(map(is_open, self.urls + self.webdav_urls)), 20, "the gateways to open")
         return self
 
     def __exit__(
@@ -83,6 +87,9 @@ class Doors:
             node.ask_to_stop()
         for node in self.nodes:
             node.await_stop()
+
+    def set_sync(self, path: str) -> None:
+        self.nodes[0].client.command("set", {"path": path, "settings": {"sync": True}})
 
     def status(self, at: int = 0) -> Any:
         return self.nodes[at].client.command("status")

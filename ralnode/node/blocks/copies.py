@@ -26,7 +26,14 @@ class Copies:
         self._engine = engine
         self._finder = finder
 
-    async def of(self, roots: Iterable[Root], seen: Mapping[bytes, int] | None = None) -> Mapping[Root, int]:
+    async def have_all_seen(self, seen: Mapping[bytes, int]) -> bool:
+        """Tell whether every peer that answers has merged these changes of names, and urge those that have not."""
+        answers = await self._finder.who_has(np.zeros(1, np.uint64), seen, is_urgent=True)
+        return not any(answer.is_behind for answer in answers.values())
+
+    async def of(
+        self, roots: Iterable[Root], seen: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
+    ) -> Mapping[Root, int]:
         """Count the machines with a copy of each content's rarest block. Contents that are not known here are left out.
 
         Only peers count that answer and have `seen` these changes of names: by default, all that this node has.
@@ -40,7 +47,8 @@ class Copies:
         counts = np.zeros(len(keys), np.int64)
         for start in range(0, len(keys), KEYS_MAX):
             part = keys[start : start + KEYS_MAX]
-            has = {node: answer.copies for node, answer in (await self._finder.who_has(part, seen)).items()}
+            answers = await self._finder.who_has(part, seen, is_urgent=is_urgent)
+            has = {node: answer.copies for node, answer in answers.items()}
             has[self._engine.me.id] = (table.held_of(part) == COPY) & (not has_failed(self._engine.usage))
             counts[start : start + KEYS_MAX] = self._engine.machines().copies(has, len(part))
         starts = np.cumsum([0, *(len(each) for each in leaves.values())])[:-1]

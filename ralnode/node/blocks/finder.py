@@ -141,21 +141,25 @@ class BlockFinder:
         answers = await asyncio.gather(*map(has_it, peers))
         return [peer.id for peer, is_there in zip(peers, answers, strict=True) if is_there and peer.id]
 
-    async def who_has(self, keys: Keys, seen: Mapping[bytes, int] | None = None) -> Mapping[NodeId, Answer]:
+    async def who_has(
+        self, keys: Keys, seen: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
+    ) -> Mapping[NodeId, Answer]:
         """What each peer that answers in time has of these blocks. `keys` ascending. `seen`: only who knows as much may speak of copies."""
         peers = _rotated(self._everybody(), next(self._turn))
         peers = peers[:_ASKED_AT_ONCE_MAX] if seen is None else peers  # a count of copies needs every answer
-        answers = await asyncio.gather(*(self.ask_about(peer, keys, seen) for peer in peers))
+        answers = await asyncio.gather(*(self.ask_about(peer, keys, seen, is_urgent=is_urgent) for peer in peers))
         return {peer.id: found for peer, found in zip(peers, answers, strict=True) if peer.id and found is not None}
 
-    async def ask_about(self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None) -> Answer | None:
+    async def ask_about(
+        self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None, *, is_urgent: bool = False
+    ) -> Answer | None:
         """Ask one peer which of these blocks it has; None when it does not answer in time."""
         patience, asked_at = current_patience(), _now()
         if peer.id in patience.skipped(asked_at):
             return None
         try:
             async with asyncio.timeout(_ASKED_SECONDS_MAX):
-                _, _, body = await self._transport.sync(peer, encode_question(Question(keys, seen)))
+                _, _, body = await self._transport.sync(peer, encode_question(Question(keys, seen, is_urgent)))
             answer = decode_answer(body, len(keys))
         except (PeerError, UnavailableError, LocalError, TimeoutError, ValueError):
             patience.failed(peer.id, "have", asked_at, _now())

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -11,6 +11,7 @@ from ralnode.core.engine import Engine
 from ralnode.core.files import HIDDEN
 from ralnode.names.looking import DirEntry, ReadTransaction
 from ralnode.names.rows import Row
+from ralnode.names.synced import synced_path
 from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks.copies import Copies
 from ralnode.node.blocks.finder import BlockFinder
@@ -18,12 +19,16 @@ from ralnode.node.blocks.reading import Reader
 from ralnode.node.namespace.db import NamespaceDb
 from ralnode.node.tree.damaged import DamageIndex
 from ralnode.node.tree.expander import DagExpander
+from ralnode.node.write.sync import wait_until_known
 
 T = TypeVar("T")
 
 
 class NamespaceAccess:
-    """Every change first calls `check_clock`, which raises RefusedError if this machine's clock is wrong."""
+    """Every change first calls `check_clock`, which raises RefusedError if this machine's clock is wrong.
+
+    A change at a path with `sync` returns once every reachable machine knows it.
+    """
 
     def __init__(
         self,
@@ -34,6 +39,7 @@ class NamespaceAccess:
         check_clock: Callable[[], None],
     ) -> None:
         self._keeper = keeper
+        self._engine = engine
         self.check_clock = check_clock
         self.check_room = keeper.check_room
         self.reader = Reader(finder, engine, keeper, now)
@@ -66,13 +72,26 @@ class NamespaceAccess:
 
     async def change(self, work: Callable[[WriteBatch], T]) -> T:
         """Run a transaction that writes no blocks. Raises what `work` raises."""
-        self.check_clock()
-        return await self._keeper.change(work)
+        return await self._apply(self._keeper.change, work)
 
     async def remove(self, work: Callable[[WriteBatch], T]) -> T:
         """Remove names, also on a full disk. Raises what `work` raises, which may run more than once."""
+        return await self._apply(self._keeper.remove, work)
+
+    async def _apply(
+        self,
+        commit: Callable[[Callable[[WriteBatch], tuple[T, str | None]]], Awaitable[tuple[T, str | None]]],
+        work: Callable[[WriteBatch], T],
+    ) -> T:
         self.check_clock()
-        return await self._keeper.remove(work)
+        result, path = await commit(lambda batch: (work(batch), synced_path(batch)))
+        if path is not None:
+            await self.spread(path)
+        return result
+
+    async def spread(self, path: str) -> None:
+        """Wait until every reachable machine knows all changes so far, such as that of `path`. Raises UnavailableError."""
+        await wait_until_known(path, partial(self.copies.have_all_seen, dict(self._engine.seen())))
 
     async def prepare(self, path: str) -> None:
         """Make a path writable: expand a folder above it that came by its CID. Raises RefusedError."""

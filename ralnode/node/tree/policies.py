@@ -105,6 +105,8 @@ class PathPolicies:
             writing.set_policy(path, change)
 
         await self._namespace.change(work)
+        if change.get("sync"):  # or a write through another machine would not wait yet
+            await self._namespace.spread(path)
         return await self.describe(path)
 
     async def prepare(self, path: str, change: PolicyChange) -> None:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-import numpy as np
-
 from ralnode.api import Root
 from ralnode.core.engine import Engine
 from ralnode.core.reports import has_disk_problem
@@ -20,20 +18,16 @@ class CopyCheck:
         self._finder = finder
         self._index = index
         self._copies = Copies(engine, finder)
+        self.have_all_seen = self._copies.have_all_seen
 
     def machine_count(self) -> int:
         """Return how many machines are online and take copies."""
         infos = filter(None, map(self._engine.node, self._engine.live()))
         return self._engine.machines().count(each.id for each in infos if not (each.draining or has_disk_problem(each)))
 
-    async def have_all_seen(self, seen: Mapping[bytes, int]) -> bool:
-        """Tell whether every peer that answers has merged these changes of names."""
-        answers = await self._finder.who_has(np.zeros(1, np.uint64), seen)
-        return not any(answer.is_behind for answer in answers.values())
-
     async def count(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int]) -> tuple[int, bool]:
         """Return the fewest copies of any leaf, and whether each content has those `wanted`, on peers that have `seen`."""
-        found = await self._copies.of(wanted, seen)
+        found = await self._copies.of(wanted, seen, is_urgent=True)
         least = min((found.get(root, 0) for root in wanted), default=self.machine_count())
         has_leaves = all(found.get(root, 0) >= copies for root, copies in wanted.items())
         return least, has_leaves and await self._have_interiors(wanted)

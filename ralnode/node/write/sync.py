@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Final, TypeVar
 
@@ -106,18 +106,23 @@ class SyncCommitter:
         async def is_known() -> bool:
             return await self._copies.have_all_seen(seen) and await self._are_copied(wanted, seen)
 
-        if not await _poll(is_known, _copying_seconds(wanted)):
-            raise UnavailableError(
-                f"{path} was written on this machine, but the others did not confirm it in time: the outcome is "
-                "unknown. Write it again, or see: ralnode status"
-            )
+        await wait_until_known(path, is_known, wanted)
 
     async def _are_copied(self, wanted: Mapping[Content, int], seen: Mapping[bytes, int]) -> bool:
         """Count copies on peers that have `seen` this much. A moving mark would starve beside other writers."""
         return (await self._copies.count({content.root: copies for content, copies in wanted.items()}, seen))[1]
 
 
-def _copying_seconds(wanted: Mapping[Content, int]) -> float:
+async def wait_until_known(path: str, is_known: Callable[[], Awaitable[bool]], copied: Iterable[Content] = ()) -> None:
+    """Wait for the others to confirm a change that was made here. Raises UnavailableError on a timeout."""
+    if not await _poll(is_known, _copying_seconds(copied)):
+        raise UnavailableError(
+            f"{path} was changed on this machine, but the others did not confirm it in time: the outcome is "
+            "unknown. Try again, or see: ralnode status"
+        )
+
+
+def _copying_seconds(wanted: Iterable[Content]) -> float:
     return _TIMEOUT_SECONDS + sum(content.size_bytes for content in wanted) / _BYTES_PER_SECOND_MIN
 
 
