@@ -32,9 +32,9 @@ class CopyCheck:
         has_leaves = all(found.get(root, 0) >= copies for root, copies in wanted.items())
         return least, has_leaves and await self._have_interiors(wanted)
 
-    async def confirmed(self, wanted: Mapping[Root, int]) -> set[Root]:
-        """Return the contents that have the `wanted` copies, of their interior nodes too."""
-        found = await self._copies.of(wanted)
+    async def confirmed(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int] | None = None) -> set[Root]:
+        """Return the contents that have the `wanted` copies, of their interior nodes too. With `seen`, a write waits for it."""
+        found = await self._copies.of(wanted, seen, is_urgent=seen is not None)
         copied = {root: copies for root, copies in wanted.items() if found.get(root, 0) >= copies}
         if self._plans_agree():
             return set(copied)

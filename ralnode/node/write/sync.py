@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Final, TypeVar
 
 from ralnode.api import RalnodeError, UnavailableError
 from ralnode.core.engine import Engine
 from ralnode.names.rows import Content
 from ralnode.names.writing import WriteBatch
-from ralnode.node.limits import ROOM_SECONDS
 from ralnode.node.namespace.db import NamespaceDb
 from ralnode.node.write.admission import Admission
 from ralnode.node.write.commit import Committer, Dags
+from ralnode.node.write.confirming import FIRST_PAUSE_SECONDS, Confirmations, next_pause
 from ralnode.node.write.copy_check import CopyCheck
 from ralnode.node.write.destination import Destination
 from ralnode.node.write.spill import Spiller
@@ -24,7 +25,6 @@ T = TypeVar("T")
 _TIMEOUT_SECONDS: Final = 60.0
 _BYTES_PER_SECOND_MIN: Final = 500_000
 """Copying gets the time that it would take at this rate, on top of the timeout."""
-_FIRST_POLL_SECONDS: Final = 0.02
 
 
 class SyncCommitter:
@@ -39,7 +39,7 @@ class SyncCommitter:
         spiller: Spiller,
         admission: Admission,
     ) -> None:
-        self._engine = engine
+        self._confirmations = Confirmations(copies, engine.seen)
         self._names = names
         self._copies = copies
         self._committer = committer
@@ -75,16 +75,11 @@ class SyncCommitter:
             unhide(batch)
             return result
 
-        async def is_copied() -> bool:
-            self.check_machines(path, most)
-            return await self._are_copied(wanted, seen)
-
         try:
             roots = {content.root for content in wanted}
             await self._committer.commit(path, [each for each in dags if each[0] in roots], hide)
-            seen = dict(self._engine.seen())
             await self._admission.make_room_for_copies(path)
-            if not await _poll(is_copied, _copying_seconds(wanted)):
+            if not await self._is_confirmed(wanted, partial(self.check_machines, path, most)):
                 raise UnavailableError(
                     f"the copies of {path} were not made in time. Nothing was changed. See: ralnode status"
                 )
@@ -101,37 +96,31 @@ class SyncCommitter:
 
     async def confirm(self, path: str, wanted: Mapping[Content, int]) -> None:
         """Wait until the holders and every other reachable machine know all names written so far."""
-        seen = dict(self._engine.seen())
+        if not await self._is_confirmed(wanted):
+            raise _unconfirmed(path)
 
-        async def is_known() -> bool:
-            return await self._copies.have_all_seen(seen) and await self._are_copied(wanted, seen)
-
-        await wait_until_known(path, is_known, wanted)
-
-    async def _are_copied(self, wanted: Mapping[Content, int], seen: Mapping[bytes, int]) -> bool:
-        """Count copies on peers that have `seen` this much. A moving mark would starve beside other writers."""
-        return (await self._copies.count({content.root: copies for content, copies in wanted.items()}, seen))[1]
-
-
-async def wait_until_known(path: str, is_known: Callable[[], Awaitable[bool]], copied: Iterable[Content] = ()) -> None:
-    """Wait for the others to confirm a change that was made here. Raises UnavailableError on a timeout."""
-    if not await _poll(is_known, _copying_seconds(copied)):
-        raise UnavailableError(
-            f"{path} was changed on this machine, but the others did not confirm it in time: the outcome is "
-            "unknown. Try again, or see: ralnode status"
-        )
+    async def _is_confirmed(self, wanted: Mapping[Content, int], check: Callable[[], None] = lambda: None) -> bool:
+        """Return whether names and copies were confirmed in time."""
+        seconds = _TIMEOUT_SECONDS + sum(content.size_bytes for content in wanted) / _BYTES_PER_SECOND_MIN
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._confirmations.wait({content.root: copies for content, copies in wanted.items()}, check)
+                return True
+        return False
 
 
-def _copying_seconds(wanted: Iterable[Content]) -> float:
-    return _TIMEOUT_SECONDS + sum(content.size_bytes for content in wanted) / _BYTES_PER_SECOND_MIN
-
-
-async def _poll(condition: Callable[[], Awaitable[bool]], seconds: float) -> bool:
-    """Return whether the condition came true in time."""
-    deadline, pause = time.monotonic() + seconds, _FIRST_POLL_SECONDS
-    while not await condition():
+async def wait_until_known(path: str, is_known: Callable[[], Awaitable[bool]]) -> None:
+    """Wait for the others to confirm a change of names alone. Raises UnavailableError on a timeout."""
+    deadline, pause = time.monotonic() + _TIMEOUT_SECONDS, FIRST_PAUSE_SECONDS
+    while not await is_known():
         if time.monotonic() > deadline:
-            return False
+            raise _unconfirmed(path)
         await asyncio.sleep(pause)
-        pause = min(1.3 * pause, ROOM_SECONDS)
-    return True
+        pause = next_pause(pause)
+
+
+def _unconfirmed(path: str) -> UnavailableError:
+    return UnavailableError(
+        f"{path} was changed on this machine, but the others did not confirm it in time: the outcome is "
+        "unknown. Try again, or see: ralnode status"
+    )
