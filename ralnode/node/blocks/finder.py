@@ -32,6 +32,7 @@ from ralnode.core.engine import Engine
 from ralnode.core.questions import Answer, Question, decode_answer, encode_question
 from ralnode.core.sentence import listed
 from ralnode.dag import cid as cids
+from ralnode.node.batcher import Batcher
 from ralnode.node.blocks.patience import current_patience
 from ralnode.node.blocks.streams import with_limits
 from ralnode.node.limits import AVOIDED_SECONDS, SILENCE_SECONDS_MAX
@@ -100,17 +101,28 @@ class BlockFinder:
         self._turn = itertools.count()
         self._avoided: dict[NodeId | None, float] = {}
         """Nodes that fell silent, and until when others are asked before them."""
+        self._stored_together = Batcher(self.stored)
+        self._fetched_together = Batcher(self._files_from_others)
 
     async def get(self, wanted: Wanted) -> list[bytes]:
         """In the order of the keys. Raises UnavailableError when no live node has one of them."""
         found = dict(zip(wanted.keys, await self.stored(wanted.keys), strict=True))
         lacking = [key for key, data in found.items() if data is None]
         if lacking and not wanted.is_local_only:
-            found.update(await self._from_others(wanted.source, lacking))
+            found.update(await self._from_others(dict.fromkeys(lacking, self._author_of(wanted.source))))
         missing = [key for key in wanted.keys if found[key] is None]
         if missing:
             raise UnavailableError(self._out_of_reach(wanted, missing))
         return [data for key in wanted.keys if (data := found[key]) is not None]
+
+    async def get_file(self, key: BlockKey) -> bytes:
+        """As `get`, for a file of one raw block. Readers that come together share the look into the store, and requests to peers."""
+        data = await self._stored_together.ask(key)
+        if data is None:
+            data = await self._fetched_together.ask(key)
+        if data is None:
+            raise UnavailableError(self._out_of_reach(Wanted(self._engine.files.get(key), [key]), [key]))
+        return data
 
     async def stored(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
         """What this node has, or can make."""
@@ -169,14 +181,21 @@ class BlockFinder:
 
     # --- from others ------------------------------------------------------------------------------------------------
 
-    async def _from_others(self, source: Source | None, lacking: Sequence[BlockKey]) -> Mapping[BlockKey, bytes | None]:
+    def _author_of(self, source: Source | None) -> Peer | None:
+        return self._engine.author_of(source.root) if source else None
+
+    async def _files_from_others(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
+        found = await self._from_others({key: self._engine.author_of(key) for key in keys})
+        return [found[key] for key in keys]
+
+    async def _from_others(self, lacking: Mapping[BlockKey, Peer | None]) -> Mapping[BlockKey, bytes | None]:
+        """`lacking`: each block with the node that added its file."""
         found: dict[BlockKey, bytes | None] = dict.fromkeys(lacking)
-        author = self._engine.author_of(source.root) if source else None
         named = self._engine.holders_of(cids.short_keys(lacking))
         start = next(self._turn)
         holders = {
             key: [*_rotated(peers, start), *([author] if author is not None and author not in peers else [])]
-            for key, peers in zip(lacking, named, strict=True)
+            for (key, author), peers in zip(lacking.items(), named, strict=True)
         }
         found.update(await self._search(_Search(holders)))
         still = [key for key in lacking if found[key] is None]

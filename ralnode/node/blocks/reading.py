@@ -151,7 +151,8 @@ class Reader:
         if cids.codec_of(root) == cids.RAW:
             data = self._recent.get(root)
             if data is None:
-                (data,) = await self._get(path, root, self._source_of(root), [root])
+                async with self.fallbacks.advising(path, root):
+                    data = await self._finder.get_file(root)
                 self._recent.put(root, data)
             yield data[start : start + size_bytes]
             return

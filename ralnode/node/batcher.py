@@ -1,0 +1,71 @@
+"""`Batcher`: small requests that come together share one trip to a thread or a peer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextvars import Context
+from typing import Final, Generic, TypeVar
+
+K = TypeVar("K")
+V = TypeVar("V")
+_ITEMS_MAX: Final = 32
+_WAIT_SECONDS_MAX: Final = 0.005
+"""For the batch before, which may be stuck at a slow disk or a silent peer."""
+
+
+class _Batch(Generic[K, V]):
+    def __init__(self) -> None:
+        self.items: list[K] = []
+        self.answers: list[asyncio.Future[V]] = []
+        self.task: asyncio.Task[None] | None = None
+
+
+class Batcher(Generic[K, V]):
+    """`serve` answers items in their order; what it raises goes to all of them. A lone request never waits.
+
+    An item joins only a batch that has not begun, so its answer reflects all that happened before it was asked.
+    """
+
+    def __init__(self, serve: Callable[[Sequence[K]], Awaitable[Sequence[V]]]) -> None:
+        self._serve = serve
+        self._open: _Batch[K, V] | None = None
+        self._latest: asyncio.Task[None] | None = None
+
+    async def ask(self, item: K) -> V:
+        """A batch is cancelled with the last of its askers."""
+        loop, batch = asyncio.get_running_loop(), self._open
+        if batch is None or len(batch.items) >= _ITEMS_MAX:
+            batch = self._open = _Batch()
+            batch.task = self._latest = loop.create_task(self._run(batch, self._latest), context=Context())
+        answer: asyncio.Future[V] = loop.create_future()
+        batch.items.append(item)
+        batch.answers.append(answer)
+        try:
+            return await answer
+        except asyncio.CancelledError:
+            if batch.task is not None and all(each.cancelled() for each in batch.answers):
+                self._close(batch)
+                batch.task.cancel()
+            raise
+
+    async def _run(self, batch: _Batch[K, V], before: asyncio.Task[None] | None) -> None:
+        try:
+            if before is not None and not before.done():
+                await asyncio.wait([before], timeout=_WAIT_SECONDS_MAX)
+            self._close(batch)
+            for answer, value in zip(batch.answers, await self._serve(batch.items), strict=True):
+                if not answer.done():
+                    answer.set_result(value)
+        except Exception as error:
+            for answer in batch.answers:
+                if not answer.done():
+                    answer.set_exception(error)
+        finally:
+            self._close(batch)
+            for answer in batch.answers:
+                answer.cancel()
+
+    def _close(self, batch: _Batch[K, V]) -> None:
+        if self._open is batch:
+            self._open = None
