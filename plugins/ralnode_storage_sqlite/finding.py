@@ -15,27 +15,48 @@ import numpy.typing as npt
 
 from ralnode.api import BlockKey, Keys
 from ralnode.dag import cid
-from ralnode_storage_sqlite.index import SHORT_BYTES, Index
+from ralnode_storage_sqlite.index import FEW_KEYS, RANGES_PER_QUERY, SHORT_BYTES, Index
+from ralnode_storage_sqlite.threads import Threads
 
 _MANY: Final = 200
+_FEW_HEADS: Final = RANGES_PER_QUERY // FEW_KEYS
 _KINDS: Final = np.array([1, 2, 3], np.uint8)
 """Cached, linked, copy: see `ListsHeld`."""
 
 
-async def find(index: Index, keys: Keys) -> Sequence[BlockKey]:
+async def find(index: Index, threads: Threads, keys: Keys) -> Sequence[BlockKey]:
     """See `Storage.find`."""
     wanted = set(keys.tolist())
     if not wanted:
         return []
     prefixes = [short.to_bytes(SHORT_BYTES, "big") for short in sorted(wanted)]
+    if len(prefixes) <= FEW_KEYS and (few := await threads.read(_find_few, index, prefixes)) is not None:
+        return few
     found: set[BlockKey] = set()
     async for head, page in _heads(index):
         if head:
-            edges = [edge for short in prefixes for edge in (head + short, _behind(head + short))]
-            found.update(await index.find(edges))
+            found.update(await index.find(_edges(head, prefixes)))
         else:
             found.update(key for key in page if cid.short_key(key) in wanted)
     return list(found)
+
+
+def _find_few(index: Index, prefixes: Sequence[bytes]) -> list[BlockKey] | None:
+    """Look behind each head in the store; None if there are many, or one with short digests. Blocking."""
+    edges, start = list[bytes](), b""
+    for _ in range(_FEW_HEADS + 1):
+        if (key := index.first_from(start)) is None:
+            return index.find_few(edges) if edges else []
+        head = cid.head(key)
+        if len(key) < len(head) + SHORT_BYTES:
+            break
+        edges += _edges(head, prefixes)
+        start = _behind(head)
+    return None
+
+
+def _edges(head: bytes, prefixes: Sequence[bytes]) -> list[bytes]:
+    return [edge for short in prefixes for edge in (head + short, _behind(head + short))]
 
 
 async def held_between(

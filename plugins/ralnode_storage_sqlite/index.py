@@ -1,17 +1,18 @@
 """`Index`: the connections to `index.db` and every question asked of it. It changes nothing; see transaction.py.
 
-One connection writes and checkpoints; two only read: one for single blocks, one for long lists and scans, so that a
-read never waits for a write or for another's hundred thousand keys.
+One connection writes and checkpoints; three only read: one for single blocks, one for long lists and scans, and one
+that the reading threads share. So a read never waits for a write or for another's hundred thousand keys.
 """
 
 from __future__ import annotations
 
 import json
 import sqlite3
+import threading
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias, cast
 
 import aiosqlite
 import numpy as np
@@ -30,6 +31,8 @@ KEYS_PER_QUERY: Final = 1000
 
 
 RANGES_PER_QUERY: Final = 400
+FEW_KEYS: Final = 64
+"""So many are looked up in a reading thread."""
 SHORT_BYTES: Final = 8
 _JOINS_BYTES: Final = sqlite3.sqlite_version_info >= (3, 40)
 """SQLite 3.34 ends a concatenation at its first zero byte."""
@@ -99,6 +102,8 @@ class Index:
         self._writer: sqlite3.Connection | None = None
         self._lookups: aiosqlite.Connection | None = None
         self._scans: aiosqlite.Connection | None = None
+        self._shared: sqlite3.Connection | None = None
+        self._shared_lock = threading.Lock()
 
     # --- life
 
@@ -108,6 +113,7 @@ class Index:
             self._writer = await self._threads.sync(schema.connect, self.path)
             self._lookups = await self._connect(partial(schema.connect, self.path, read_only=True))
             self._scans = await self._connect(partial(schema.connect, self.path, read_only=True))
+            self._shared = await self._threads.write(schema.connect, self.path, read_only=True)
         except sqlite3.Error as error:
             raise self.failure("open", error) from error
 
@@ -121,9 +127,17 @@ class Index:
         for connection in (self._lookups, self._scans):
             if connection is not None:
                 await connection.close()
+        if self._shared is not None:
+            await self._threads.sync(self._close_shared)
         if self._writer is not None:
             await self._threads.sync(self._writer.close)
         self._writer = self._lookups = self._scans = None
+
+    def _close_shared(self) -> None:
+        with self._shared_lock:
+            if self._shared is not None:
+                self._shared.close()
+            self._shared = None
 
     @property
     def writer(self) -> sqlite3.Connection:
@@ -147,6 +161,31 @@ class Index:
             raise self.failure("read from", error) from error
         except ValueError as error:  # aiosqlite: closed meanwhile
             raise StorageError("cannot read from the store: it was closed meanwhile.") from error
+
+    # --- a few blocks, in a reading thread: each trip to another thread costs more than such a question
+
+    def few_entries(self, keys: Sequence[BlockKey]) -> dict[BlockKey, Entry]:
+        """As `entries`, for up to FEW_KEYS. Blocking."""
+        rows = self._rows_now(_by_key_sql("file, offset, length, until", len(keys)), keys)
+        return {row[0]: Entry(Place(*row[1:4]), row[4]) for row in rows}
+
+    def find_few(self, ranges: Sequence[bytes]) -> list[BlockKey]:
+        """As `find`, for up to RANGES_PER_QUERY. Blocking."""
+        return [row[0] for row in self._rows_now(_find_sql(len(ranges) // 2), ranges)]
+
+    def first_from(self, key: BlockKey) -> BlockKey | None:
+        """Blocking."""
+        rows = self._rows_now("SELECT min(key) FROM blocks WHERE key >= ?", (key,))
+        return cast("BlockKey | None", rows[0][0])
+
+    def _rows_now(self, sql: str, parameters: Sequence[Any]) -> list[Row]:
+        with self._shared_lock:
+            if self._shared is None:
+                raise StorageError("cannot read from the store: it is not open.")
+            try:
+                return self._shared.execute(sql, parameters).fetchall()
+            except sqlite3.Error as error:
+                raise self.failure("read from", error) from error
 
     # --- blocks
 
@@ -179,9 +218,7 @@ class Index:
         """The blocks between each two of these: from the first on, before the second."""
         found: list[BlockKey] = []
         for piece in pieces(ranges, 2 * RANGES_PER_QUERY):
-            marks = ",".join(["(?,?)"] * (len(piece) // 2))
-            sql = f"WITH wanted(first, behind) AS (VALUES {marks}) SELECT key FROM wanted CROSS JOIN blocks ON key >= first AND key < behind"  # noqa: S608
-            found += [row[0] for row in await self._rows(self._scans, sql, piece)]
+            found += [row[0] for row in await self._rows(self._scans, _find_sql(len(piece) // 2), piece)]
         return found
 
     async def short_keys(self, head: bytes, key_bytes: int, first: BlockKey, behind: BlockKey) -> list[Keys]:
@@ -324,3 +361,8 @@ def _behind(prefix: bytes) -> bytes | None:
     """The first name that no longer starts with `prefix`; None if there is none."""
     stem = prefix.rstrip(b"\xff")
     return stem[:-1] + bytes([stem[-1] + 1]) if stem else None
+
+
+def _find_sql(count: int) -> str:
+    marks = ",".join(["(?,?)"] * count)
+    return f"WITH wanted(first, behind) AS (VALUES {marks}) SELECT key FROM wanted CROSS JOIN blocks ON key >= first AND key < behind"  # noqa: S608

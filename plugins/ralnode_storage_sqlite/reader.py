@@ -16,7 +16,7 @@ from ralnode.api import BlockKey, StorageError
 from ralnode.api.limits import KIB, MIB
 from ralnode.dag import cid
 from ralnode_storage_sqlite.changes import Found
-from ralnode_storage_sqlite.index import LinkedFile, Place
+from ralnode_storage_sqlite.index import FEW_KEYS, Entry, LinkedFile, Place
 from ralnode_storage_sqlite.losses import Losses
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.probe import probe_reads
@@ -75,23 +75,32 @@ class Reader:
 
     async def read(self, keys: Iterable[BlockKey]) -> dict[BlockKey, bytes]:
         """The verified bytes of those that are held; none while the disk is away."""
-        entries = await self._index.entries(self._losses.without_banned(keys))
+        wanted = self._losses.without_banned(keys)
+        if 0 < len(wanted) <= FEW_KEYS:
+            entries, first = await self._threads.read(self._look_up_and_read, wanted)
+        else:
+            entries, first = await self._index.entries(wanted), None
         try:
-            good, _ = await self.read_at({key: entry.place for key, entry in entries.items()})
+            good, _ = await self.read_at({key: entry.place for key, entry in entries.items()}, first=first)
         except DiskAwayError:
             return {}
         self._cache.note_read(key for key, entry in entries.items() if entry.until > 0)
         return good
 
     async def read_at(
-        self, places: Mapping[BlockKey, Place], *, from_platter: bool = False, gives_way: bool = False
+        self,
+        places: Mapping[BlockKey, Place],
+        *,
+        from_platter: bool = False,
+        gives_way: bool = False,
+        first: Outcome | None = None,
     ) -> tuple[dict[BlockKey, bytes], list[BlockKey]]:
         """The verified bytes of blocks at known places, and the keys that turned out to be lost. With `gives_way` the disk
-        serves other readers first. Raises DiskAwayError."""
+        serves other readers first. `first`: the outcome, if they have just been read. Raises DiskAwayError."""
         good: dict[BlockKey, bytes] = {}
         lost: list[BlockKey] = []
         for _ in range(_ATTEMPTS):
-            outcome = await self._read_places(places, from_platter, gives_way)
+            outcome, first = first or await self._read_places(places, from_platter, gives_way), None
             good |= outcome.good
             for file in outcome.changed:
                 lost += await self._losses.drop_file(file)
@@ -127,6 +136,16 @@ class Reader:
         return outcome
 
     # --- in a thread
+
+    def _look_up_and_read(self, keys: Sequence[BlockKey]) -> tuple[dict[BlockKey, Entry], Outcome | None]:
+        """Return the entries, and what reading them gave if they are one job's worth, all in segments."""
+        entries = self._index.few_entries(keys)
+        places = {key: entry.place for key, entry in entries.items()}
+        if sum(place.length for place in places.values()) > _JOB_BYTES or any(
+            place.is_linked for place in places.values()
+        ):
+            return entries, None
+        return entries, _together(self._do(job, from_platter=False) for job in _jobs(places))
 
     def _do(self, job: Job, from_platter: bool) -> Outcome:
         path = job.linked.path if job.linked else segment_path(self._folder, job.file)

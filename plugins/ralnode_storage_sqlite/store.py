@@ -229,7 +229,7 @@ class SqliteStorage:
 
     async def find(self, keys: Keys) -> Sequence[BlockKey]:
         opened = self._open
-        return opened.losses.without_banned(await find(opened.parts.index, keys))
+        return opened.losses.without_banned(await find(opened.parts.index, opened.parts.threads, keys))
 
     async def copies(self) -> Keys:
         found = array("Q")  # grows in place
