@@ -161,7 +161,10 @@ class Connection(asyncio.Protocol):
         self._house.traffic.add(self._peer, received_bytes=len(request.body))
         try:
             answer = await self._house.answer(request)
-            await self._send(answer, is_head=request.method == "HEAD")
+            try:
+                await self._send(answer, is_head=request.method == "HEAD")
+            finally:
+                self._sender.flush()
         except RalnodeError as error:  # of the stream: what was sent is good, the missing end tells that it is not all
             self._house.log.info("ended the answer to %s early: %s", self._seen_at, error)
             self._transport.close()

@@ -74,10 +74,6 @@ class Link:
         self.node = node
         self.address = address
         self.socket = tls
-        self.http = http.client.HTTPConnection(address.host, address.port)
-        self.http.sock = tls
-        self.http.response_class = _Response
-        self.http.auto_open = 0  # a lost connection is an error, not a reason to dial in plain text
         self.idle_since = 0.0
         self.is_reused = False
 
@@ -88,8 +84,20 @@ class Link:
         poll.register(self.socket, select.POLLIN)
         return not poll.poll(0)
 
+    def request(self, method: str, target: str, body: bytes) -> http.client.HTTPResponse:
+        """Send a request in one write, which `HTTPConnection` cannot, and read the head of its answer."""
+        head = f"{method} {target} HTTP/1.1\r\nhost: {self.address}\r\n"
+        head += f"content-length: {len(body)}\r\n\r\n" if method == "POST" else "\r\n"
+        self.socket.sendall(head.encode("ascii", "replace") + body)
+        response = _Response(self.socket, method=method)
+        try:
+            response.begin()
+        except BaseException:
+            response.close()
+            raise
+        return response
+
     def close(self) -> None:
-        self.http.close()
         self.socket.close()
 
     def abort(self) -> None:

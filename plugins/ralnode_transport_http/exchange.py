@@ -82,9 +82,9 @@ class Exchanger:
             raise _failure(link, error) from error
 
     def _send(self, link: Link, ask: Ask) -> http.client.HTTPResponse:
-        link.http.request(ask.method, ask.target, ask.body or None)
+        response = link.request(ask.method, ask.target, ask.body)
         self._traffic.add(link.node, sent_bytes=len(ask.body))
-        return link.http.getresponse()
+        return response
 
 
 def _read_all(link: Link, response: http.client.HTTPResponse, bytes_max: int) -> bytes:

@@ -27,7 +27,7 @@ class Sections:
 
     def __init__(self, read_into: ReadInto) -> None:
         self._read_into = read_into
-        self._view = memoryview(bytearray(_PREFIX_BYTES + car.SECTION_BYTES_MAX))
+        self._view = memoryview(bytearray(_PREFIX_BYTES))
 
     def read_header(self) -> tuple[bytes, ...]:
         """The roots."""
@@ -57,7 +57,14 @@ class Sections:
         length, start = varint.decode_shortest(self._view[:_PREFIX_BYTES], 0)
         if not _SECTION_BYTES_MIN <= length <= bytes_max:
             raise DagError(f"a section of {length} bytes: must be {_SECTION_BYTES_MIN} to {bytes_max}")
+        if start + length > len(self._view):  # on demand: clearing 2 MiB takes longer than a small answer
+            self._view, prefix = memoryview(bytearray(max(start + length, _grown(len(self._view))))), self._view
+            self._view[:_PREFIX_BYTES] = prefix[:_PREFIX_BYTES]
         rest = self._view[_PREFIX_BYTES : start + length]
         if len(rest) and self._read_into(rest) < len(rest):
             raise DagError("it is cut off")
         return self._view[start : start + length]
+
+
+def _grown(size_bytes: int) -> int:
+    return min(2 * size_bytes, _PREFIX_BYTES + car.SECTION_BYTES_MAX)

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Final
 
 from ralnode_transport_http import bounds
 from ralnode_transport_http.messages import Pieces
+
+_HELD_BYTES_MAX: Final = 64 * 1024
 
 
 class Sender:
@@ -18,6 +21,7 @@ class Sender:
         self._has_room = asyncio.Event()
         self._has_room.set()
         self._is_lost = False
+        self._held = bytearray()
 
     def pause(self) -> None:
         self._has_room.clear()
@@ -30,9 +34,18 @@ class Sender:
         self._has_room.set()
 
     async def send(self, pieces: Pieces) -> None:
-        """Raises ConnectionError when the peer is gone, TimeoutError when it has read nothing for too long."""
+        """Raises ConnectionError when the peer is gone, TimeoutError when it has read nothing for too long.
+
+        Small pieces are held until the caller waits for something, or calls `flush`: so a short answer is one packet.
+        """
         if self._is_lost or self._transport.is_closing():
             raise ConnectionAbortedError("the peer is gone")
+        if self._has_room.is_set() and len(self._held) + sum(map(len, pieces)) <= _HELD_BYTES_MAX:
+            if not self._held:
+                asyncio.get_running_loop().call_soon(self.flush)
+            self._held += b"".join(pieces)
+            return
+        self.flush()
         self._transport.writelines(pieces)
         if self._has_room.is_set():
             await asyncio.sleep(
@@ -41,6 +54,11 @@ class Sender:
             return
         async with asyncio.timeout(self._stall_seconds):
             await self._has_room.wait()
+
+    def flush(self) -> None:
+        held, self._held = self._held, bytearray()
+        if held and not self._transport.is_closing():
+            self._transport.write(held)
 
     async def send_chunk(self, pieces: Pieces) -> None:
         """One chunk of a body whose length is not known (RFC 9112 section 7.1)."""

@@ -13,7 +13,7 @@ import ssl
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, cast
 
 import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
@@ -29,6 +29,8 @@ CONNECTIONS_PER_CLIENT_MAX: Final = 40
 BACKLOG: Final = 2048
 """Clients that wait to be accepted while the node is busy; they take memory of the kernel alone."""
 _TOO_LARGE: Final = b"HTTP/1.1 431 Request Header Fields Too Large\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
+_JOINED_BYTES_MAX: Final = 64 * 1024
+"""Copying more takes longer than another write."""
 _CLOSING_SECONDS: Final = 0.01
 """Between two looks at what is still open while a server closes."""
 
@@ -56,6 +58,36 @@ class TakingWatch:
             self._transport.abort()
         self._before = now
         self._timer = asyncio.get_running_loop().call_later(self._seconds, self._look)
+
+
+class _HeadJoiner:
+    """The transport as one answer sees it: the head waits for a body that follows at once, which saves a packet."""
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self._transport = transport
+        self._head = b""
+        self._has_begun = False
+        self.is_closing = transport.is_closing
+
+    def write(self, data: bytes) -> None:
+        if not self._has_begun:
+            self._head, self._has_begun = data, True
+            asyncio.get_running_loop().call_soon(self.flush)
+        elif self._head and len(data) <= _JOINED_BYTES_MAX:
+            self._head += data
+            self.flush()
+        else:
+            self.flush()
+            self._transport.write(data)
+
+    def flush(self) -> None:
+        head, self._head = self._head, b""
+        if head and not self._transport.is_closing():
+            self._transport.write(head)
+
+    def close(self) -> None:
+        self.flush()
+        self._transport.close()
 
 
 class BoundedProtocol(HttpToolsProtocol):
@@ -132,6 +164,19 @@ class BoundedBodyProtocol(BoundedProtocol):
 
     takes_bodies = True
     taking_seconds = 60.0
+
+    def on_headers_complete(self) -> None:
+        before = self.cycle
+        super().on_headers_complete()
+        if self.cycle is before:
+            return
+        joiner = _HeadJoiner(self.transport)
+
+        def answered() -> None:
+            joiner.flush()
+            self.on_response_complete()
+
+        self.cycle.transport, self.cycle.on_response = cast("asyncio.Transport", joiner), answered
 
 
 @dataclass(frozen=True, slots=True)
