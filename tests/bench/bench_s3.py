@@ -1,132 +1,150 @@
-"""S3 beside `rclone serve s3`, in turn in one call: large and small files, and how long a small one takes beside a large upload.
+"""S3 beside Garage: three nodes and two copies each, in turn, in a network namespace (which needs root).
 
-rclone never syncs; ours are on the disk when they are answered. It must be on the PATH, 1.65 or newer (or RCLONE=/path/to/it); without it there are no
-ratios. The client is one of our own, since boto3 is slower than both."""
+All content is new. It is written through the first node and, once the servers are at rest, read for the first time through
+the second. Garage answers a write after both copies, as we do in a `sync` folder. CPU is that of all three servers, until they
+are at rest again. `packaging/tools.sh` fetches Garage; without it there are rates and no ratios. `--small` only shows that this runs.
+"""
 
 from __future__ import annotations
 
-import contextlib
-import http.client
+import argparse
 import os
 import shutil
+import signal
 import statistics
-import subprocess
 import sys
 import tempfile
-import threading
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
-from pairs import Figure, report, speed_ratio
+from pairs import Figure, report
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
+import garage
+import private_network
 from interop_doors import Doors
-from interop_pool import free_port
-from interop_tools import until
+from interop_tools import TOOLS, run, until
+from s3_load import Endpoint
 
-from ralnode_gateway_s3.signature import UNSIGNED, Claim, Signed, Signer, canonical_request
-
-MIB = 1 << 20
-LARGE = bytearray(os.urandom(64 * MIB))
-SMALL_BYTES = 4096
-SMALL_COUNT = 1000
-AT_ONCE = 4
-RCLONE = os.environ.get("RCLONE", "rclone")
+KIB, MIB = 1 << 10, 1 << 20
+NODE_COUNT = 3
+ROUNDS = 3
+REST_SECONDS = 0.2
+REST_CPU_SHARE = 0.1
 
 
-def large() -> bytearray:
-    """New in every block: what a node has already it does not write again."""
-    for at in range(0, len(LARGE), MIB):
-        LARGE[at : at + 8] = os.urandom(8)
-    return LARGE
+class Load(NamedTuple):
+    size_bytes: int
+    clients: int
+    count: int
+    sync_count: int
+    put_bar: float
+    get_bar: float
+
+    def __str__(self) -> str:
+        size = f"{self.size_bytes // MIB} MiB" if self.size_bytes >= MIB else f"{self.size_bytes // KIB} KiB"
+        return f"{size}, {self.clients} at once"
 
 
-class Client:
-    """One connection for each thread."""
-
-    def __init__(self, port: int, secret: str) -> None:
-        self._port, self._secret, self._own = port, secret, threading.local()
-
-    def ask(self, method: str, target: str, body: bytes | bytearray = b"") -> bytes:
-        if not hasattr(self._own, "connection"):
-            self._own.connection = http.client.HTTPConnection("127.0.0.1", self._port, timeout=60)
-        date = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
-        headers = {"host": f"127.0.0.1:{self._port}", "x-amz-content-sha256": UNSIGNED, "x-amz-date": date}
-        claim = Claim("all", f"{date[:8]}/us-east-1/s3/aws4_request", tuple(headers), "", date, False)
-        signature = Signer(self._secret, claim).sign(
-            canonical_request(Signed(method, target.encode(), (), headers), claim)
-        )
-        names = ";".join(headers)
-        headers["authorization"] = (
-            f"AWS4-HMAC-SHA256 Credential=all/{claim.scope}, SignedHeaders={names}, Signature={signature}"
-        )
-        try:
-            self._own.connection.request(method, target, body, headers)
-            answer = self._own.connection.getresponse()
-            found = bytes(answer.read())
-        except OSError:
-            del self._own.connection
-            raise
-        assert answer.status == 200, found
-        return found
-
-    def many(self, method: str, size_bytes: int = 0) -> None:
-        with ThreadPoolExecutor(AT_ONCE) as pool:
-            list(
-                pool.map(
-                    lambda number: self.ask(method, f"/b/{number % 10}/{number}", os.urandom(size_bytes)),
-                    range(SMALL_COUNT),
-                )
-            )
+LOADS = (
+    Load(4 * KIB, 1, 100, 30, 2.5, 1),
+    Load(4 * KIB, 16, 400, 160, 6.9, 1),
+    Load(3 * MIB, 4, 16, 12, 2, 2),
+    Load(64 * MIB, 1, 1, 1, 2.5, 3),
+)
+SMALL_LOADS = (Load(4 * KIB, 4, 16, 4, 0, 0), Load(3 * MIB, 1, 1, 1, 0, 0))
+SYNC_BAR = 1
 
 
-@contextlib.contextmanager
-def serving(folder: Path) -> Iterator[Client]:
-    """`rclone serve s3`."""
-    port = free_port()
-    command = [RCLONE, "serve", "s3", "--auth-key", "all,secret", "--addr", f"127.0.0.1:{port}", str(folder)]
-    (folder / "b").mkdir()
-    process = subprocess.Popen(
-        command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env={**os.environ, "HOME": str(folder)}
-    )
-    try:
-        client = Client(port, "secret")
-        until(lambda: _answers(client), 20, "rclone serve s3")
-        yield client
-    finally:
-        process.kill()
-        process.wait()
+class Cost(NamedTuple):
+    """Seconds for each request."""
+
+    elapsed: float
+    servers_cpu: float
+    client_cpu: float
 
 
-def _answers(client: Client) -> bool:
-    with contextlib.suppress(OSError):
-        return bool(client.ask("GET", "/"))
-    return False
+@dataclass(frozen=True)
+class Servers:
+    endpoints: Sequence[Endpoint]
+    pids: Sequence[int]
+    has_copies: Callable[[], bool] = lambda: True
+
+    def cpu_seconds(self) -> float:
+        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids)  # as clock_getcpuclockid makes the id
+
+    def is_at_rest(self) -> bool:
+        before = self.cpu_seconds()
+        time.sleep(REST_SECONDS)
+        return self.cpu_seconds() - before < REST_CPU_SHARE * REST_SECONDS
+
+    def measure(self, requests: Callable[[], float], count: int, *, writes: bool) -> Cost:
+        servers, client = self.cpu_seconds(), time.process_time()
+        elapsed = requests()
+        client = time.process_time() - client
+        if writes:
+            until(lambda: self.is_at_rest() and self.has_copies(), 120, "the servers to come to rest")
+        return Cost(elapsed / count, (self.cpu_seconds() - servers) / count, client / count)
+
+    def write_and_read(self, bucket: str, load: Load, count: int) -> tuple[Cost, Cost]:
+        folder = os.urandom(4).hex()
+        files = [(f"{bucket}/{folder}/{number}", os.urandom(load.size_bytes)) for number in range(count)]
+        writer, reader, *_ = self.endpoints
+        put = self.measure(partial(writer.put, files, load.clients), count, writes=True)
+        return put, self.measure(partial(reader.get, files, load.clients), count, writes=False)
 
 
-def beside(client: Client) -> Figure:
-    """150 bytes, such as restic's locks, while large files are uploaded."""
-    uploads = threading.Thread(target=lambda: [client.ask("PUT", "/b/large", large()) for _ in range(8)])
-    uploads.start()
-    taken = []
-    while uploads.is_alive():
-        begun = time.perf_counter()
-        client.ask("PUT", f"/b/lock{len(taken)}", os.urandom(150))
-        taken.append((time.perf_counter() - begun) * 1000)
-        time.sleep(0.01)
-    most = statistics.quantiles(taken, n=20)[-1]
-    return Figure(
-        "150 bytes beside a large upload",
-        statistics.median(taken),
-        "ms",
-        50,
-        at_least=False,
-        detail=f"95%: {most:.0f} ms",
-    )
+def our_servers(doors: Doors) -> Servers:
+    def has_copies() -> bool:
+        states = [doors.status(at) for at in range(NODE_COUNT)]
+        entries = [[(entry["name"], entry["size_bytes"]) for entry in state["entries"]] for state in states]
+        return states[0]["health"] == "healthy" and entries.count(entries[0]) == NODE_COUNT
+
+    endpoints = [Endpoint(int(url.rpartition(":")[2]), "all", doors.secret) for url in doors.urls]
+    endpoints[0].put([("plain", b""), ("synced", b"")], 1)
+    doors.set_sync("synced")
+    return Servers(endpoints, [node.pid or 0 for node in doors.nodes], has_copies)
+
+
+def figure(what: str, ours: Sequence[Cost], theirs: Sequence[Cost], bar: float) -> Figure:
+    """Return the median of the rounds' ratios, or our rate if there is nothing to compare with."""
+    sides = [Cost(*map(statistics.median, zip(*side, strict=True))) for side in (ours, theirs) if side]
+    rates = " against ".join(f"{1 / side.elapsed:,.1f}" for side in sides)
+    cpu = " against ".join(f"{1000 * side.servers_cpu:.2f}" for side in sides)
+    detail = f"{rates} a second; CPU for each {cpu} ms, the client's {1000 * sides[0].client_cpu:.2f}"
+    if not theirs:
+        return Figure(what, 1 / sides[0].elapsed, "/s", None, at_least=True, detail=detail)
+    ratios = sorted(other.elapsed / own.elapsed for own, other in zip(ours, theirs, strict=True))
+    detail += f"; ratios {ratios[0]:.2f} to {ratios[-1]:.2f}"
+    return Figure(what, statistics.median(ratios), "×", bar, at_least=True, detail=detail)
+
+
+def compare(ours: Servers, theirs: Servers | None, load: Load, rounds: int) -> list[Figure]:
+    print(f"{time.strftime('%X')} {load} …", file=sys.stderr)
+    plain, synced, other = [], [], []
+    for _ in range(rounds):
+        plain.append(ours.write_and_read("plain", load, load.count))
+        other += [theirs.write_and_read("plain", load, load.count)] if theirs else []
+        synced.append(ours.write_and_read("synced", load, load.sync_count))
+    their_puts, their_gets = [put for put, _ in other], [get for _, get in other]
+    return [
+        figure(f"GET {load}", [get for _, get in plain], their_gets, load.get_bar),
+        figure(f"PUT {load}", [put for put, _ in plain], their_puts, load.put_bar),
+        figure(f"PUT {load}, sync", [put for put, _ in synced], their_puts, SYNC_BAR),
+    ]
+
+
+def enter_namespace() -> None:
+    """Without `quickack` Garage waits 40 ms for an acknowledgement in each request."""
+    private_network.enter()
+    for route in ("127.0.0.0/8", "127.0.0.1"):
+        run(f"ip route change local {route} dev lo table local scope host src 127.0.0.1 quickack 1".split())
 
 
 def memory_mib(pid: int, kind: str) -> float:
@@ -135,42 +153,28 @@ def memory_mib(pid: int, kind: str) -> float:
 
 
 def main() -> int:
-    figures: list[Figure] = []
-    with tempfile.TemporaryDirectory(prefix="s3-") as name, Doors(Path(name) / "ours", 1, 4_000_000_000) as doors:
-        (node,) = doors.nodes
-        ours = Client(int(doors.urls[0].rpartition(":")[2]), doors.secret)
-        idle = memory_mib(node.pid or 0, "VmRSS")
-        ours.ask("PUT", "/b")
-        figures.append(beside(ours))
-        if shutil.which(RCLONE) and b"--auth-key" in subprocess.check_output([RCLONE, "serve", "s3", "--help"]):
-            (Path(name) / "theirs").mkdir()
-            with serving(Path(name) / "theirs") as theirs:
-
-                def compare(
-                    what: str,
-                    action: Callable[[Client], object],
-                    bar: float,
-                    before: Callable[[], object] = lambda: None,
-                ) -> None:
-                    figures.append(speed_ratio(what, lambda: action(ours), lambda: action(theirs), bar, before=before))
-
-                compare("PUT 64 MiB, as fast as rclone", lambda each: each.ask("PUT", "/b/large", large()), 0.9)
-                # Above, our waits for the disk include what rclone has left unwritten.
-                compare(
-                    "PUT 64 MiB, the disk idle before", lambda each: each.ask("PUT", "/b/large", large()), 0.9, os.sync
-                )
-                compare("GET 64 MiB", lambda each: each.ask("GET", "/b/large"), 2)
-                compare(f"PUT {SMALL_COUNT} × 4 KiB", lambda each: each.many("PUT", SMALL_BYTES), 0.5)
-                compare(f"GET {SMALL_COUNT} × 4 KiB, read before", lambda each: each.many("GET"), 1)
-                compare(
-                    f"GET {SMALL_COUNT} × 4 KiB, for the first time",
-                    lambda each: each.many("GET"),
-                    1,
-                    lambda: [each.many("PUT", SMALL_BYTES) for each in (ours, theirs)],
-                )
-        peak = memory_mib(node.pid or 0, "VmHWM") - idle
-        figures.append(Figure("memory above idle, at peak", peak, "MiB", 90, at_least=False))
-    return report(figures)
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--json", action="store_true")
+    parser.add_argument("--small", action="store_true", help="a few requests, and no bars")
+    is_small = parser.parse_args().small
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # or the servers would stay
+    program = shutil.which("garage", path=f"{TOOLS / 'bin'}:{os.environ['PATH']}")
+    if private_network.is_permitted():
+        enter_namespace()
+    else:
+        program = None
+    if program is None:
+        print("no comparison with Garage: it needs root, and `sh packaging/interop` fetches it", file=sys.stderr)
+    with tempfile.TemporaryDirectory(prefix="s3-") as name, ExitStack() as stack:
+        ours, theirs = our_servers(stack.enter_context(Doors(Path(name) / "ours", NODE_COUNT, 4_000_000_000))), None
+        if program is not None:
+            theirs = Servers(*stack.enter_context(garage.cluster(Path(program), Path(name), NODE_COUNT, "plain")))
+        idle = [memory_mib(pid, "VmRSS") for pid in ours.pids]
+        loads, rounds = (SMALL_LOADS, 1) if is_small else (LOADS, ROUNDS)
+        figures = [each for load in loads for each in compare(ours, theirs, load, rounds)]
+        peak = max(memory_mib(pid, "VmHWM") - before for pid, before in zip(ours.pids, idle, strict=True))
+    figures.append(Figure("a node's memory above idle, at peak", peak, "MiB", 90, at_least=False))
+    return report([replace(each, bar=None) for each in figures] if is_small else figures)
 
 
 if __name__ == "__main__":
