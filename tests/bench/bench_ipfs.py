@@ -11,7 +11,6 @@ import http.client
 import os
 import random
 import resource
-import shutil
 import statistics
 import subprocess
 import sys
@@ -38,11 +37,11 @@ MIB = 1 << 20
 KUBO = TOOLS / "bin" / "ipfs"
 PARTS = ("reading", "blocks", "adding", "copying")
 CONNECTIONS = 16
-BLOCK_REQUESTS = sized(1500, 32)
+BLOCK_REQUESTS = sized(1000, 32)
 PAIRS, SLOW_PAIRS = sized((5, 3), (1, 1))
 DURABILITIES = sized((False, True), (True,))
 """Kubo runs as installed, and with every block synced."""
-REST_SECONDS = sized(3, 0)
+REST_SECONDS = sized(2, 0)
 SPARE_BYTES = 100 * MIB
 PROFILE = "unixfs-v1-2025"
 NGINX = """\
@@ -210,28 +209,31 @@ def _store(*, is_durable: bool) -> dict[str, object]:
 
 
 def copying(film: Path) -> Iterator[Figure]:
-    """The second node has nothing and knows the first one. Ours counts from the moment the file has its name."""
-    turns = [
-        (_our_copy(film), {each: _their_copy(film, is_durable=each) for each in DURABILITIES})
-        for _ in range(SLOW_PAIRS)
-    ]
+    """A new file each time, to a second node that knows the first one. Ours counts from the moment the file has its name."""
+    size_bytes = film.stat().st_size
+    capacity_bytes = (SLOW_PAIRS + 2) * size_bytes + SPARE_BYTES
+    with contextlib.ExitStack() as stack:
+        a = stack.enter_context(SingleNode(film.with_name("a"), capacity_bytes))
+        b = stack.enter_context(SingleNode(film.with_name("b"), capacity_bytes, a))
+        kubos = {each: _two_kubos(film.with_name(f"kubos-{each}"), stack, is_durable=each) for each in DURABILITIES}
+        until(lambda: len(b.status()["nodes"]) == 2 == len(a.status()["nodes"]), 120, "two nodes")
+        turns = []
+        for turn in range(SLOW_PAIRS):
+            new = make_file(film.with_name("new"), size_bytes // MIB)
+            turns.append((_our_copy(new, a, b, turn), {each: _their_copy(new, *kubos[each]) for each in kubos}))
     for is_durable in DURABILITIES:
-        what = f"{size_of(film)} to a second, empty node ÷ Bitswap, {_kind(is_durable=is_durable)}"
+        what = f"{size_of(film)} to a second node ÷ Bitswap, {_kind(is_durable=is_durable)}"
         yield compared(what, [(mine, theirs[is_durable]) for mine, theirs in turns], 2)
 
 
-def _our_copy(film: Path) -> Cost:
-    (folder := film.with_name("ours")).mkdir()
-    size_bytes = film.stat().st_size
-    capacity_bytes = 3 * size_bytes + SPARE_BYTES
-    with SingleNode(folder / "a", capacity_bytes) as a, SingleNode(folder / "b", capacity_bytes, a) as b:
-        until(lambda: len(b.status()["nodes"]) == 2 == len(a.status()["nodes"]), 120, "two nodes")
-        os.sync()
-        with subprocess.Popen([*program(), "--socket", a.socket, "add", film], stdout=subprocess.DEVNULL) as add:
-            _soon(lambda: add.poll() or a.status()["entries"])
-            spent = cost(lambda: _soon(lambda: add.poll() or _has_copy(b, size_bytes)), a.pid, b.pid)
-        assert add.returncode == 0
-    shutil.rmtree(folder)
+def _our_copy(file: Path, a: SingleNode, b: SingleNode, turn: int) -> Cost:
+    all_bytes = (turn + 1) * file.stat().st_size
+    line = [*program(), "--socket", a.socket, "add", file, "--name", f"film {turn}"]
+    os.sync()
+    with subprocess.Popen(line, stdout=subprocess.DEVNULL) as add:
+        _soon(lambda: add.poll() or len(a.status()["entries"]) > turn)
+        spent = cost(lambda: _soon(lambda: add.poll() or _has_copy(b, all_bytes)), a.pid, b.pid)
+    assert add.returncode == 0
     return spent
 
 
@@ -249,23 +251,20 @@ def _has_copy(node: SingleNode, size_bytes: int) -> bool:
     return any(each["is_me"] and each["copy_bytes"] >= size_bytes for each in node.status()["nodes"])
 
 
-def _their_copy(film: Path, *, is_durable: bool) -> Cost:
-    def swarm(port: int) -> dict[str, object]:
-        return {"Addresses.Swarm": [f"/ip4/127.0.0.1/tcp/{port}"], **_store(is_durable=is_durable)}
-
-    folder, port = film.with_name("theirs"), free_port()
-    for name in "ab":
+def _two_kubos(folder: Path, stack: contextlib.ExitStack, *, is_durable: bool) -> list[Kubo]:
+    kubos, addresses = [], [f"/ip4/127.0.0.1/tcp/{free_port()}" for _ in range(2)]
+    for name, address in zip("ab", addresses, strict=True):
         (folder / name).mkdir(parents=True)
-    with (
-        Kubo(KUBO, folder / "a", [], PROFILE, more=swarm(port)) as a,
-        Kubo(KUBO, folder / "b", [], PROFILE, more=swarm(free_port())) as b,
-    ):
-        root = a("add", "--quieter", film).strip()
-        b("swarm", "connect", f"/ip4/127.0.0.1/tcp/{port}/p2p/{a('id', '-f', '<id>').strip()}")
-        os.sync()
-        spent = cost(lambda: b("pin", "add", "--progress=false", root), a.pid, b.pid)
-    shutil.rmtree(folder)
-    return spent
+        more = {"Addresses.Swarm": [address], **_store(is_durable=is_durable)}
+        kubos.append(stack.enter_context(Kubo(KUBO, folder / name, [], PROFILE, more=more)))
+    kubos[1]("swarm", "connect", f"{addresses[0]}/p2p/{kubos[0]('id', '-f', '<id>').strip()}")
+    return kubos
+
+
+def _their_copy(file: Path, a: Kubo, b: Kubo) -> Cost:
+    root = a("add", "--quieter", file).strip()
+    os.sync()
+    return cost(lambda: b("pin", "add", "--progress=false", root), a.pid, b.pid)
 
 
 def memory(ours: SingleNode, kubo: Kubo, rest: tuple[float, float]) -> list[Figure]:
