@@ -80,7 +80,7 @@ class Node:
             "RALNODE_CONFIG": "",
             VARIABLE: str(folder / "sums"),
         }
-        arguments = ["run", "--data", str(folder / "d"), "--capacity", "60GB", "--listen", "127.0.0.1"]
+        arguments = ["run", "--data", str(folder / "d"), "--capacity", sized("60GB", "500MB"), "--listen", "127.0.0.1"]
         ports = ["--port", "0", "--gossip-port", "0", "--page-port", "0"]
         self.process = subprocess.Popen(
             [sys.executable, SCRIPT, *arguments, *ports],

@@ -42,7 +42,7 @@ class Node:
         self.data, self.socket = folder / name, folder / f"{name}.sock"
         port, gossip, self.page = free_ports(3)
         arguments = [
-            "run", "--data", str(self.data), "--name", name, "--capacity", "12GB", "--listen", "127.0.0.1",
+            "run", "--data", str(self.data), "--name", name, "--capacity", sized("12GB", "500MB"), "--listen", "127.0.0.1",
             "--port", str(port), "--gossip-port", str(gossip), "--page-port", str(self.page),
         ]  # fmt: skip
         self.env = os.environ | {"RALNODE_SOCKET": str(self.socket), "RALNODE_CONFIG": ""}

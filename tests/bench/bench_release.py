@@ -13,18 +13,18 @@ import statistics
 import sys
 import time
 from collections import defaultdict
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from bench_s3 import AT_ONCE, MIB, SMALL_BYTES, Client
 from pairs import IS_SMALL, Figure, options, report, sized
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
 from interop_doors import is_open
 from releases import FORMAT_2, SOURCE, Pool, release, wait_for, write_tree
+from s3_load import Endpoint
 
+MIB, SMALL_BYTES, AT_ONCE = 1 << 20, 4096, 4
 BAR = 0.95
 """Equal speed, less the noise between runs."""
 
@@ -37,7 +37,7 @@ class Side:
         self.machine, self.seconds = machine.start(program), defaultdict(list)
         secret = machine.client.command("token", {"action": "add", "name": "all", "scopes": ["write"]})["secret"]
         wait_for(lambda: is_open(machine.gateway_url))
-        self.s3 = Client(int(machine.gateway_url.rpartition(":")[2]), secret)
+        self.s3 = Endpoint(int(machine.gateway_url.rpartition(":")[2]), "all", secret)
 
     def cpu_seconds(self):
         fields = Path(f"/proc/{self.machine.process.pid}/stat").read_text().rpartition(")")[2].split()
@@ -54,12 +54,8 @@ class Side:
         self.machine.run("add", path)
 
     def request(self, method, bucket, files):
-        def one(name):
-            found = self.s3.ask(method, f"/{bucket}/{name}", files[name] if method == "PUT" else b"")
-            assert method == "PUT" or found == files[name]
-
-        with ThreadPoolExecutor(AT_ONCE) as threads:
-            list(threads.map(one, files))
+        send = self.s3.put if method == "PUT" else self.s3.get
+        send([(f"{bucket}/{name}", content) for name, content in files.items()], min(AT_ONCE, len(files)))
 
 
 def run_pair(sides, number, mib, count):
@@ -79,7 +75,7 @@ def run_pair(sides, number, mib, count):
         for method in ("PUT", "GET"):
             cases[f"S3 {method} {what}"] = partial(Side.request, method=method, bucket=bucket, files=files)
     for side in sides:
-        side.s3.ask("PUT", f"/{bucket}")
+        side.s3.put([(bucket, b"")], 1)
     os.sync()
     for what, action in cases.items():
         for side in sides[:: 1 if number % 2 else -1]:

@@ -85,7 +85,7 @@ async def measure_put(blocks: Sequence[Block], folder: Path, at_once: int) -> di
     data_bytes = sum(len(block.data) for block in blocks)
     ratio = disk_usage(folder / "store") / data_bytes
     shutil.rmtree(folder / "store")
-    return {"seconds": seconds, "stall_seconds": max(worst), "disk_ratio": ratio}
+    return {"seconds": seconds, "stall_seconds": max(worst, default=0.0), "disk_ratio": ratio}
 
 
 def measure_copy(source: Path, folder: Path) -> float:

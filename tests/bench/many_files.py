@@ -13,7 +13,7 @@ from typing import NamedTuple
 from xml.sax.saxutils import quoteattr
 
 from measured import Measured, running
-from pairs import Figure
+from pairs import Figure, sized
 
 from ralnode.api import ClusterStatus, RalnodeError
 from ralnode.cliapi.node import NodeClient
@@ -22,7 +22,7 @@ from ralnode_command_demo.processes import free_ports
 
 FILE_BYTES = 64
 FILES_PER_FOLDER = 500
-CAPACITY_BYTES = 30 << 30
+CAPACITY_BYTES = sized(30 << 30, 500 << 20)
 
 NODE_CONFIG = """\
 [node]

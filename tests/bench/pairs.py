@@ -21,8 +21,6 @@ from typing import TypeVar
 
 T = TypeVar("T")
 IS_SMALL = "--small" in sys.argv
-LEFT_OUT = "left out: "
-"""Begins a line on stderr that names what could not be measured here."""
 
 
 @dataclass(frozen=True)
@@ -56,7 +54,8 @@ def options(description: str | None) -> argparse.ArgumentParser:
 
 
 def leave_out(reason: str) -> None:
-    print(LEFT_OUT + reason, file=sys.stderr)
+    """Name what cannot be measured here."""
+    print(f"left out: {reason}", file=sys.stderr)
 
 
 def has_programs(*programs: str) -> bool:

@@ -36,7 +36,7 @@ def run_small(script, folder):
         process.wait()
     assert process.returncode == 0, f"it has crashed or hangs:\n{err.read_text()[-6000:]}"
     figures = json.loads((out.read_text().splitlines() or ["[]"])[-1])
-    left_out = sorted(set(re.findall(r"^left out: (.*)", err.read_text(), re.MULTILINE)))
+    left_out = sorted(set(re.findall(r"^(?:left out: |no (?=comparison with ))(.*)", err.read_text(), re.MULTILINE)))
     assert figures or left_out, "it has printed no figures"
     assert all(figure["what"] and math.isfinite(figure["value"]) for figure in figures), figures
     return figures, left_out
@@ -53,7 +53,7 @@ def test_the_benchmark_runs_and_prints_figures(script, tmp_path):
 
 
 def test_every_other_file_serves_a_benchmark():
-    imported = set(re.findall(r"^from (\w+) import", "".join(map(Path.read_text, BENCHMARKS)), re.MULTILINE))
+    imported = set(re.findall(r"^(?:from|import) (\w+)", "".join(map(Path.read_text, BENCHMARKS)), re.MULTILINE))
     others = {path.stem: path for path in HERE.rglob("*.py") if path not in BENCHMARKS and path != Path(__file__)}
     for name in imported & others.keys():
         imported |= set(re.findall(r"^from (\w+) import", others[name].read_text(), re.MULTILINE))
