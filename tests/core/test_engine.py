@@ -558,3 +558,18 @@ def test_lost_copies_are_reported_until_they_are_back() -> None:
     assert [(each.kind, each.count) for each in driven.engine.problems()] == [("copies lost", 3)]
     driven.tell(ev.BlocksStored(1, KEYS[:3], 300))
     assert not list(driven.engine.problems())
+
+
+@pytest.mark.parametrize("is_urgent", [False, True])
+def test_a_waiting_write_makes_a_node_pull_and_plan_without_pauses(is_urgent: bool) -> None:
+    driven, address = Driven(FILM), Address("10.0.0.2", 5)
+    driven.tell(ev.DatagramReceived(b"alive", address))
+    driven.tell(ev.BlocksListed([listed()]))
+    driven.plan()
+    question = ev.SyncRequested(1, ANN.id, address, encode_question(Question(KEYS, {b"w" * 36: 7}, is_urgent)))
+    assert len(driven.of(ev.PullNames, driven.tell(question) + driven.tell(question))) == is_urgent
+    other = another("other")
+    effects = driven.tell(driven.names(other, blocks=(listed(other, first=100),))) + driven.wait(0.05)
+    assert bool(driven.of(ev.ComputePlan, effects)) == is_urgent
+    failed = driven.tell(ev.NamesPulled(ANN.id, "a feature of the pool is not active here yet"))
+    assert bool(driven.of(ev.Report, failed)) != is_urgent
