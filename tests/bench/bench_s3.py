@@ -2,12 +2,11 @@
 
 All content is new. It is written through the first node and, once the servers are at rest, read for the first time through
 the second. Garage answers a write after both copies, as we do in a `sync` folder. CPU is that of all three servers, until they
-are at rest again. `packaging/tools.sh` fetches Garage; without it there are rates and no ratios. `--small` only shows that this runs.
+are at rest again. Without Garage there are rates and no ratios.
 """
 
 from __future__ import annotations
 
-import argparse
 import os
 import shutil
 import signal
@@ -17,17 +16,17 @@ import tempfile
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from pairs import Figure, report
+from pairs import Figure, leave_out, options, report, sized
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "support"))
 
-import garage
 import private_network
+from garage import garage_cluster
 from interop_doors import Doors
 from interop_tools import TOOLS, run, until
 from s3_load import Endpoint
@@ -53,10 +52,10 @@ class Load(NamedTuple):
 
 
 LOADS = (
-    Load(4 * KIB, 1, 100, 30, 2.5, 1),
-    Load(4 * KIB, 16, 400, 160, 6.9, 1),
+    Load(4 * KIB, 1, 200, 30, 2.5, 1),
+    Load(4 * KIB, 16, 640, 160, 6.9, 1),
     Load(3 * MIB, 4, 16, 12, 2, 2),
-    Load(64 * MIB, 1, 1, 1, 2.5, 3),
+    Load(64 * MIB, 1, 2, 1, 2.5, 3),
 )
 SMALL_LOADS = (Load(4 * KIB, 4, 16, 4, 0, 0), Load(3 * MIB, 1, 1, 1, 0, 0))
 SYNC_BAR = 1
@@ -153,10 +152,7 @@ def memory_mib(pid: int, kind: str) -> float:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--json", action="store_true")
-    parser.add_argument("--small", action="store_true", help="a few requests, and no bars")
-    is_small = parser.parse_args().small
+    options(__doc__).parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # or the servers would stay
     program = shutil.which("garage", path=f"{TOOLS / 'bin'}:{os.environ['PATH']}")
     if private_network.is_permitted():
@@ -164,17 +160,17 @@ def main() -> int:
     else:
         program = None
     if program is None:
-        print("no comparison with Garage: it needs root, and `sh packaging/interop` fetches it", file=sys.stderr)
+        leave_out("the comparison with Garage, which needs root; `sh packaging/bench s3` fetches it")
     with tempfile.TemporaryDirectory(prefix="s3-") as name, ExitStack() as stack:
         ours, theirs = our_servers(stack.enter_context(Doors(Path(name) / "ours", NODE_COUNT, 4_000_000_000))), None
         if program is not None:
-            theirs = Servers(*stack.enter_context(garage.cluster(Path(program), Path(name), NODE_COUNT, "plain")))
+            theirs = Servers(*stack.enter_context(garage_cluster(Path(program), Path(name), NODE_COUNT, "plain")))
         idle = [memory_mib(pid, "VmRSS") for pid in ours.pids]
-        loads, rounds = (SMALL_LOADS, 1) if is_small else (LOADS, ROUNDS)
+        loads, rounds = sized((LOADS, ROUNDS), (SMALL_LOADS, 1))
         figures = [each for load in loads for each in compare(ours, theirs, load, rounds)]
         peak = max(memory_mib(pid, "VmHWM") - before for pid, before in zip(ours.pids, idle, strict=True))
     figures.append(Figure("a node's memory above idle, at peak", peak, "MiB", 90, at_least=False))
-    return report([replace(each, bar=None) for each in figures] if is_small else figures)
+    return report(figures)
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -13,6 +14,8 @@ from interop_tools import run, until
 from measured import running
 from s3_load import REGION, Endpoint
 
+_MEETING_SECONDS = 1.5
+"""A node that does not count as connected yet hears of the layout only ten seconds later."""
 CONFIG = """\
 metadata_dir = "{home}/meta"
 data_dir = "{home}/data"
@@ -29,7 +32,7 @@ api_bind_addr = "127.0.0.1:{port}"
 
 
 @contextmanager
-def cluster(program: Path, folder: Path, count: int, bucket: str) -> Iterator[tuple[list[Endpoint], list[int]]]:
+def garage_cluster(program: Path, folder: Path, count: int, bucket: str) -> Iterator[tuple[list[Endpoint], list[int]]]:
     """Yield the endpoint and the process id of each node."""
     rpc_secret, access_key, secret = secrets.token_hex(32), f"GK{secrets.token_hex(12)}", secrets.token_hex(32)
     endpoints = [Endpoint(free_port(), access_key, secret) for _ in range(count)]
@@ -58,6 +61,7 @@ def cluster(program: Path, folder: Path, count: int, bucket: str) -> Iterator[tu
             for other in nodes[:at]:
                 command("node", "connect", other, at=at)
             command("layout", "assign", "--zone", f"z{at}", "--capacity", "4G", node.partition("@")[0])
+        time.sleep(_MEETING_SECONDS)
         command("layout", "apply", "--version", "1")
         until(
             lambda: all("layout version: 1" in command("layout", "show", at=at) for at in range(count)), 30, "a layout"
