@@ -3,7 +3,7 @@
 1. A row that ends is kept for its path's `keep`.
 2. To make room, trash older than a week may go, but not under a `keep` that a user has set.
 3. Of the versions that a gateway replaced on one UTC day, those between the first and the latest get a day, and may go
-   earlier to make room for the same file.
+   earlier to make room for the same file. Not under a `keep` that a user has set.
 4. A replaced row is held until a later version has its copies, or the file is deleted. That overrides the rules above.
 5. Making room blanks rows, and never moves the date of the trash.
 6. A quota counts a folder's files and its trash, and makes room only there.
@@ -20,6 +20,7 @@ from ralnode.api import Root
 from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
+from ralnode.names.marks import marked_row
 from ralnode.names.policy import Policies
 from ralnode.names.rows import DAY_MS, HOLD_MS, NEVER, STALE_MS, Content, Row, split
 from ralnode.names.table import Table, within
@@ -56,10 +57,11 @@ class Hold(NamedTuple):
 
 
 def holds(table: Table) -> list[Hold]:
-    """Return all files that have held versions."""
+    """Return all files that have held versions. A mark is held with its row, and is among them once that is released."""
     by_path: dict[str, list[Row]] = {}
     for row in table.rows(HELD):
-        by_path.setdefault(row.path, []).append(row)
+        if not ((marked := marked_row(table, row)) and marked.is_held):
+            by_path.setdefault(row.path, []).append(row)
     return [_hold(table, path, held) for path, held in by_path.items()]
 
 
@@ -110,10 +112,12 @@ def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list
     policies, due = Policies(table), {row.id for row in overdue(table, now_ms)}
 
     def rank(row: Row) -> int:
-        if row.id in due or (row.path == path and row.is_intermediate):
+        if row.id in due:
             return 0
-        is_old = row.ended <= now_ms - STALE_MS and "keep_seconds" not in policies.at(row.path).set_at
-        return row.ended if is_old else NEVER
+        is_spare = row.path == path and row.is_intermediate
+        if not (is_spare or row.ended <= now_ms - STALE_MS) or "keep_seconds" in policies.at(row.path).set_at:
+            return NEVER
+        return 0 if is_spare else row.ended
 
     where, values = within(folder)
     by_root: dict[Root, list[Row]] = {}

@@ -10,7 +10,7 @@ from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedEr
 from ralnode.api.policy import PolicyChange, check_policy_change
 from ralnode.api.quantities import format_size
 from ralnode.core.files import HIDDEN
-from ralnode.names import folders, lineage, moving, policy, retention, spelling
+from ralnode.names import folders, lineage, marks, moving, policy, retention, spelling
 from ralnode.names.clashing import resolve_one
 from ralnode.names.lineage import CHOSEN, twins_of
 from ralnode.names.looking import ReadTransaction
@@ -78,10 +78,18 @@ class WriteBatch:
     # --- files and folders ------------------------------------------------------------------------------------------
 
     def put(
-        self, path: str, content: Content, facts: bytes = b"", *, keeps: bool = False, is_separate: bool = False
+        self,
+        path: str,
+        content: Content,
+        facts: bytes = b"",
+        *,
+        keeps: bool = False,
+        is_separate: bool = False,
+        is_new: bool = False,
     ) -> Id:
         """A new version of a file, or a new one. It replaces what is shown at this path and nothing else. `keeps`: what was there gets
         its full time, however often the file is replaced today. `is_separate`: it has nothing to do with the other files of this change.
+        `is_new`: it gets a row even if the same is there.
 
         Returns the row that is shown there now. Raises, before it changes anything, BadNameError, QuotaError
         and OccupiedError: a folder is there, or a file where a folder is needed."""
@@ -89,7 +97,7 @@ class WriteBatch:
             return written
         before, count = self.table.shown_at(path), self.table.live_count(path)
         takes_vacant = self.check_free(path, content.kind, before)
-        if before is not None and (before.content, before.facts) == (content, facts):
+        if before is not None and (before.content, before.facts) == (content, facts) and not is_new:
             return before.id
         self._admit(path, content)
         if takes_vacant:
@@ -251,16 +259,16 @@ class WriteBatch:
             self.table.db.executemany("UPDATE rows SET beside = 1 WHERE writer = ? AND number = ?", found)
             self.rows.changed.update(found)
 
-    def move(self, old: str, new: str) -> None:
+    def move(self, old: str, new: str, *, may_shorten: bool = True) -> None:
         """Nobody is asked: the end of the old names and the new ones are one change. Takes the options along. What somebody else
-        changes meanwhile stays under the old name. Raises NotFoundError, RefusedError."""
+        changes meanwhile stays under the old name. `may_shorten`: see `carry_settings`. Raises NotFoundError, RefusedError."""
         if new == old or new.startswith(old + "/"):
             raise RefusedError(f"{old} cannot be moved into itself. Nothing was changed")
         top = self.table.shown_at(old)
         has_below = moving.list_below(self.table, old)
         if top is None and not has_below:
             raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
-        self.take_options_along(old, new)
+        self.take_options_along(old, new, may_shorten=may_shorten)
         self.unlink(old)  # what it holds stays held: the file is not deleted
         is_plain = has_below and moving.is_plain(self.table, self.policies, old, new)
         if top is not None:
@@ -276,17 +284,24 @@ class WriteBatch:
         is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)
         for path, settings in self.policies.within(old).items():
             if self.table.exists(target := new + path[len(old) :]):
-                self.carry_settings(target, settings)
+                self.carry_settings(target, settings, may_shorten=may_shorten)
             if is_folder:  # editors move a file away and write it anew; and `keep` still guards the versions here
                 self._write_settings(path, dict.fromkeys(sorted(settings.keys() - {"keep_seconds"})))
 
-    def carry_settings(self, target: str, settings: PolicyChange) -> None:
-        """Give a moved path its settings, except a `keep` that would cut short the trash that is already there."""
-        keep_seconds = settings.get("keep_seconds")
+    def carry_settings(self, target: str, settings: PolicyChange, *, may_shorten: bool = True) -> None:
+        """Give a moved path its settings, except a `keep` that would cut short the trash that is already there.
+
+        Without `may_shorten`, as for keys of programs, neither one that is shorter than what a user has set for the target.
+        """
+        keep_seconds, there, reason = settings.get("keep_seconds"), self.policies.at(target), ""
         if keep_seconds is not None and retention.would_shorten(self.table, target, keep_seconds):
+            reason = "trash"
+        elif keep_seconds is not None and keep_seconds < there.keep_seconds and not may_shorten:
+            reason = "a longer one" if "keep_seconds" in there.set_at else ""
+        if reason:
             settings = {name: value for name, value in settings.items() if name != "keep_seconds"}
             self.touched.notes.append(
-                f"a shorter keep did not move to {target}, which has trash. To apply it: ralnode set PATH --keep TIME"
+                f"a shorter keep did not move to {target}, which has {reason}. To apply it: ralnode set PATH --keep TIME"
             )
         self._write_settings(target, settings)
 
@@ -394,6 +409,8 @@ class WriteBatch:
             ended = self.table.rows(f"{retention.ENDED} AND {where}", **values)
             governed = (row for row in ended if self.policies.at(row.path).set_at["keep_seconds"] == path)
             self.rows.shorten(governed, max(DAY_MS, keep_seconds * 1000, self.rows.expired + DAY_MS - self.clock))
+            for mark, kept_ms in marks.outliving(self.table):
+                self.rows.shorten([mark], kept_ms)
 
     def _write_settings(self, path: str, change: PolicyChange) -> None:
         for setting, value in change.items():
@@ -431,14 +448,14 @@ class WriteBatch:
         if found[:2] != (copies, priority):
             self.rows.touch_where("r.entry = :entry", {"entry": entry})
 
-    def take_options_along(self, old: str, new: str) -> None:
+    def take_options_along(self, old: str, new: str, *, may_shorten: bool = True) -> None:
         """Give a new top-level name the copies and priority of the path that its files come from.
 
         What is shown beside another file has that file's settings, and takes those along too.
         """
         if (top := self.table.shown_at(old)) is not None and top.path != old:
             old = top.path
-            self.carry_settings(new, self.policies.along(old).get(old, {}))
+            self.carry_settings(new, self.policies.along(old).get(old, {}), may_shorten=may_shorten)
         old, new = entry_of(old), entry_of(new)
         found = self.table.db.execute("SELECT copies, priority FROM entries WHERE name = ?", (old,)).fetchone()
         if (
@@ -454,20 +471,26 @@ class WriteBatch:
         """End the rows of a file that gets a new version, by rules 3 and 4 of retention.py."""
         old, path = rows[0].content.root, rows[0].path
         is_other = bool(old and content.root) and old != content.root and not path.startswith(HIDDEN)
+        may_thin = is_rewrite and is_other and "keep_seconds" not in self.policies.at(path).set_at
         # 636bb0d may have moved the date of the trash ahead: a day from now would then be over at once.
-        if is_rewrite and is_other and self.rows.expired <= self.clock:
+        if may_thin and self.rows.expired <= self.clock:
             parent, name = split(path)
             where = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND (r.until - r.ended) % 1000 = {REWRITTEN_MS}"
             day = self.clock // DAY_MS * DAY_MS
             today = list(self.table.rows(f"{where} ORDER BY r.ended, r.number", parent=parent, name=name, day=day))
-            self.rows.shorten(today[1:], INTERMEDIATE_MS)
+            # Only a rewritten row tells that it had a successor. Any other would seem deleted once that has gone.
+            others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND (r.until - r.ended) % 1000 = 0 AND r.ended < {NEVER}"
+            ends = (
+                {row.ended for row in self.table.rows(others, parent=parent, name=name, day=day)} if today[1:] else ()
+            )
+            self.rows.shorten([row for row in today[1:] if row.born not in ends], INTERMEDIATE_MS)
         self.end(rows, (HOLD_MS if is_other else 0) + (REWRITTEN_MS if is_rewrite else 0))
 
     def end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:
         """End live rows. Each stays for a day at least, since its end needs time to get round."""
         ended = []
         for row in rows:
-            until = max(self.clock + self._kept_ms(row.path), self.rows.expired + DAY_MS) + extra_ms
+            until = self.kept_until(row.path) + extra_ms
             ended.append((self.clock, until, *self.rows.key(row)))
             self.rows.touch(row.path, row.content.root)
             self._ended_roots.add(row.content.root)
@@ -482,7 +505,7 @@ class WriteBatch:
         count, live = 0, f"{SUBTREE} AND +r.ended = {NEVER}" + (" AND +r.root != x''" if erases else "")
         with_keep = (path for path, settings in self.policies.within(folder).items() if "keep_seconds" in settings)
         for path in sorted({*with_keep, folder}, key=len, reverse=True):  # the nearest setting counts
-            until = max(self.clock + self._kept_ms(path), self.rows.expired + DAY_MS)
+            until = self.kept_until(path)
             where, values = ("1", {}) if path == folder else within(path)
             count += self.rows.update_where(
                 f"{live.replace(':path', ':folder')} AND {where}",
@@ -491,6 +514,10 @@ class WriteBatch:
                 self.touched.erased if erases and not folder.startswith(HIDDEN) else self._ended_roots,
             )
         return count
+
+    def kept_until(self, path: str) -> int:
+        """Return the `until` of a row that ends in this change."""
+        return max(self.clock + self._kept_ms(path), self.rows.expired + DAY_MS)
 
     def _kept_ms(self, path: str) -> int:
         if path.startswith(HIDDEN):

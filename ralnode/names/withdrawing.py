@@ -1,0 +1,77 @@
+"""What a key for programs may do to history: add deletions, and hide steps from gateways. No row is kept a moment less."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from ralnode.names.clashing import resolve_one
+from ralnode.names.looking import ReadTransaction
+from ralnode.names.marks import BOTH, DELETION, END, VERSION, hidden_parts, mark_path, original_of, with_original
+from ralnode.names.modes import keep_private
+from ralnode.names.rows import NEVER, Content, Id, Kind, Row
+from ralnode.names.timeline import Step, deletion, timeline
+from ralnode.names.writing import WriteBatch
+
+
+def add_deletion(batch: WriteBatch, path: str) -> Step:
+    """Delete the file at a path if there is one, and return the new deletion. Raises BadNameError."""
+    batch.check_name(path)
+    if (row := batch.table.shown_at(path)) and row.content.kind is Kind.FILE:
+        batch.delete(path)
+        if found := deletion(batch.table, path):  # none if it stood beside another file, whose name it has
+            return found
+    else:
+        batch.has_added = True
+    times = batch.clock, batch.clock, batch.kept_until(path), 0
+    batch.rows.insert(batch.rows.next_key(), path, Content(Kind.FILE), DELETION, times, None)
+    found = deletion(batch.table, path)
+    assert found is not None
+    return found
+
+
+def successor(steps: Sequence[Step], is_chosen: Callable[[Step], bool]) -> Row | None:
+    """Return the earlier version that becomes current when the chosen steps leave a timeline, if any does."""
+    first = next((step for step in steps if not is_chosen(step)), None)
+    return first.row if first and first != steps[0] and not first.is_deletion else None
+
+
+def withdraw(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bool]) -> list[Step]:
+    """Hide the chosen steps of a file, make the newest of the others hold, and return the chosen. Raises OccupiedError."""
+    table, steps = batch.table, timeline(batch.table, path)
+    chosen, shown = list(filter(is_chosen, steps)), table.shown_at(path)
+    rows = ReadTransaction(table).versions_at(path)
+    hidden = {row.id: VERSION for row in rows if is_chosen(Step(row, False))}
+    hidden |= {row.id: VERSION for row in rows if row.ended != NEVER and VERSION in hidden_parts(table, row)}
+    for step in chosen:
+        if step.is_deletion:
+            hidden[step.row.id] = hidden.get(step.row.id, "" if step.row.content.root else VERSION) + END
+    staying = {step.row.id for step in steps if step.is_deletion and not is_chosen(step)}
+    if earlier := successor(steps, is_chosen):
+        _make_current(batch, path, earlier)
+    elif shown and shown.id in hidden:
+        batch.delete(path)
+    for before in rows:
+        if before.ended == NEVER and (row := table.by_id(before.id)):
+            if row.ended != NEVER:
+                hidden[row.id] = hidden.get(row.id, END)  # a twin has ended with it, which is no deletion
+            elif row.id in hidden:
+                batch.end([row])
+                batch.touched.add_roots(resolve_one(table, row.path))
+    for row_id, parts in hidden.items():
+        _mark(batch, row_id, BOTH if VERSION in parts and row_id not in staying else parts)
+    return chosen
+
+
+def _make_current(batch: WriteBatch, path: str, row: Row) -> None:
+    """Write a version again. No quota refuses it, since it counts already; the limit of rows does."""
+    facts = keep_private(row.facts, Kind.FILE, batch.table.shown_at(path))
+    with batch.restoring():
+        batch.put(path, row.content, with_original(facts, original_of(row), batch.clock), keeps=True, is_new=True)
+    batch.has_added = True
+
+
+def _mark(batch: WriteBatch, row_id: Id, parts: str) -> None:
+    row = batch.table.by_id(row_id)
+    if row and not set(parts) <= set(hidden_parts(batch.table, row)):
+        times = batch.clock, batch.clock, row.until, 0
+        batch.rows.insert(batch.rows.next_key(), mark_path(row_id, parts), Content(Kind.FOLDER), b"", times, None)
