@@ -9,7 +9,7 @@ from urllib.parse import quote, unquote
 
 from starlette.responses import Response
 
-from ralnode.api import NO_FACTS, BadNameError, Facts, Item, NotEmptyError, NotFoundError, Tree
+from ralnode.api import NO_FACTS, BadNameError, Facts, Item, NotEmptyError, NotFoundError, VersionedTree
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
@@ -44,7 +44,7 @@ SETTINGS: Final = (*_ABSENT, *_FIXED)
 
 
 class Buckets:
-    def __init__(self, tree: Tree) -> None:
+    def __init__(self, tree: VersionedTree) -> None:
         self._tree = tree
         self._changing = asyncio.Lock()
 

@@ -81,5 +81,5 @@ def refuse(error: S3Error, resource: str) -> Response:
     request = secrets.token_hex(8).upper()
     about = [("Code", error.code), ("Message", str(error)), ("Resource", resource), ("RequestId", request)]
     found = answer("Error", about, error.status)
-    found.headers["x-amz-request-id"] = request
+    found.headers.update({**error.headers, "x-amz-request-id": request})
     return found

@@ -83,9 +83,10 @@ _CODES: Final[Mapping[type[RalnodeError], str]] = {
 class S3Error(Exception):
     """Ends a request. `code` is one of Amazon's where they have one."""
 
-    def __init__(self, code: str, message: str) -> None:
+    def __init__(self, code: str, message: str, headers: Mapping[str, str] | None = None) -> None:
         super().__init__(message)
         self.code = code
+        self.headers = headers or {}
         self.status = _STATUS[code]
 
 

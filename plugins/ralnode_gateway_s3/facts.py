@@ -93,12 +93,17 @@ def with_content_facts(facts: Facts, checksums: Mapping[str, str], parts: Mappin
     return replace(facts, meta={**_without(facts, _MARK + CHECKSUM, _PARTS).meta, **marked, **parts})
 
 
+def modified_ms(item: Item) -> int:
+    """Return S3's `LastModified`: the time of upload, not the file's date."""
+    return item.written_ms or item.facts.mtime_ms
+
+
 def headers_of(item: Item, *, with_checksums: bool = False) -> dict[str, str]:
     """Of a file that is read."""
     facts = item.facts
     found = {
         "etag": f'"{facts.etag}"',
-        "last-modified": http_date(facts.mtime_ms // 1000),
+        "last-modified": http_date(modified_ms(item) // 1000),
         "content-type": facts.content_type or "binary/octet-stream",
         "content-length": str(item.size_bytes),
         "accept-ranges": "bytes",

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
-from typing import Final, NamedTuple
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, NamedTuple, TypeAlias
 
-from ralnode.api import BadNameError, Item, NotFoundError, OccupiedError, Tree
+from ralnode.api import BadNameError, Item, NotFoundError, OccupiedError, VersionedTree
 
 KEYS_MAX: Final = 1000
 _AFTER: Final = "\x01"
@@ -16,6 +16,7 @@ _AFTER_ALL: Final = "\U0010ffff" * 64
 """Behind every ending that a name can have: it has 255 bytes at most."""
 _READ_AFTER_JUMP: Final = 8
 """Names to read behind a common prefix that was longer than a read: the next one may be as long."""
+_List: TypeAlias = Callable[[str, str, int], Awaitable[Sequence[Item]]]
 
 
 class Entry(NamedTuple):
@@ -40,7 +41,16 @@ def common_prefix(key: str, prefix: str, delimiter: str) -> str:
     return key[: place + len(delimiter)] if place >= 0 else ""
 
 
-async def keys(tree: Tree, bucket: str, prefix: str, after: str, limit: int, *, delimiter: str = "") -> Page:
+async def keys(
+    tree: VersionedTree,
+    bucket: str,
+    prefix: str,
+    after: str,
+    limit: int,
+    *,
+    delimiter: str = "",
+    with_deleted: bool = False,
+) -> Page:
     """The keys and common prefixes that begin with the prefix and are greater than `after`."""
     base, slash, begins = prefix.rpartition("/")
     start = after + _AFTER if after else ""
@@ -49,7 +59,7 @@ async def keys(tree: Tree, bucket: str, prefix: str, after: str, limit: int, *, 
     if "//" in f"/{prefix}" or (start > prefix and not start.startswith(prefix)):
         return Page((), False)
     start = start[len(base + slash) :] if start > prefix else begins
-    walk = _Walk(tree, prefix, delimiter, limit + 1)
+    walk = _Walk(tree.list_kept if with_deleted else tree.list, prefix, delimiter, limit + 1)
     try:
         await walk.run(f"{bucket}/{base}" if base else bucket, start)
         if base and not start:
@@ -90,9 +100,9 @@ class _Level:
 class _Walk:
     """Without recursion: a path can have 500 folders."""
 
-    def __init__(self, tree: Tree, prefix: str, delimiter: str, limit: int) -> None:
+    def __init__(self, list_folder: _List, prefix: str, delimiter: str, limit: int) -> None:
         self.found: list[Entry] = []
-        self._tree = tree
+        self._list = list_folder
         self._prefix = prefix
         self._delimiter = delimiter
         self._limit = limit
@@ -146,7 +156,7 @@ class _Walk:
         wanted = max(wanted, level.read_count)  # growing, to get past many vacant folders
         level.read_count = min(level.read_count + wanted, KEYS_MAX)
         try:
-            level.page.extend(await self._tree.list(level.path, name + slash, wanted))
+            level.page.extend(await self._list(level.path, name + slash, wanted))
         except (NotFoundError, OccupiedError):  # it has gone since the folder above was read
             level.empty = None
         level.is_last = len(level.page) < wanted

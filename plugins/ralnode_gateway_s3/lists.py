@@ -8,22 +8,24 @@ from urllib.parse import quote, unquote
 
 from starlette.responses import Response
 
-from ralnode.api import BadNameError, Item, NotFoundError, Tree
+from ralnode.api import Item, VersionedTree
 from ralnode_gateway_s3.asked import Asked
 from ralnode_gateway_s3.buckets import OWNER, Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
+from ralnode_gateway_s3.facts import modified_ms
 from ralnode_gateway_s3.listing import KEYS_MAX, Entry, Page, common_prefix, keys
 from ralnode_gateway_s3.xml import Node, iso_date
 
 
 class _Version(NamedTuple):
     entry: Entry
-    is_latest: bool
+    is_latest: bool = True
+    is_deletion: bool = False
 
 
 class Lists:
-    def __init__(self, tree: Tree, buckets: Buckets) -> None:
+    def __init__(self, tree: VersionedTree, buckets: Buckets) -> None:
         self._tree = tree
         self._buckets = buckets
 
@@ -51,7 +53,6 @@ class Lists:
         return answer("ListBucketResult", [*form.head(page), *about, *form.contents(page, *owner), *form.folders(page)])
 
     async def versions(self, call: Call) -> Response:
-        """Of files that are there; if there are none, of the one that is called like the prefix and was deleted."""
         form = await self._form(call, "key-marker", "version-id-marker")
         marker, version = call.asked.query.get("key-marker", ""), call.asked.query.get("version-id-marker", "")
         if version and not marker:
@@ -63,41 +64,44 @@ class Lists:
             key, item = page.entries[-1]
             about.append(("NextKeyMarker", form.text(key)))
             about += [("NextVersionIdMarker", _version_id(item))] if item else []
-        for (key, item), is_latest in found[: form.limit]:
+        for (key, item), is_latest, is_deletion in found[: form.limit]:
             if item:
                 which: list[Node] = [("VersionId", _version_id(item)), ("IsLatest", "true" if is_latest else "false")]
-                about.append(("Version", [*which, *form.facts(key, item), OWNER]))
+                facts = form.key_and_time(key, item) if is_deletion else form.facts(key, item)
+                about.append(("DeleteMarker" if is_deletion else "Version", [*which, *facts, OWNER]))
         return answer("ListVersionsResult", [*form.head(page), *about, *form.folders(page)])
 
     async def _versions_after(self, form: _Form, marker: str, version: str) -> list[_Version]:
         """More than the limit, if there are more."""
         found: list[_Version] = []
         if version and marker.startswith(form.prefix) and not common_prefix(marker, form.prefix, form.delimiter):
-            first = (await keys(self._tree, form.bucket, marker, "", 1)).entries
-            found = await self._versions_of(form, marker, is_there=any(each.key == marker for each in first))
+            found = await self._versions_of(form, marker)
             ids = [_version_id(each.entry.item) for each in found if each.entry.item]
             if version in ids:  # if it is gone meanwhile, repeating the others is better than leaving some out
                 del found[: ids.index(version) + 1]
-        entries = (
-            await keys(self._tree, form.bucket, form.prefix, marker, form.limit + 1, delimiter=form.delimiter)
-        ).entries
-        if form.prefix > marker and not any(entry.item for entry in entries):
-            found += await self._versions_of(form, form.prefix, is_there=False)
-        for entry in entries:
-            if len(found) > form.limit:
+        while len(found) <= form.limit:  # again only if files have left the trash meanwhile
+            page = await keys(
+                self._tree,
+                form.bucket,
+                form.prefix,
+                marker,
+                form.limit + 1,
+                delimiter=form.delimiter,
+                with_deleted=True,
+            )
+            for entry in page.entries:
+                if len(found) > form.limit:
+                    break
+                is_file = entry.item and not entry.item.is_folder
+                found += await self._versions_of(form, entry.key) if is_file else [_Version(entry)]
+                marker = entry.key
+            if not page.is_truncated:
                 break
-            older = await self._versions_of(form, entry.key, is_there=True) if entry.item else []
-            found += older or [_Version(entry, True)]
         return found
 
-    async def _versions_of(self, form: _Form, key: str, *, is_there: bool) -> list[_Version]:
-        if key.endswith("/"):
-            return []
-        try:
-            items = await self._tree.versions(f"{form.bucket}/{key}")
-        except (BadNameError, NotFoundError):
-            return []
-        return [_Version(Entry(key, item), is_there and place == 0) for place, item in enumerate(items)]
+    async def _versions_of(self, form: _Form, key: str) -> list[_Version]:
+        timeline = await self._tree.timeline(f"{form.bucket}/{key}")
+        return [_Version(Entry(key, each.item), place == 0, each.is_deletion) for place, each in enumerate(timeline)]
 
     async def _form(self, call: Call, *parameters: str) -> _Form:
         """`parameters`: those that only this kind of list has. Raises S3Error."""
@@ -141,10 +145,15 @@ class _Form:
         return [("CommonPrefixes", [("Prefix", self.text(key))]) for key, item in page.entries if not item]
 
     def facts(self, key: str, item: Item) -> list[Node]:
-        return [
-            ("Key", self.text(key)), ("LastModified", iso_date(item.facts.mtime_ms)), ("ETag", f'"{item.facts.etag}"'),
-            ("Size", item.size_bytes), ("StorageClass", "STANDARD"),
-        ]  # fmt: skip
+        content: list[Node] = [
+            ("ETag", f'"{item.facts.etag}"'),
+            ("Size", item.size_bytes),
+            ("StorageClass", "STANDARD"),
+        ]
+        return self.key_and_time(key, item) + content
+
+    def key_and_time(self, key: str, item: Item) -> list[Node]:
+        return [("Key", self.text(key)), ("LastModified", iso_date(modified_ms(item)))]
 
 
 def _version_id(item: Item) -> str:

@@ -15,7 +15,19 @@ from urllib.parse import unquote
 
 from starlette.responses import Response
 
-from ralnode.api import Condition, Facts, Item, NotEmptyError, NotFoundError, RalnodeError, Staged, Tree, UsageError
+from ralnode.api import (
+    BadNameError,
+    Condition,
+    Facts,
+    FileVersion,
+    Item,
+    NotEmptyError,
+    NotFoundError,
+    RalnodeError,
+    Staged,
+    UsageError,
+    VersionedTree,
+)
 from ralnode.api.filenames import wants_exact_names
 from ralnode.api.httpconditions import condition_of, status_of
 from ralnode.api.httprange import Span, UnsatisfiableError, wanted_spans
@@ -31,6 +43,7 @@ from ralnode_gateway_s3.facts import (
     facts_of,
     headers_of,
     latin,
+    modified_ms,
     parts_of,
     shorter,
     with_content_facts,
@@ -38,6 +51,7 @@ from ralnode_gateway_s3.facts import (
 from ralnode_gateway_s3.headers import CONDITIONS
 from ralnode_gateway_s3.parts import part_checksums, part_spans
 from ralnode_gateway_s3.tags import TAGGING, tags_in_header, tags_of, with_tags
+from ralnode_gateway_s3.versions import missing_version, version_headers
 
 _NOTHING: Final = hashlib.md5(b"", usedforsecurity=False).hexdigest()
 _DELETED_MAX: Final = 1000
@@ -46,6 +60,7 @@ _DELETE_BYTES_MAX: Final = 2 * 1024 * 1024
 _AT_ONCE: Final = 32
 """Deletions; they share their syncs of the disk."""
 _COPY_SOURCE: Final = "x-amz-copy-source"
+SOURCE_VERSION: Final = f"{_COPY_SOURCE}-version-id"
 _TYPE: Final = f"{PREFIX}type"
 _LISTED_PARTS_MAX: Final = 1000
 _IF_SIZE: Final = "x-amz-if-match-size"
@@ -55,7 +70,7 @@ _DELETE_IF: Final = {"ETag": "if-match", "Size": _IF_SIZE, "LastModifiedTime": _
 
 
 class Objects:
-    def __init__(self, tree: Tree, buckets: Buckets) -> None:
+    def __init__(self, tree: VersionedTree, buckets: Buckets) -> None:
         self._tree = tree
         self._buckets = buckets
 
@@ -138,9 +153,12 @@ class Objects:
                 return item
         except NotFoundError:
             pass
+        if is_folder and not version:
+            raise S3Error("NoSuchKey", f"There is no folder {path}")
         if version:
-            raise S3Error("NoSuchVersion", f"There is no version {version} of {path}, or it is no longer kept")
-        raise S3Error("NoSuchKey", f"There is no {'folder' if is_folder else 'file'} {path}")
+            raise missing_version(path, version, () if is_folder else await self._tree.timeline(path))
+        marker = await self._tree.deletion(path)
+        raise S3Error("NoSuchKey", f"There is no file {path}", version_headers(marker) if marker else None)
 
     # --- writing ----------------------------------------------------------------------------------------------------
 
@@ -229,9 +247,9 @@ class Objects:
                 item = await _with_fitting_facts(write, facts)
             else:
                 item = await write()
-        about = [("LastModified", xml.iso_date(item.facts.mtime_ms)), ("ETag", f'"{item.facts.etag}"')]
+        about = [("LastModified", xml.iso_date(modified_ms(item))), ("ETag", f'"{item.facts.etag}"')]
         found = answer("CopyObjectResult", [*about, *as_xml(with_type(checksums_of(item.facts)))])
-        found.headers["x-amz-version-id"] = item.version
+        found.headers.update({"x-amz-version-id": item.version, SOURCE_VERSION: source.version})
         return found
 
     async def _checksums(self, file: Item, algorithm: str) -> dict[str, str]:
@@ -251,9 +269,11 @@ class Objects:
         headers = call.asked.headers
         path, _, version = headers[_COPY_SOURCE].partition("?versionId=")
         path = unquote(path).removeprefix("/")
-        item = await self.find(
-            await self._to_read(call, call.allowed(path.removesuffix("/"))), path.endswith("/"), version
-        )
+        stored = await self._to_read(call, call.allowed(path.removesuffix("/")))
+        try:
+            item = await self.find(stored, path.endswith("/"), version)
+        except S3Error as error:  # without its headers, which would seem to be about the target
+            raise S3Error("InvalidRequest" if error.code == "MethodNotAllowed" else error.code, str(error)) from None
         named = f"{_COPY_SOURCE}-if-"
         conditions = {"if-" + name.removeprefix(named): headers[name] for name in headers if name.startswith(named)}
         if _check_condition(conditions, item) == 304:
@@ -265,8 +285,10 @@ class Objects:
     async def delete(self, call: Call) -> Response:
         call.path(writes=True)
         await self._buckets.check(call)
-        await self._delete(call, call.asked.key, call.asked.query.get("versionId", ""), call.asked.headers)
-        return Response(status_code=204)
+        version = call.asked.query.get("versionId", "")
+        done = await self._delete(call, call.asked.key, [version], call.asked.headers)
+        about = {"x-amz-version-id": version} if version and version.isascii() and version.isprintable() else {}
+        return Response(status_code=204, headers=version_headers(done[version]) if done else about)
 
     async def delete_many(self, call: Call) -> Response:
         call.asked.takes_only()
@@ -282,37 +304,68 @@ class Objects:
         ]
         if not 0 < len(wanted) <= _DELETED_MAX:
             raise S3Error("MalformedXML", f"From 1 to {_DELETED_MAX} files can be deleted at once")
-        turns = asyncio.Semaphore(_AT_ONCE)
+        turns, is_quiet = asyncio.Semaphore(_AT_ONCE), request.findtext("Quiet") == "true"
 
-        async def one(key: str, version: str, conditions: Mapping[str, str]) -> xml.Node | None:
+        async def some(key: str, versions: Sequence[str], conditions: Mapping[str, str]) -> list[xml.Node]:
             try:
                 async with turns:
-                    await self._delete(call, key, version, conditions)
+                    done = await self._delete(call, key, versions, conditions)
             except (S3Error, RalnodeError) as error:
                 found = error if isinstance(error, S3Error) else translated(error)
-                return ("Error", [("Key", key), ("Code", found.code), ("Message", str(found))])
-            return None if request.findtext("Quiet") == "true" else ("Deleted", [("Key", key)])
+                why = [("Code", found.code), ("Message", str(found))]
+                return [("Error", [*_named(key, each, None), *why]) for each in versions]
+            return [] if is_quiet else [("Deleted", _named(key, each, done.get(each))) for each in versions]
 
-        found = await asyncio.gather(*(one(*each) for each in wanted))
-        return answer("DeleteResult", [each for each in found if each is not None])
+        found = await asyncio.gather(*(some(*each) for each in _grouped(wanted)))
+        return answer("DeleteResult", [each for group in found for each in group])
 
-    async def _delete(self, call: Call, key: str, version: str, conditions: Mapping[str, str]) -> None:
-        """What is not there is deleted already. Of a folder only the folder itself: rclone deletes it before its files. Raises S3Error."""
+    async def _delete(
+        self, call: Call, key: str, versions: Sequence[str], conditions: Mapping[str, str]
+    ) -> dict[str, FileVersion]:
+        """Return by id the versions that went; for the one id "", the new marker. Raises S3Error.
+
+        What is not there is deleted already.
+        """
         path = call.allowed(f"{call.asked.bucket}/{key}".removesuffix("/"), writes=True)
+        with suppress(BadNameError, NotFoundError):
+            if key.endswith("/") or not key:
+                if key and not {"", "null"}.isdisjoint(versions):
+                    await self._delete_folder(path, conditions)
+            elif versions[0]:
+                for each in await self._tree.timeline(path) if _has_conditions(conditions) else ():
+                    if each.item.version in versions:
+                        _deletable(conditions, each.item)  # a version never changes
+                return {each.item.version: each for each in await self._tree.withdraw(path, set(versions))}
+            elif not _has_conditions(conditions):
+                return {"": await self._tree.add_deletion(path)}
+            elif marker := await self._tree.deletion(path):
+                _deletable(conditions, marker.item)
+            elif not (item := await self._tree.stat(path)).is_folder:
+                return {"": await self._tree.add_deletion(path, _deletable(conditions, item))}
+        return {}
+
+    async def _delete_folder(self, path: str, conditions: Mapping[str, str]) -> None:
+        """Delete only the folder itself: rclone deletes it before its files."""
         try:
-            item = await self._tree.stat(path)
-            if item.is_folder != key.endswith("/"):
-                return
-            if version not in ("", item.version or "null"):
-                raise S3Error(
-                    "NotImplemented",
-                    "Old versions cannot be deleted; they go by themselves after the folder's keep time. Nothing was changed",
-                )
-            await self._tree.delete(path, _deletable(conditions, item), with_content=False)
+            if (item := await self._tree.stat(path)).is_folder:
+                await self._tree.delete(path, _deletable(conditions, item), with_content=False)
         except NotEmptyError:
             await self._tree.mark_folder(path, is_marked=False)
-        except NotFoundError:
-            pass
+
+
+def _grouped(wanted: Sequence[tuple[str, str, Mapping[str, str]]]) -> list[tuple[str, list[str], Mapping[str, str]]]:
+    """Put the versions of one key together, so that none of them comes back for a moment."""
+    found: dict[str | int, tuple[str, list[str], Mapping[str, str]]] = {}
+    for place, (key, version, conditions) in enumerate(wanted):
+        found.setdefault(key if version and not conditions else place, (key, [], conditions))[1].append(version)
+    return list(found.values())
+
+
+def _named(key: str, version: str, done: FileVersion | None) -> list[xml.Node]:
+    found: list[xml.Node] = [("Key", key), ("VersionId", version)] if version else [("Key", key)]
+    if done and done.is_deletion:
+        found += [("DeleteMarker", "true"), ("DeleteMarkerVersionId", done.item.version)]
+    return found
 
 
 def _copied_facts(source: Item, given: Facts, headers: Mapping[str, str]) -> Facts:
@@ -363,7 +416,7 @@ def _count(headers: Mapping[str, str], name: str, default: int) -> int:
 
 def _check_condition(headers: Mapping[str, str], item: Item | None, *, is_read: bool = True) -> int:
     """200, or 304. Raises S3Error."""
-    etag, mtime = (item.facts.etag, item.facts.mtime_ms / 1000) if item else (None, None)
+    etag, mtime = (item.facts.etag, modified_ms(item) / 1000) if item else (None, None)
     status = status_of(headers, etag, mtime, is_read=is_read)
     if status == 412:
         raise _unexpected()
@@ -374,13 +427,17 @@ def _unexpected() -> S3Error:
     return S3Error("PreconditionFailed", "The file is not what this request expects. Nothing was changed")
 
 
+def _has_conditions(headers: Mapping[str, str]) -> bool:
+    return not headers.keys().isdisjoint({*CONDITIONS, _IF_SIZE, _IF_TIME})
+
+
 def _deletable(headers: Mapping[str, str], item: Item) -> Condition:
     """Check a deletion's conditions, and return one that holds only while the file is the one checked. Raises S3Error."""
-    if headers.keys().isdisjoint({*CONDITIONS, _IF_SIZE, _IF_TIME}):
+    if not _has_conditions(headers):
         return Condition()
     _check_condition(headers, replace(item, facts=replace(item.facts, etag=item.facts.etag or _NOTHING)), is_read=False)
     size, time = headers.get(_IF_SIZE), headers.get(_IF_TIME)
-    if (size and size != str(item.size_bytes)) or (time and _seconds(time) != item.facts.mtime_ms // 1000):
+    if (size and size != str(item.size_bytes)) or (time and _seconds(time) != modified_ms(item) // 1000):
         raise _unexpected()
     return Condition(etags=frozenset({item.facts.etag}))
 

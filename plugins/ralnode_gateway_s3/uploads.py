@@ -24,7 +24,7 @@ from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import with_content_facts
 from ralnode_gateway_s3.headers import CONDITIONS
 from ralnode_gateway_s3.listing import KEYS_MAX, common_prefix
-from ralnode_gateway_s3.objects import Objects
+from ralnode_gateway_s3.objects import SOURCE_VERSION, Objects
 from ralnode_gateway_s3.parts import Part, Summing, recorded
 
 UPLOADS_MAX: Final = 1000
@@ -94,10 +94,10 @@ class Uploads:
         upload, number = self._find(call), call.asked.number("partNumber", 0, PARTS_MAX + 1)
         if not 1 <= number <= PARTS_MAX:
             raise S3Error("InvalidArgument", f"partNumber must be from 1 to {PARTS_MAX}")
-        is_copy = "x-amz-copy-source" in call.asked.headers
+        source = await self._objects.source(call) if "x-amz-copy-source" in call.asked.headers else None
         earlier_bytes = sum(part.staged.size_bytes for other, part in upload.parts.items() if other != number)
-        if is_copy:
-            new = await self._copied(call, upload.summing.algorithm, earlier_bytes)
+        if source:
+            new = await self._copied(call, source, upload.summing.algorithm, earlier_bytes)
         else:
             call.body.include(upload.summing.algorithm)
             staged = await self._objects.stage(call, is_part=True, earlier_bytes=earlier_bytes)
@@ -112,14 +112,13 @@ class Uploads:
             if before is not None:
                 await self._tree.forget(before.staged)
         etag = f'"{new.staged.md5}"'
-        return (
-            answer("CopyPartResult", [("ETag", etag), *as_xml(new.checksums)])
-            if is_copy
-            else Response(headers={"etag": etag} | call.body.checksums)
-        )
+        if not source:
+            return Response(headers={"etag": etag} | call.body.checksums)
+        found = answer("CopyPartResult", [("ETag", etag), *as_xml(new.checksums)])
+        found.headers[SOURCE_VERSION] = source.version
+        return found
 
-    async def _copied(self, call: Call, algorithm: str, earlier_bytes: int) -> Part:
-        source = await self._objects.source(call)
+    async def _copied(self, call: Call, source: Item, algorithm: str, earlier_bytes: int) -> Part:
         span = _copied_span(call.asked.headers.get("x-amz-copy-source-range", ""), source.size_bytes)
         sums = Checksums({})
         sums.include(algorithm)

@@ -94,6 +94,7 @@ from ralnode.api.roles import (
     with_remark,
 )
 from ralnode.api.roles.pool_tree import PoolTree
+from ralnode.api.roles.versioned_tree import FileVersion, VersionedTree
 from ralnode.api.status import (
     READERS_SENTENCES,
     READERS_SHORT,
@@ -143,6 +144,7 @@ __all__ = [
     "ExplainingPlanner",
     "Facts",
     "FileSlice",
+    "FileVersion",
     "Gateway",
     "GatewayStatus",
     "GaugingGossip",
@@ -211,6 +213,7 @@ __all__ = [
     "UsageError",
     "VerifyProgress",
     "VersionHeard",
+    "VersionedTree",
     "View",
     "hookimpl",
     "hookspec",

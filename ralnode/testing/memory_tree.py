@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from itertools import count, islice
 from typing import Final
@@ -16,6 +16,7 @@ from ralnode.api import (
     ChangedError,
     Condition,
     Facts,
+    FileVersion,
     Item,
     NotEmptyError,
     NotFoundError,
@@ -35,7 +36,7 @@ from ralnode.names.rows import check_path, decode_facts, encode_facts, folders_a
 
 
 class MemoryTree:
-    """Implements `ralnode.api.Tree`. Nothing ever leaves its trash."""
+    """Implements `ralnode.api.VersionedTree`. Nothing ever leaves its trash."""
 
     def __init__(self, capacity_bytes: int = 1024 * MIB, clock: Callable[[], float] = time.time) -> None:
         self._capacity_bytes = capacity_bytes
@@ -44,7 +45,7 @@ class MemoryTree:
         """Files, and folders that somebody made."""
         self._implied: set[str] = set()
         """Folders that something has left."""
-        self._versions: dict[str, list[Item]] = {}
+        self._versions: dict[str, list[FileVersion]] = {}
         """Of files, the newest first."""
         self._contents: dict[bytes, bytes] = {}
         self._staged: dict[str, bytes] = {}
@@ -53,12 +54,15 @@ class MemoryTree:
 
     async def stat(self, path: str, version: str = "") -> Item:
         if version:
-            found = next((item for item in self._versions.get(path, ()) if item.version == version), None)
+            found = next((item for item in self._kept(path) if item.version == version), None)
         else:
             found = self._look(path)
         if found is None:
             raise NotFoundError(f"there is no file or folder {path!r}")
         return found
+
+    def _kept(self, path: str) -> Sequence[Item]:
+        return [each.item for each in self._versions.get(path, ()) if not each.is_deletion]
 
     def _look(self, path: str) -> Item | None:
         if path in self._there:
@@ -131,7 +135,7 @@ class MemoryTree:
 
     async def forget(self, staged: Staged) -> None:
         self._staged.pop(staged.id, None)
-        named = (item.cid for items in self._versions.values() for item in items)
+        named = (item.cid for path in self._versions for item in self._kept(path))
         if staged.cid not in {*named, *self._staged.values()}:
             self._contents.pop(staged.cid, None)
 
@@ -142,10 +146,7 @@ class MemoryTree:
         return self._name(path, replace(facts, etag=etag), whole.cid, whole.size_bytes)
 
     def _check(self, path: str, only_if: Condition, *, is_folder: bool) -> None:
-        try:
-            check_path(path)
-        except ValueError as error:
-            raise BadNameError(f"{path[:200]!r} cannot be a name: {error}. Nothing was changed") from None
+        _check_name(path)
         there = self._look(path)
         if any((above := self._there.get(folder)) and not above.is_folder for folder in folders_above(path)):
             raise OccupiedError(f"a file is where a folder above {path} would be. Nothing was changed")
@@ -155,15 +156,16 @@ class MemoryTree:
             raise OccupiedError(f"{path} is a {'folder' if there.is_folder else 'file'}. Nothing was changed")
 
     def _name(self, path: str, facts: Facts, content: bytes, size_bytes: int) -> Item:
-        facts = replace(facts, mtime_ms=facts.mtime_ms or int(self._clock() * 1000))
+        now_ms = int(self._clock() * 1000)
+        facts = replace(facts, mtime_ms=facts.mtime_ms or now_ms)
         try:
             facts = decode_facts(encode_facts(facts))
         except ValueError as error:
             raise UsageError(f"{error}. Nothing was changed") from None
-        item = Item(path, False, size_bytes, facts, content, str(next(self._numbers)))
+        item = Item(path, False, size_bytes, facts, content, str(next(self._numbers)), written_ms=now_ms)
         self._there[path] = item
         self._forget_implied(path)
-        self._versions.setdefault(path, []).insert(0, item)
+        self._versions.setdefault(path, []).insert(0, FileVersion(item))
         return item
 
     async def set_facts(self, path: str, facts: Facts) -> Item:
@@ -199,7 +201,8 @@ class MemoryTree:
         if below and not with_content:
             raise NotEmptyError(f"{path} is not empty. Nothing was changed")
         for each in (path, *below):
-            self._there.pop(each, None)
+            if (gone := self._there.pop(each, None)) and not gone.is_folder:
+                self._note_deletion(each)
         self._forget_implied(path)
         self._implied.update(folders_above(path))
 
@@ -215,12 +218,12 @@ class MemoryTree:
     ) -> Item:
         there = self._look(new)
         if replaces and there is not None and (there.is_folder or source.is_folder) and new != source.path:
-            before = dict(self._there), set(self._implied)
+            before = dict(self._there), set(self._implied), dict(self._versions)
             try:
                 await self.delete(new, only_if)
                 return await self.copy(source, new, facts, is_deep=is_deep)
             except Exception:
-                self._there, self._implied = before
+                self._there, self._implied, self._versions = before
                 raise
         if not source.is_folder:
             self._check(new, only_if, is_folder=False)
@@ -255,13 +258,64 @@ class MemoryTree:
         return item
 
     async def versions(self, path: str) -> Sequence[Item]:
-        if path not in self._versions:
+        if not self._kept(path):
             raise NotFoundError(f"there is no file {path!r}, and there was none")
-        return list(self._versions[path])
+        return self._kept(path)
+
+    async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
+        present = await self.list(folder, start, limit) if await self.is_folder(folder) else ()
+        found, prefix = {item.name + "/" * item.is_folder: item for item in present}, joined(folder, "")
+        for name, slash, _ in (
+            path[len(prefix) :].partition("/") for path in self._versions if path.startswith(prefix)
+        ):
+            if (key := name + slash) >= start and (key not in found or found[key].is_vacant):
+                found[key] = Item(prefix + name, is_folder=bool(slash))
+        return [found[key] for key in sorted(found)[:limit]]
+
+    async def timeline(self, path: str) -> Sequence[FileVersion]:
+        return list(self._versions.get(path, ()))
+
+    async def deletion(self, path: str) -> FileVersion | None:
+        return next((each for each in self._versions.get(path, [])[:1] if each.is_deletion), None)
+
+    async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion:
+        _check_name(path)
+        if not only_if.allows(there := self._look(path)):
+            raise ChangedError(f"something else is at {path} than expected. Nothing was changed")
+        if there and not there.is_folder:
+            await self.delete(path)
+        else:
+            self._note_deletion(path)
+        return self._versions[path][0]
+
+    def _note_deletion(self, path: str) -> None:
+        item = Item(path, False, version=f"{next(self._numbers)}-deleted", written_ms=int(self._clock() * 1000))
+        self._versions[path] = [FileVersion(item, is_deletion=True), *self._versions.get(path, ())]
+
+    async def withdraw(self, path: str, versions: Collection[str]) -> Sequence[FileVersion]:
+        before = self._versions.get(path, [])
+        left = [each for each in before if each.item.version not in versions]
+        if left and not left[0].is_deletion:
+            self._check(path, ANY, is_folder=False)
+            self._there[path] = left[0].item
+            self._forget_implied(path)
+        elif before and not before[0].is_deletion:
+            await self.delete(path)
+        self._versions[path] = left
+        if not left:
+            del self._versions[path]
+        return [each for each in before if each.item.version in versions]
 
     async def room(self) -> Room:
         used = sum(map(len, self._contents.values()))
         return Room(used, self._capacity_bytes - used)
+
+
+def _check_name(path: str) -> None:
+    try:
+        check_path(path)
+    except ValueError as error:
+        raise BadNameError(f"{path[:200]!r} cannot be a name: {error}. Nothing was changed") from None
 
 
 def _of_folder(facts: Facts) -> Facts:

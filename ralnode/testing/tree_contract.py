@@ -1,4 +1,7 @@
-"""The contract of the tree that all doors use. Subclass `TreeContract` and give it a `tree`."""
+"""The contract of the tree that all doors use. Subclass `TreeContract` and give it a `tree`.
+
+For a `VersionedTree`, subclass `VersionedTreeContract`.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +26,7 @@ from ralnode.api import (
     RefusedError,
     Tree,
     UsageError,
+    VersionedTree,
 )
 from ralnode.api.limits import MIB
 
@@ -336,3 +340,57 @@ class TreeContract:
         after = await tree.room()
         assert after.used_bytes >= before.used_bytes + 2 * MIB
         assert after.free_bytes > 0
+
+
+class VersionedTreeContract(TreeContract):
+    async def test_a_timeline_has_versions_and_deletions(self, tree: VersionedTree) -> None:
+        await write(tree, "home/a", b"1", facts=Facts(1000))
+        await write(tree, "home/a", b"22")
+        await tree.delete("home/a")
+        last = await write(tree, "home/a", b"333")
+        await tree.move("home/a", "home/b")
+        found = await tree.timeline("home/a")
+        assert [None if each.is_deletion else each.item.size_bytes for each in found] == [None, 3, None, 2, 1]
+        assert len({each.item.version for each in found}) == 5
+        times = [each.item.written_ms for each in found]
+        assert times == sorted(times, reverse=True)
+        assert times[-1] > 1000
+        assert times[1] == last.written_ms
+        assert not await tree.timeline("home")
+        assert not await tree.timeline("home/never")
+
+    async def test_kept_names_are_listed_in_order_from_any_start(self, tree: VersionedTree) -> None:
+        await write(tree, "home/a", b"1")
+        await tree.delete("home/a")
+        for name in ("a/x", "a/y/z", "a-b/x", "a-b-c/y/z", "a.txt", "a0", "b/y/z", "c", "d/x"):
+            await write(tree, f"home/{name}", b"1")
+        for name in ("a", "a-b/x", "a-b-c", "a0", "b"):
+            await tree.delete(f"home/{name}")
+        wanted = ["a", "a-b-c/", "a-b/", "a.txt", "a/", "a0", "b/", "c", "d/"]
+        for start in ("", "a-", "a-b", "a/x", "z", *wanted):
+            for limit in (1, 2, 100):
+                found = await tree.list_kept("home", start, limit)
+                assert [each.name + "/" * each.is_folder for each in found] == [n for n in wanted if n >= start][:limit]
+                assert not any(each.is_vacant for each in found)
+        assert [each.path for each in await tree.list_kept("home/a")] == ["home/a/x", "home/a/y"]
+        assert [each.path for each in await tree.list_kept("")] == ["home"]
+        assert not await tree.list_kept("home/c")
+
+    async def test_what_is_left_of_a_timeline_holds(self, tree: VersionedTree) -> None:
+        first, second = await write(tree, "home/a", b"1"), await write(tree, "home/a", b"22")
+        with pytest.raises(ChangedError):
+            await tree.add_deletion("home/a", Condition(is_absent=True))
+        deletions = [await tree.add_deletion("home/a") for _ in range(2)]
+        assert (await tree.timeline("home/a"))[:2] == deletions[::-1]
+        assert await tree.deletion("home/a") == deletions[1]
+        chosen = {second.version, *(each.item.version for each in deletions)}
+        assert {each.item.version for each in await tree.withdraw("home/a", {*chosen, "unknown"})} == chosen
+        there = await tree.stat("home/a")
+        assert (there, there.written_ms, await read(tree, there)) == (first, first.written_ms, b"1")
+        assert await tree.versions("home/a") == [first]
+        await tree.withdraw("home/a", {first.version})
+        for version in ("", first.version):
+            with pytest.raises(NotFoundError):
+                await tree.stat("home/a", version)
+        assert not await tree.timeline("home/a")
+        assert not await tree.list_kept("home")

@@ -95,6 +95,17 @@ def test_what_s3_changes_is_seen_at_once(pool: Pool) -> None:
     pool.assert_seen({"copy": None, "parts": None})
 
 
+def test_a_deleted_version_is_gone_at_once(pool: Pool) -> None:
+    file = {"Bucket": "box", "Key": "versioned"}
+    ids = [pool.s3.put_object(**file, Body=body)["VersionId"] for body in (b"1", b"22", b"333")]
+    for place, content in ((0, b"333"), (-1, b"22"), (0, None)):
+        pool.s3.delete_object(**file, VersionId=ids.pop(place))
+        for client in pool.clients[1:]:
+            listed = client.list_object_versions(Bucket="box", Prefix="versioned").get("Versions", [])
+            assert [each["VersionId"] for each in reversed(listed)] == ids
+        pool.assert_seen({"versioned": content})
+
+
 def test_what_webdav_changes_is_seen_at_once(pool: Pool) -> None:
     pool.change("PUT", "box/first", content := os.urandom(2 * MIB))
     pool.assert_seen({"first": content})

@@ -5,10 +5,10 @@ import pytest
 from ralnode.api import StorageFullError, Tree
 from ralnode.api.limits import MIB
 from ralnode.testing.memory_tree import MemoryTree
-from ralnode.testing.tree_contract import TreeContract, pieces
+from ralnode.testing.tree_contract import VersionedTreeContract, pieces
 
 
-class TestMemoryTree(TreeContract):
+class TestMemoryTree(VersionedTreeContract):
     @pytest.fixture
     def tree(self) -> Tree:
         return MemoryTree()

@@ -6,7 +6,7 @@ from typing import Protocol
 
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
 from ralnode.api.policy import PolicyChange
-from ralnode.api.roles.tree import Tree
+from ralnode.api.roles.versioned_tree import VersionedTree
 from ralnode.api.tree_answers import (
     BroughtBackAnswer,
     FileAnswer,
@@ -20,8 +20,8 @@ from ralnode.api.tree_answers import (
 )
 
 
-class PoolTree(Tree, Protocol):
-    """Extends `Tree` with what commands and the page need. These methods also see symbolic links.
+class PoolTree(VersionedTree, Protocol):
+    """Extends `VersionedTree` with what commands and the page need. These methods also see symbolic links.
 
     `set_policy`, `empty_trash` and removing for good destroy history: offer them to admins, never to a `ProgramKey`.
     """

@@ -54,6 +54,8 @@ class Item:
     is_vacant: bool = field(default=False, compare=False)
     """Of a folder: nobody made it or any folder in it, and its files have gone. Object stores do not show it, it counts
     as empty, and `put` may give its name to a file."""
+    written_ms: int = field(default=0, compare=False)
+    """Of a file: when this version got this name. 0 if the tree does not know."""
 
     @property
     def name(self) -> str:

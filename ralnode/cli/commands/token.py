@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import Annotated, Final
 
 import typer
@@ -11,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from ralnode.api import UsageError
+from ralnode.api.paths import path_argument
 from ralnode.cli.output import grid, plain
 from ralnode.cli.text import clean
 from ralnode.compat.cli.output import ask_and_show
@@ -57,7 +59,8 @@ def command(
     if folder is not None and not folder.strip("/"):
         raise UsageError("--folder names no folder. Nothing was changed. For the whole pool, leave it out")
     params = _asked(words or ["list"]) | {"scopes": list(scope or ("view",)), "days": days, "folder": folder or ""}
-    ask_and_show(ctx, TokensAnswer, "token", params, _format)
+    written = (folder or "").strip("/") if "write" in (scope or ()) else ""
+    ask_and_show(ctx, TokensAnswer, "token", params, partial(_format, written=written))
 
 
 def _asked(words: list[str]) -> dict[str, object]:
@@ -69,11 +72,19 @@ def _asked(words: list[str]) -> dict[str, object]:
     raise UsageError(f"cannot understand {' '.join(words)!r}; there are: add NAME, list, remove NAME")
 
 
-def _format(answer: TokensAnswer) -> RenderableType:
+def _format(answer: TokensAnswer, written: str = "") -> RenderableType:
+    """`written`: the folder to which a new key may write."""
     if answer.sign_in:
         lines = (line for each in answer.sign_in for line in (plain(f"{each.programs}:"), _fields(each), ""))
-        return Group(*lines, plain(_ONE_ADDRESS))
+        return Group(*lines, plain(_ONE_ADDRESS), *(_protection(written) if written else ()))
     return Text(clean(answer.secret)) if answer.secret else _listed(answer.tokens)
+
+
+def _protection(folder: str) -> tuple[Text, ...]:
+    return (
+        plain("If the folder has a keep time, nothing that this key deletes or replaces goes sooner. To set one:"),
+        plain(f"  ralnode set {path_argument(folder)} --keep 30d --create"),
+    )
 
 
 def _fields(lines: SignInLines) -> Table:

@@ -107,5 +107,5 @@ class _NewFile(NamedTuple):
             data = inherit_mode(data, before)
         if facts.mode is not None or data != self.encoded_facts:
             facts = decode_facts(data)
-        row = writing.put(path, content, data, is_separate=True)
-        return Item(path, False, content.size_bytes, facts, content.root, version_of(row))
+        row = writing.put(path, content, data, is_separate=True, is_new=True)
+        return Item(path, False, content.size_bytes, facts, content.root, version_of(row), written_ms=writing.clock)

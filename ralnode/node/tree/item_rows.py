@@ -10,7 +10,9 @@ from ralnode.api import ChangedError, Condition, Facts, Instant, Item, NotFoundE
 from ralnode.core.files import HIDDEN
 from ralnode.names.folders import given_facts, is_marked, is_vacant
 from ralnode.names.looking import DirEntry, ReadTransaction
+from ralnode.names.marks import original_of
 from ralnode.names.rows import Id, Kind, Row, clamp_time, decode_facts, encode_facts
+from ralnode.names.timeline import visible
 from ralnode.names.writing import WriteBatch
 
 
@@ -71,11 +73,16 @@ def item_of(path: str, row: Row | None) -> Item:
     facts = decode_facts(row.facts)
     if row.content.kind is not Kind.FILE:
         return Item(path, is_folder=True, facts=given_facts(facts), is_marked=is_marked(row))
+    first, born = original_of(row)
     if not (facts.mtime_ms and facts.etag):
-        facts = replace(
-            facts, mtime_ms=facts.mtime_ms or row.born, etag=facts.etag or f"{row.content.root[-16:].hex()}-0"
-        )
-    return Item(path, False, row.content.size_bytes, facts, row.content.root, version_of(row.id))
+        facts = replace(facts, mtime_ms=facts.mtime_ms or born, etag=facts.etag or f"{row.content.root[-16:].hex()}-0")
+    return Item(path, False, row.content.size_bytes, facts, row.content.root, version_of(first), written_ms=born)
+
+
+def version_rows(looking: ReadTransaction, path: str) -> dict[str, Row]:
+    """Return the versions of a file that gateways may read, by their ids, newest first."""
+    rows = () if path.startswith(HIDDEN) else visible(looking.table, looking.versions_at(path))
+    return {version_of(original_of(row).id): row for row in rows}
 
 
 def version_of(row: Id) -> str:

@@ -29,7 +29,6 @@ from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
 from ralnode.core.engine import Engine
-from ralnode.core.files import HIDDEN
 from ralnode.names import folders, totals
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.modes import inherit_mode, keep_private
@@ -47,9 +46,10 @@ from ralnode.node.tree.item_rows import (
     item_of,
     list_items,
     require_item,
-    version_of,
+    version_rows,
 )
 from ralnode.node.tree.policies import PathPolicies
+from ralnode.node.tree.versions import FileVersions
 
 _FOLDER: Final = Content(Kind.FOLDER)
 _KNOWN_MAX: Final = 4096
@@ -77,6 +77,11 @@ class NodeTree:
         self._known: dict[str, Item] = {}
         self._known_at = 0
         history = History(namespace, now)
+        self._versions = FileVersions(namespace, contents)
+        self.timeline = self._versions.timeline
+        self.deletion = self._versions.deletion
+        self.add_deletion = self._versions.add_deletion
+        self.withdraw = self._versions.withdraw
         self.browse = browser.browse
         self.search = browser.search
         self.describe = browser.describe
@@ -132,11 +137,18 @@ class NodeTree:
         await self._namespace.expander.above(joined(folder, "-"))
         return await self._namespace.look(partial(list_items, folder=folder, start=start, limit=limit))
 
+    async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
+        try:
+            present = await self.list(folder, start, limit)
+        except (NotFoundError, OccupiedError):
+            present = ()
+        return await self._versions.with_deleted(present, folder, start, limit)
+
     async def versions(self, path: str) -> Sequence[Item]:
-        rows = await self._namespace.look(partial(ReadTransaction.versions_at, path=path))
-        if not rows or path.startswith(HIDDEN):
+        rows = await self._namespace.look(partial(version_rows, path=path))
+        if not rows:
             raise NotFoundError(f"there is no file {path[:200]!r}, and no old version of one")
-        return [item_of(path, row) for row in rows]
+        return [item_of(path, row) for row in rows.values()]
 
     async def open(self, file: Item, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
         end = file.size_bytes if end is None else min(end, file.size_bytes)
@@ -246,20 +258,13 @@ class NodeTree:
             if source.is_folder:
                 _copy_folder(writing, source.path, new, is_deep=is_deep)
                 return require_item(writing, new), b""
-            row = next(
-                (
-                    row
-                    for row in ReadTransaction(writing.table).versions_at(source.path)
-                    if version_of(row.id) == source.version
-                ),
-                None,
-            )
+            row = version_rows(ReadTransaction(writing.table), source.path).get(source.version)
             if row is None:
                 raise NotFoundError(f"this version of {source.path} is not kept any more. Nothing was changed")
             copied = row.facts if data is None else data
             if facts is None or facts.mode is None:
                 copied = keep_private(inherit_mode(copied, row), Kind.FILE, writing.table.shown_at(new))
-            writing.put(new, row.content, copied)
+            writing.put(new, row.content, copied, is_new=True)
             is_there = writing.table.shown_at(source.path) == row
             return require_item(writing, new), b"" if is_there else row.content.root
 
@@ -276,7 +281,7 @@ class NodeTree:
         def work(writing: WriteBatch) -> Item:
             _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
             replaced = writing.table.shown_at(new)
-            writing.move(old, new)
+            writing.move(old, new, may_shorten=False)
             if replaced and (row := writing.table.shown_at(new)):  # editors save by moving a new file over the old one
                 writing.put(new, row.content, keep_private(row.facts, row.content.kind, replaced), keeps=True)
             return require_item(writing, new)

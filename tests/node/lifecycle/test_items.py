@@ -36,7 +36,7 @@ from ralnode.names.writing import WriteBatch
 from ralnode.node.add import AddOptions
 from ralnode.node.add.publishing import added_by_root
 from ralnode.node.node import Node
-from ralnode.testing.tree_contract import TreeContract, names, pieces, read, write
+from ralnode.testing.tree_contract import VersionedTreeContract, names, pieces, read, write
 
 
 @pytest.fixture(autouse=True)
@@ -52,7 +52,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
         yield node
 
 
-class TestItems(TreeContract):
+class TestItems(VersionedTreeContract):
     @pytest.fixture
     def tree(self, node: Node) -> Tree:
         return node.api.tree

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import random
+import time
 import traceback
 import urllib.request
 from typing import Any
@@ -52,7 +53,7 @@ async def test_what_is_put_comes_back_with_all_that_was_said_about_it(s3, data: 
     assert await body(got) == data
     assert got["ETag"] == put["ETag"] and got["ChecksumCRC32"] == put["ChecksumCRC32"]
     assert {name: got[name] for name in facts} == facts
-    assert got["LastModified"].timestamp() == 1_500_000_000
+    assert got["LastModified"].timestamp() == pytest.approx(time.time(), abs=600)
     assert "ContentEncoding" not in got
     head = await s3.head_object(Bucket="b", Key="k/x")
     assert (head["ContentLength"], head["ETag"]) == (len(data), put["ETag"])
@@ -163,10 +164,8 @@ async def test_old_versions_are_read_and_copied_back(s3) -> None:
     assert [(each["Key"], each["Size"], each["IsLatest"]) for each in found] == [("k", 2, True), ("k", 1, False)]
     old = {"Bucket": "b", "Key": "k", "VersionId": first["VersionId"]}
     assert await body(await s3.get_object(**old)) == b"1"
-    assert await refusal(s3.delete_object(**old)) == ("NotImplemented", 501)
     await s3.delete_object(Bucket="b", Key="k")
-    assert "Versions" not in await s3.list_object_versions(Bucket="b")
-    deleted = (await s3.list_object_versions(Bucket="b", Prefix="k"))["Versions"]
+    deleted = (await s3.list_object_versions(Bucket="b"))["Versions"]
     assert [(each["Size"], each["IsLatest"]) for each in deleted] == [(2, False), (1, False)]
     await s3.copy_object(Bucket="b", Key="k", CopySource=old)
     assert await body(await s3.get_object(Bucket="b", Key="k")) == b"1"
@@ -228,7 +227,7 @@ async def test_uploads_in_parts(s3) -> None:
     await s3.download_fileobj("b", "large", target)
     assert target.getvalue() == data
     head = await s3.head_object(Bucket="b", Key="large")
-    assert head["ETag"].endswith('-3"') and head["LastModified"].timestamp() == 1_500_000_000
+    assert head["ETag"].endswith('-3"') and head["Metadata"] == {"mtime": "1500000000"}
     await s3.copy({"Bucket": "b", "Key": "large"}, "b", "copied", Config=config)
     assert await body(await s3.get_object(Bucket="b", Key="copied")) == data
 

@@ -107,8 +107,9 @@ async def test_versions_count_toward_a_page(s3) -> None:
 
     async def listed(prefix: str) -> list[list[tuple[int, bool]]]:
         found = await pages(s3, "list_object_versions", 2, Bucket="b", Prefix=prefix)
-        return [[(each["Size"], each["IsLatest"]) for each in page["Versions"]] for page in found]
+        both = ([*page.get("Versions", ()), *page.get("DeleteMarkers", ())] for page in found)
+        return [[(each.get("Size", 0), each["IsLatest"]) for each in page] for page in both]
 
-    assert await listed("") == [[(3, True), (2, False)], [(1, False), (4, True)]]
-    assert await listed("gone") == [[(7, False), (6, False)], [(5, False)]]
+    assert await listed("") == [[(3, True), (2, False)], [(1, False), (4, True)], *await listed("gone")]
+    assert await listed("gone") == [[(7, False), (0, True)], [(6, False), (5, False)]]
     assert await code(s3.list_object_versions(Bucket="b", VersionIdMarker="1")) == "InvalidArgument"

@@ -1,0 +1,50 @@
+"""`VersionedTree`: a tree that shows its history as object stores do. Nothing here destroys or shortens it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from ralnode.api.roles.tree import ANY, Condition, Item, Tree
+
+
+@dataclass(frozen=True, slots=True)
+class FileVersion:
+    """A kept version of a file, or a deletion of it."""
+
+    item: Item
+    """Of a deletion only `path`, `written_ms` and `version`, which `Tree.stat` does not know."""
+    is_deletion: bool = False
+
+
+class VersionedTree(Tree, Protocol):
+    """Extends `Tree` with what a key for programs may do with history. Raises what `Tree` raises."""
+
+    async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
+        """List a folder as `list` does, with the deleted files that are still kept and the folders that have some.
+
+        What is no longer there has only `path` and `is_folder`. A name can come twice, as a file and as a folder.
+        Where nothing is or was, the list is empty.
+        """
+        ...
+
+    async def timeline(self, path: str) -> Sequence[FileVersion]:
+        """List a file's kept versions and deletions, newest first; the first holds now."""
+        ...
+
+    async def deletion(self, path: str) -> FileVersion | None:
+        """Return the first of a timeline if it is a deletion. Cheaper than `timeline` for a file with many versions."""
+        ...
+
+    async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion:
+        """Delete the file at a path, never a folder. The timeline gets a deletion even if no file is there."""
+        ...
+
+    async def withdraw(self, path: str, versions: Collection[str]) -> Sequence[FileVersion]:
+        """Take versions and deletions out of a timeline for good, and return those that were in it.
+
+        What is first then holds: an earlier version becomes the file again, under its id and date. Raises OccupiedError
+        if a folder is in its way. `versions` and `stat` no longer find what was withdrawn; the pool's owner still does.
+        """
+        ...
