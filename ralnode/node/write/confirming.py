@@ -34,6 +34,8 @@ class Confirmations:
     def __init__(self, copies: CopyCheck, seen: Callable[[], Mapping[bytes, int]]) -> None:
         self._copies = copies
         self._seen = seen
+        self._reached: Mapping[bytes, int] | None = None
+        """What all have confirmed since the last waiter came."""
         self._waiters: set[_Waiter] = set()
         self._has_come = asyncio.Event()
         self._asking: asyncio.Task[None] | None = None
@@ -59,7 +61,7 @@ class Confirmations:
         pause = FIRST_PAUSE_SECONDS
         while True:
             if self._has_come.is_set():
-                pause = FIRST_PAUSE_SECONDS
+                pause, self._reached = FIRST_PAUSE_SECONDS, None
             self._has_come.clear()
             group = _checked(list(self._waiters))
             try:
@@ -76,9 +78,12 @@ class Confirmations:
     async def _ask_for(self, group: list[_Waiter], seen: Mapping[bytes, int]) -> None:
         """Keep to one mark until all have reached it: beside other writers they would never reach a moving one."""
         pause = FIRST_PAUSE_SECONDS
-        while (group := _checked(group)) and not await self._copies.have_all_seen(seen):
-            await asyncio.sleep(pause)
-            pause = next_pause(pause)
+        while (group := _checked(group)) and seen != self._reached:
+            if await self._copies.have_all_seen(seen):
+                self._reached = seen
+            else:
+                await asyncio.sleep(pause)
+                pause = next_pause(pause)
         most: dict[Root, int] = {}
         for waiter in group:
             most.update({root: max(copies, most.get(root, 0)) for root, copies in waiter.wanted.items()})

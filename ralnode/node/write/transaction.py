@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import time
 from array import array
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -31,7 +32,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.names.adding import Place
-from ralnode.names.rows import Content, Kind
+from ralnode.names.rows import Content, Kind, entry_of
 from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks.copies import Copies
 from ralnode.node.blocks.finder import BlockFinder, Wanted
@@ -55,6 +56,7 @@ T = TypeVar("T")
 UNCOMMITTED_SECONDS: Final = 86_400.0
 """So long stored content waits for its commit."""
 _TEND_SECONDS: Final = 10.0
+_SYNCED_ENTRIES_MAX: Final = 16
 _RESERVED_GROUP_BYTES: Final = 8 * MIB
 """Stored at a time into room that is reserved. Half as much took a tenth longer."""
 _GROUP_BYTES: Final = 2 * MIB
@@ -385,6 +387,8 @@ class WritePath:
         self.group_commit = GroupCommit(storage, guard, names)
         self.open: dict[str, WriteTransaction] = {}
         """By id."""
+        self._synced_entries: deque[str] = deque(maxlen=_SYNCED_ENTRIES_MAX)
+        """Top-level names in which a file had `sync`. There it pays to look before a group commit that would be in vain."""
 
     async def begin(
         self, place: Place, size: WriteSize | None = None, options: WriteOptions = _PLAIN
@@ -422,14 +426,17 @@ class WritePath:
                     raise NeedsTransactionError
             return name(content, batch)
 
-        try:
-            return await self.group_commit.put(block, change)
-        except RalnodeError as error:
-            with suppress(RalnodeError):
-                await self.committer.discard(cids.short_keys([block.key]))
-            if not isinstance(error, NeedsTransactionError | StorageFullError):
-                raise
+        if not (entry_of(path) in self._synced_entries and (await self.destinations.resolve(Place(path))).policy.sync):
+            try:
+                return await self.group_commit.put(block, change)
+            except RalnodeError as error:
+                with suppress(RalnodeError):
+                    await self.committer.discard(cids.short_keys([block.key]))
+                if not isinstance(error, NeedsTransactionError | StorageFullError):
+                    raise
         async with await self.begin(Place(path), WriteSize(size_bytes, size_bytes)) as transaction:
+            if transaction.destination.policy.sync and entry_of(path) not in self._synced_entries:
+                self._synced_entries.append(entry_of(path))
             await transaction.put([block])
         dag = Dag(content_bytes=size_bytes)
         dag.leaves.append(block.key, size_bytes)
