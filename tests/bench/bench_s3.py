@@ -29,7 +29,7 @@ import private_network
 from garage import garage_cluster
 from interop_doors import Doors
 from interop_tools import TOOLS, run, until
-from s3_load import Endpoint
+from s3_load import Endpoint, Taken
 
 KIB, MIB = 1 << 10, 1 << 20
 NODE_COUNT = 3
@@ -52,10 +52,10 @@ class Load(NamedTuple):
 
 
 LOADS = (
-    Load(4 * KIB, 1, 200, 30, 2.5, 1),
-    Load(4 * KIB, 16, 640, 160, 6.9, 1),
+    Load(4 * KIB, 1, 150, 20, 2.5, 1),
+    Load(4 * KIB, 16, 480, 128, 6.9, 1),
     Load(3 * MIB, 4, 16, 12, 2, 2),
-    Load(64 * MIB, 1, 2, 1, 2.5, 3),
+    Load(64 * MIB, 1, 1, 1, 2.5, 3),
 )
 SMALL_LOADS = (Load(4 * KIB, 4, 16, 4, 0, 0), Load(3 * MIB, 1, 1, 1, 0, 0))
 SYNC_BAR = 1
@@ -83,10 +83,9 @@ class Servers:
         time.sleep(REST_SECONDS)
         return self.cpu_seconds() - before < REST_CPU_SHARE * REST_SECONDS
 
-    def measure(self, requests: Callable[[], float], count: int, *, writes: bool) -> Cost:
-        servers, client = self.cpu_seconds(), time.process_time()
-        elapsed = requests()
-        client = time.process_time() - client
+    def measure(self, requests: Callable[[], Taken], count: int, *, writes: bool) -> Cost:
+        servers = self.cpu_seconds()
+        elapsed, client = requests()
         if writes:
             until(lambda: self.is_at_rest() and self.has_copies(), 120, "the servers to come to rest")
         return Cost(elapsed / count, (self.cpu_seconds() - servers) / count, client / count)

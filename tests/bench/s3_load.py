@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from typing import NamedTuple
 
 from ralnode_gateway_s3.signature import UNSIGNED, Claim, Signed, Signer, canonical_request
 
@@ -17,27 +18,32 @@ _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
 _JOINED_BYTES_MAX = 65_536
 
 
+class Taken(NamedTuple):
+    seconds: float
+    client_cpu_seconds: float
+
+
 @dataclass(frozen=True)
 class Endpoint:
     port: int
     access_key: str
     secret: str
 
-    def put(self, files: Sequence[tuple[str, bytes]], clients: int) -> float:
-        """Upload (path, content) pairs, and return the seconds taken."""
+    def put(self, files: Sequence[tuple[str, bytes]], clients: int) -> Taken:
+        """Upload (path, content) pairs, and return what it took."""
         requests = []
         for path, content in files:
             head = self._head("PUT", path, len(content))
             requests.append(([head + content] if len(content) < _JOINED_BYTES_MAX else [head, content], bytearray()))
         return self._run(requests, clients)
 
-    def get(self, files: Sequence[tuple[str, bytes]], clients: int) -> float:
-        """Download the paths, check that they have these contents, and return the seconds taken."""
+    def get(self, files: Sequence[tuple[str, bytes]], clients: int) -> Taken:
+        """Download the paths, check that they have these contents, and return what it took."""
         requests = [([self._head("GET", path, 0)], bytearray(b"-") * len(content)) for path, content in files]
-        seconds = self._run(requests, clients)
+        taken = self._run(requests, clients)
         for (path, content), (_, received) in zip(files, requests, strict=True):
             assert received == content, f"{path} came back with other bytes"
-        return seconds
+        return taken
 
     def _head(self, method: str, path: str, size_bytes: int) -> bytes:
         date = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
@@ -53,7 +59,7 @@ class Endpoint:
         lines = [f"{method} /{path} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items()), "", ""]
         return "\r\n".join(lines).encode()
 
-    def _run(self, requests: Sequence[tuple[list[bytes], bytearray]], clients: int) -> float:
+    def _run(self, requests: Sequence[tuple[list[bytes], bytearray]], clients: int) -> Taken:
         left = iter(requests)
 
         def client(_number: int) -> None:
@@ -65,9 +71,9 @@ class Endpoint:
                     _receive(connection, answer)
 
         with ThreadPoolExecutor(clients) as pool:
-            begun = time.perf_counter()
+            begun, cpu = time.perf_counter(), time.process_time()
             list(pool.map(client, range(clients)))
-            return time.perf_counter() - begun
+            return Taken(time.perf_counter() - begun, time.process_time() - cpu)
 
 
 def _receive(connection: socket.socket, body: bytearray) -> None:
