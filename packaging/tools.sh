@@ -21,6 +21,7 @@ install_tools() {
     curl --version 2>/dev/null | grep -q ipfs || attempt "a curl that knows ipfs://" micromamba from_conda curl 'curl>=8.4'
     ipfs version 2>/dev/null | grep -qF "$KUBO" || attempt "Kubo $KUBO" "micromamba or Go" install_kubo
     has nginx || attempt nginx micromamba install_nginx
+    mc --version 2>/dev/null | grep -q MinIO || attempt "MinIO's mc" micromamba from_conda mc minio-client
     has gateway-conformance || attempt "gateway-conformance $CONFORMANCE" Go \
         from_go gateway-conformance "github.com/ipfs/gateway-conformance@v$CONFORMANCE"
     [ "$(cat "$tools/helia/.made-from" 2>/dev/null)" = "$HELIA" ] || attempt Helia npm install_helia
