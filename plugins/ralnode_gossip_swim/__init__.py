@@ -1,4 +1,4 @@
-"""Membership by SWIM with suspicion and Lifeguard, over encrypted datagrams. See ralnode/docs/protocols.md."""
+"""Membership by SWIM with suspicion and Lifeguard, over encrypted datagrams. See ralnode/docs/format.md."""
 
 from ralnode.api import Gossip, Provider, hookimpl
 from ralnode_gossip_swim.machine import Swim

@@ -1,6 +1,6 @@
 """Peers speak HTTP/1.1 over TLS 1.3 with certificates on both sides; blocks are served as an IPFS Trustless Gateway.
 
-The requests and the reasons for the design are in ralnode/docs/protocols.md.
+The requests and the reasons for the design are in ralnode/docs/format.md.
 """
 
 from ralnode.api import Provider, Transport, hookimpl
