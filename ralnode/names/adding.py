@@ -202,7 +202,7 @@ class _Add:
 
     def _has_facts(self, row: Row, file: NewFile) -> bool:
         """Tell whether a row needs no update. Earlier releases stored no mode: only a private one is worth a new row."""
-        if row.facts == file.facts:
+        if row.facts == file.facts or folders.is_marked(row):  # it holds tags and CORS rules; its mode is set apart
             return True
         facts = decode_facts(file.facts)
         is_untouched = file.is_known or self._place.newcomers.get(file.path, NEVER) <= row.born
