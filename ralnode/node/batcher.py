@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import Context
 from typing import Final, Generic, TypeVar
 
@@ -31,6 +31,7 @@ class Batcher(Generic[K, V]):
         self._serve = serve
         self._open: _Batch[K, V] | None = None
         self._latest: asyncio.Task[None] | None = None
+        self._waiting: dict[asyncio.Future[V], K] = {}
 
     async def ask(self, item: K) -> V:
         """A batch is cancelled with the last of its askers."""
@@ -41,13 +42,20 @@ class Batcher(Generic[K, V]):
         answer: asyncio.Future[V] = loop.create_future()
         batch.items.append(item)
         batch.answers.append(answer)
+        self._waiting[answer] = item
         try:
             return await answer
-        except asyncio.CancelledError:
-            if batch.task is not None and all(each.cancelled() for each in batch.answers):
+        finally:
+            del self._waiting[answer]
+            if batch.task is not None and not batch.task.done() and all(each.done() for each in batch.answers):
                 self._close(batch)
                 batch.task.cancel()
-            raise
+
+    def answer_early(self, values: Mapping[K, V]) -> None:
+        """Answer all who wait for these items, ahead of their batches. Only for values that never change."""
+        for answer, item in self._waiting.items():
+            if item in values and not answer.done():
+                answer.set_result(values[item])
 
     async def _run(self, batch: _Batch[K, V], before: asyncio.Task[None] | None) -> None:
         try:

@@ -54,6 +54,16 @@ async def test_an_asker_that_leaves_takes_no_other_with_it() -> None:
     assert await staying == 4
 
 
+async def test_an_item_can_be_answered_early_and_its_batch_ends_with_the_last_that_waits() -> None:
+    batcher = Batcher((server := Server()).serve)
+    stuck, early = (asyncio.create_task(batcher.ask(item)) for item in (0, 1))
+    await server.hangs.wait()
+    batcher.answer_early({1: 2})
+    assert (await early, stuck.done()) == (2, False)
+    stuck.cancel()
+    await server.was_cancelled.wait()
+
+
 async def test_an_error_reaches_its_batch_and_no_later_one() -> None:
     batcher = Batcher(Server().serve)
     with pytest.raises(ValueError, match="negative"):

@@ -224,6 +224,8 @@ class BlockFinder:
                 )
                 for task in done:
                     del requests[task]
+                if search.lacking:  # no reader of a small file waits for the holder of another
+                    self._fetched_together.answer_early(search.found)
                 for task, request in requests.items():
                     if self._is_silent(request) and request.peer.id not in self._engine.live():
                         task.cancel()

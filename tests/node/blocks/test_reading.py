@@ -362,3 +362,15 @@ async def test_a_bulk_read_waits_only_once_for_a_live_peer_that_hangs(
         monkeypatch.setattr(cluster.transport, "fetch_block", fetch)
         now += SKIPPED_SECONDS
         assert await cluster.read("stuff/film.bin") == FILM, "it is asked again later"
+
+
+async def test_a_small_file_does_not_wait_for_the_silent_holder_of_one_that_is_read_with_it(cluster: Cluster) -> None:
+    good, stuck = (
+        next(key for key in cluster.transport.held[node] if cids.codec_of(key) == cids.RAW) for node in (ANN, BOB)
+    )
+    cluster.transport.suspended[BOB] = asyncio.Event()
+    first, second = (asyncio.ensure_future(anext(cluster.reader.content(key, 0, 1024))) for key in (good, stuck))
+    assert await asyncio.wait_for(first, 10) == cluster.blocks[good]
+    assert not second.done()
+    cluster.transport.suspended[BOB].set()
+    assert await second == cluster.blocks[stuck]
