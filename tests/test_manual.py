@@ -167,7 +167,7 @@ def test_the_settings_recipe_leaves_three_copies_and_no_quota(nas):
         nas.client.command("show", {"path": path})["settings"]["policy"] for path in ("photos/2026", "backups")
     )
     assert (photos["copies"], photos["keep_seconds"]) == (3, 365 * 86400)
-    assert (backups["keep_seconds"], backups["quota_bytes"]) == (0, 0)
+    assert (backups["keep_seconds"], backups["quota_bytes"]) == (7 * 86400, 0)
 
 
 @pytest.mark.slow

@@ -50,7 +50,7 @@ def command(
     \b
     Examples:
       ralnode set photos --copies 3 --keep 365d
-      ralnode set backups --keep 0 --quota 200GB --create
+      ralnode set backups --keep 7d --quota 200GB --create
       ralnode set backups --inherit quota
     """
     texts = {"copies": copies, "priority": priority, "keep": keep, "quota": quota}

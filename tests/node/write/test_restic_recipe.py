@@ -28,10 +28,17 @@ def recipe(name):
     return re.search(rf"<!-- recipe: {name} -->\n```sh\n(.*?)```", guide, re.DOTALL)[1].splitlines()
 
 
-def test_30_rounds_of_backup_and_prune_fit_three_times_the_repository_and_cost_no_other_history(tmp_path):
+@pytest.mark.parametrize(
+    ("keep", "prune_count", "nights_per_prune", "quota_mb"),
+    [("7d", 2, 7, 3 * (FILE_COUNT + 2 * 7)), ("0", 30, 1, 2.5 * FILE_COUNT)],
+)
+def test_backups_and_prunes_fit_the_advised_quota_and_cost_no_other_history(
+    tmp_path, keep, prune_count, nights_per_prune, quota_mb
+):
+    """Each night changes two files. A week's trash holds what two prunes have deleted at most."""
     with Pool() as pool:
         nas = pool.machine("nas", gateway="s3")
-        nas.config.write_text(nas.config.read_text().replace("400 MB", f"{3 * FILE_COUNT} MB"))
+        nas.config.write_text(nas.config.read_text().replace("400 MB", f"{quota_mb + FILE_COUNT / 2:.0f} MB"))
         nas.start()
         drafts = [os.urandom(MB) for _ in range(3)]
         for draft in drafts:
@@ -46,7 +53,8 @@ def test_30_rounds_of_backup_and_prune_fit_three_times_the_repository_and_cost_n
             "=SECRET": f"={secret}",
             "http://NAS:9070": nas.gateway_url,
             "~": str(tmp_path),
-            "500GB": f"{2.5 * FILE_COUNT}MB",
+            "600GB": f"{quota_mb}MB",
+            "7d": keep,
         }
 
         def run(*lines):
@@ -63,9 +71,11 @@ def test_30_rounds_of_backup_and_prune_fit_three_times_the_repository_and_cost_n
                     assert (done.returncode, done.stderr) == (0, ""), line
 
         run(*recipe("restic once"))
-        for number in range(30):
+        for number in range(prune_count * nights_per_prune):
             write_tree(documents, {str((2 * number + at) % FILE_COUNT): os.urandom(MB) for at in range(2)})
             run(*recipe("restic nightly"))
+            if (number + 1) % nights_per_prune == 0:
+                run(*recipe("restic weekly"))
         run("restic check --read-data", "restic restore latest --target ~/out")
         for file in documents.iterdir():
             assert Path(f"{tmp_path}/out{file}").read_bytes() == file.read_bytes()
