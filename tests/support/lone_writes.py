@@ -25,7 +25,7 @@ class NoSettings:
 def lone_writes(storage, index, names=None):
     """Return a write path. Without `names` it cannot commit."""
     engine = SimpleNamespace(
-        made=None, table=BlockTable(), files=Files(), is_listed=lambda: False, left_out=lambda _now: []
+        seen=dict, made=None, table=BlockTable(), files=Files(), is_listed=lambda: False, left_out=lambda _now: []
     )
     return WritePath(
         storage=storage, index=index, engine=engine, names=names, finder=None, guard=GcGuard(), trash=NoTrash(),
