@@ -166,6 +166,8 @@ class VersionLine:
 class LogAnswer:
     path: str
     versions: tuple[VersionLine, ...]
+    until_unix_ms: int = 0
+    """Of `PATH@TIME`, the time: later changes are left out. 0: none was given."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -262,8 +262,8 @@ class ReadTransaction:
         files = (row for row in (*self.table.ever_at(path), *beside) if row.content.kind is Kind.FILE)
         return sorted((row for row in files if row.content.root), key=lambda row: row.born, reverse=True)
 
-    def history(self, path: str, limit: int) -> list[Version]:
-        """The newest first."""
+    def history(self, path: str, limit: int, until_ms: int | None = None) -> list[Version]:
+        """The newest first, without the changes after `until_ms`."""
         rows = [row for row in self.versions_below(path) if not row.path.startswith(HIDDEN)]
         lives: dict[str, list[Row]] = {}
         for row in sorted(rows, key=lambda row: row.born):
@@ -280,6 +280,8 @@ class ReadTransaction:
                 became_rows = row.content.kind is Kind.DAG and row.ended in all_births
                 if row.ended != NEVER and row.ended not in births and not (became_rows or row.was_rewritten):
                     found.append((row.ended, Version(row, "deleted", "", "")))
+        if until_ms is not None:
+            found = [each for each in found if each[0] <= until_ms]
         latest, links = sorted(found, key=lambda each: each[0], reverse=True)[:limit], LinkMoves(self.table)
         return [self._explained(each, links) for _, each in latest]
 

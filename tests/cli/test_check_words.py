@@ -80,6 +80,18 @@ def test_the_log_of_a_folder_leads_to_the_moment_before_its_latest_loss() -> Non
     assert later.born_unix_ms <= suggested_ms < deleted.ended_unix_ms
 
 
+def test_a_long_log_leads_to_its_earlier_changes_and_restores_the_time_asked_for() -> None:
+    def suggested_ms(answer: LogAnswer, command: str) -> int:
+        console = Console(width=300, file=io.StringIO(), record=True)
+        console.print(files.log(answer))
+        return parse_time(console.export_text().split(f"{command} docs@")[1].split()[0], 0)
+
+    lines = tuple(VersionLine(f"docs/{n}", HOUR_MS - n, 5 * HOUR_MS, 0, "added", 1, "attic", "") for n in range(40))
+    assert suggested_ms(LogAnswer("docs", lines), "log") == lines[30].born_unix_ms
+    assert suggested_ms(LogAnswer("docs", lines[:1] * 40), "log") == HOUR_MS - 1
+    assert suggested_ms(LogAnswer("docs", lines, 2 * HOUR_MS), "undelete") == 2 * HOUR_MS
+
+
 def test_the_log_leads_to_a_version_that_lasted_a_moment_and_to_the_former_name() -> None:
     console = Console(width=300, file=io.StringIO(), record=True)
     brief = VersionLine("b", HOUR_MS + 100, HOUR_MS + 700, 9 * HOUR_MS, "renamed", 1, "attic", "", "a")

@@ -51,7 +51,7 @@ class PoolTree(VersionedTree, Protocol):
         ...
 
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
-        """List the versions of a file, or the changes in a folder, newest first."""
+        """List the versions of a file, or the changes in a folder, newest first; with `PATH@TIME`, those until then."""
         ...
 
     async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:

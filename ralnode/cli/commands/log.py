@@ -14,7 +14,9 @@ from ralnode.cli.render import files
 
 def command(
     ctx: typer.Context,
-    path: Annotated[str, typer.Argument(metavar="NAME[/PATH]", help="A file or folder.")],
+    path: Annotated[
+        str, typer.Argument(metavar="NAME[/PATH][@TIME]", help="A file or folder; with a time, its changes until then.")
+    ],
 ) -> None:
     """List the versions of a file, or the latest changes in a folder.
 
@@ -24,6 +26,7 @@ def command(
     \b
     Examples:
       ralnode log notes.odt
+      ralnode log backups@yesterday
       ralnode get notes.odt@yesterday
       ralnode undelete notes.odt@2026-12-01T14:30
     """

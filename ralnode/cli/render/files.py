@@ -13,7 +13,7 @@ from rich.text import Text
 from ralnode.api import EntryStatus, Health
 from ralnode.api.damaged import DamagedFile, format_need, format_unreadable
 from ralnode.api.quantities import format_duration, format_size
-from ralnode.api.tree_answers import FileAnswer, LogAnswer, TrashAnswer
+from ralnode.api.tree_answers import FileAnswer, LogAnswer, TrashAnswer, VersionLine
 from ralnode.cli.output import grid, plain
 from ralnode.cli.render import health, policy
 from ralnode.cli.text import argument, clean, count
@@ -116,14 +116,15 @@ def log(answer: LogAnswer) -> RenderableType:
         what = "permissions" if line.is_mode_change else line.what
         other = f" ({'now' if is_gone else 'was'} {clean(line.other)})" if line.other else ""
         made.add_row(
-            when(line.ended_unix_ms if is_gone else line.born_unix_ms, "seconds"), what + ", held" * line.is_held, clean(line.path) + other,
+            when(_changed_ms(line), "seconds"), what + ", held" * line.is_held, clean(line.path) + other,
             format_size(line.size_bytes), clean(line.machine),
         )  # fmt: skip
-    left = len(answer.versions) - _CHANGES_SHOWN
-    if left > 0:
-        made.add_row(f"and {left:,} earlier")
     name, then = argument(answer.path), _time_to_restore(answer).replace(" ", "T")
     hint = f"To save what was there at a time: ralnode get -o old {name}@{then}\nTo bring it back: ralnode undelete {name}@{then}"
+    if len(answer.versions) > _CHANGES_SHOWN:
+        # Always further back, also if one moment has more changes than are shown.
+        next_ms = min(_changed_ms(answer.versions[_CHANGES_SHOWN]), _changed_ms(answer.versions[0]) - 1)
+        hint = f"Earlier changes: ralnode log {name}@{when(next_ms, 'milliseconds').replace(' ', 'T')}\n{hint}"
     if any(line.is_held for line in answer.versions[:_CHANGES_SHOWN]):
         hint += "\nA held version stays, however old, until a later one has its copies."
     if former := next((line.other for line in answer.versions if line.other and line.machine), ""):
@@ -131,8 +132,14 @@ def log(answer: LogAnswer) -> RenderableType:
     return Group(made, Text(), Text(hint, style="dim"))
 
 
+def _changed_ms(line: VersionLine) -> int:
+    return line.born_unix_ms if line.machine else line.ended_unix_ms
+
+
 def _time_to_restore(answer: LogAnswer) -> str:
-    """Return the time of a file's previous version, or the moment before a folder last lost a version."""
+    """Return the time asked for, else that of a file's previous version, or the moment before a folder last lost one."""
+    if answer.until_unix_ms:
+        return when(answer.until_unix_ms, "milliseconds")
     ended_ms = max(line.ended_unix_ms for line in answer.versions)
     if ended_ms and any(line.path != answer.path for line in answer.versions):
         return when(ended_ms - 1, "milliseconds")  # any earlier time would undo changes to its other files too

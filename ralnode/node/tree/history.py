@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from ralnode.api import Instant, RefusedError, UsageError
+from ralnode.api import Instant, NotFoundError, RefusedError, UsageError
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
 from ralnode.dag import cid
@@ -34,16 +34,23 @@ class History:
         """The last listing of the trash, with the digest of the rows, the folder and the limit that it is for."""
 
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
-        path = await self._namespace.reader.resolve(path, with_trash=True)
-
-        def read(looking: ReadTransaction) -> tuple[VersionLine, ...]:
+        def read(looking: ReadTransaction, name: str, until_ms: int | None = None) -> tuple[VersionLine, ...]:
             policies = Policies(looking.table)
-            return tuple(_version(each, policies) for each in looking.history(path, limit))
+            return tuple(_version(each, policies) for each in looking.history(name, limit, until_ms))
 
-        versions = await self._namespace.look(read)
-        if not versions and not await self._namespace.look(lambda looking: looking.table.exists(path)):
+        whole = await self._namespace.reader.resolve(path, with_trash=True)
+        versions = await self._namespace.look(partial(read, name=whole))
+        is_known = bool(versions) or await self._namespace.look(lambda looking: looking.table.exists(whole))
+        if is_known:
+            return LogAnswer(whole, versions)
+        path, until_ms = await self._split_time(path)
+        if until_ms is None:
             raise await self._namespace.reader.unknown(path)
-        return LogAnswer(path, versions)
+        if not (versions := await self._namespace.look(partial(read, name=path, until_ms=until_ms))):
+            raise NotFoundError(
+                f"nothing is kept of {path!r} from that time or before. Its versions: ralnode log {path_argument(path)}"
+            )
+        return LogAnswer(path, versions, until_ms)
 
     async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
         folder = await self._namespace.reader.resolve(folder, with_trash=True)

@@ -247,6 +247,23 @@ async def test_it_is_said_when_what_comes_back_is_nowhere(
         await run(attic, "undelete", "film")
 
 
+async def test_the_log_leaves_out_changes_after_a_time_before_it_counts(attic: Node, tmp_path: Path) -> None:
+    plan = tmp_path / "plan@home.txt"
+    for text in (b"first", b"second"):
+        plan.write_bytes(text)
+        await publish(attic, plan)
+        await asyncio.sleep(0.05)
+    await run(attic, "rm", plan.name)
+    deleted, changed, added = (await attic.tree.history(plan.name)).versions
+    assert deleted.what == "deleted"
+    when = datetime.fromtimestamp((added.born_unix_ms + changed.born_unix_ms) / 2000).isoformat()
+    until = await attic.tree.history(f"{plan.name}@{when}", limit=1)
+    assert (until.path, until.versions) == (plan.name, (added,))
+    assert added.born_unix_ms <= until.until_unix_ms < changed.born_unix_ms
+    with pytest.raises(NotFoundError, match="from that time or before"):
+        await run(attic, "log", f"{plan.name}@2001-01-01")
+
+
 async def test_an_old_version_is_read_and_brought_back_by_its_time(attic: Node, tmp_path: Path) -> None:
     plan = tmp_path / "plan@home.txt"
     for text in (b"first", b"second"):
