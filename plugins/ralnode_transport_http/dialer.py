@@ -15,6 +15,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from typing import cast
 
 from ralnode.api import Address, Identity, NodeId, Peer, PeerError, UnavailableError
 from ralnode_transport_http import bounds
@@ -59,6 +60,21 @@ class Cancel:
 
 class _Response(http.client.HTTPResponse):
     """http.client takes "-1" for a chunk's size, and then reads as long as the peer sends."""
+
+    def __init__(self, tls: ssl.SSLSocket, method: str) -> None:
+        super().__init__(tls, method=method)
+        self._tls = tls
+
+    def _safe_readinto(self, buffer: memoryview) -> int:
+        """Fill the buffer from the socket itself: TLS gives 16 KiB a call, and the file adds two calls to each."""
+        size_bytes = len(buffer)
+        filled = self.fp.readinto1(buffer) if size_bytes else 0  # if this is not all, the file holds nothing more
+        while filled < size_bytes:
+            got_bytes = cast("int", self._tls.read(size_bytes - filled, buffer[filled:]))
+            if not got_bytes:
+                raise http.client.IncompleteRead(bytes(buffer[:filled]), size_bytes - filled)
+            filled += got_bytes
+        return filled
 
     def _read_next_chunk_size(self) -> int:
         size_bytes: int = super()._read_next_chunk_size()  # type: ignore[misc]
