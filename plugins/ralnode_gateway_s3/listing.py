@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 
 from ralnode.api import BadNameError, Item, NotFoundError, OccupiedError, VersionedTree
 
@@ -16,7 +16,6 @@ _AFTER_ALL: Final = "\U0010ffff" * 64
 """Behind every ending that a name can have: it has 255 bytes at most."""
 _READ_AFTER_JUMP: Final = 8
 """Names to read behind a common prefix that was longer than a read: the next one may be as long."""
-_List: TypeAlias = Callable[[str, str, int], Awaitable[Sequence[Item]]]
 
 
 class Entry(NamedTuple):
@@ -59,12 +58,12 @@ async def keys(
     if "//" in f"/{prefix}" or (start > prefix and not start.startswith(prefix)):
         return Page((), False)
     start = start[len(base + slash) :] if start > prefix else begins
-    walk = _Walk(tree.list_kept if with_deleted else tree.list, prefix, delimiter, limit + 1)
+    walk = _Walk(tree, prefix, delimiter, limit + 1, with_deleted=with_deleted)
     try:
         await walk.run(f"{bucket}/{base}" if base else bucket, start)
         if base and not start:
             top = await tree.stat(f"{bucket}/{base}")
-            if top.is_folder and (top.is_marked or not (walk.found or top.is_vacant)):
+            if top.is_folder and (await walk.is_key(top) or not (walk.found or top.is_vacant)):
                 walk.found.insert(0, Entry(prefix, top))
     except (BadNameError, NotFoundError, OccupiedError):
         pass  # no key begins like this
@@ -100,9 +99,11 @@ class _Level:
 class _Walk:
     """Without recursion: a path can have 500 folders."""
 
-    def __init__(self, list_folder: _List, prefix: str, delimiter: str, limit: int) -> None:
+    def __init__(self, tree: VersionedTree, prefix: str, delimiter: str, limit: int, *, with_deleted: bool) -> None:
         self.found: list[Entry] = []
-        self._list = list_folder
+        self._tree = tree
+        self._with_deleted = with_deleted
+        self._list = tree.list_kept if with_deleted else tree.list
         self._prefix = prefix
         self._delimiter = delimiter
         self._limit = limit
@@ -115,7 +116,7 @@ class _Walk:
                 item = level.page.popleft()
                 if not _key(item).startswith(self._prefix):
                     return
-                if inner := self._visit(level, item):
+                if inner := await self._visit(level, item):
                     levels.append(inner)
             elif not level.is_last:
                 await self._read(level)
@@ -124,7 +125,21 @@ class _Walk:
                 if level.empty is not None and len(self.found) == level.count:
                     self.found.append(Entry(_key(level.empty), level.empty))
 
-    def _visit(self, level: _Level, item: Item) -> _Level | None:
+    async def is_key(self, folder: Item) -> bool:
+        """Tell whether a folder is listed whatever the walk finds in it. Deleted files must not hide an empty one."""
+        if folder.is_marked or not self._with_deleted:
+            return folder.is_marked
+        start, count = "", 1
+        try:
+            while page := await self._tree.list(folder.path, start, count):
+                if not all(item.is_vacant for item in page):
+                    return False
+                start, count = next_name(page[-1]), KEYS_MAX
+            return not (await self._tree.stat(folder.path)).is_vacant
+        except (NotFoundError, OccupiedError):  # only deleted files have this folder
+            return False
+
+    async def _visit(self, level: _Level, item: Item) -> _Level | None:
         """Return the folder to go into, if any."""
         key, inner = _key(item), None
         name, _, rest = level.start.partition("/")
@@ -136,7 +151,7 @@ class _Walk:
             self._jump(level, common)
         elif item.is_folder:
             inner = _Level(item.path, rest if item.name == name else "", item, len(self.found))
-            if item.is_marked and not inner.start:
+            if not inner.start and await self.is_key(item):
                 self.found.append(Entry(key, item))
         else:
             self.found.append(Entry(key, item))

@@ -117,3 +117,17 @@ async def test_an_emptied_bucket_can_be_deleted(s3, how) -> None:
     left = await s3.list_object_versions(Bucket="b", Delimiter="/")
     assert bool(named(left) or left.get("CommonPrefixes")) == (how == "keys")
     await s3.delete_bucket(Bucket="b")
+
+
+@pytest.mark.parametrize("prefix", ["", "d", "d/", "d/made/"])
+async def test_an_empty_folder_is_among_the_versions_though_it_has_deleted_files(s3, node, prefix) -> None:
+    for folder in ("b/d", "b/d/made"):
+        await node.tree.make_folder(folder)
+    for key in ("d/made/implied/k", "d/made/k"):
+        await s3.put_object(Bucket="b", Key=key)
+        await s3.delete_object(Bucket="b", Key=key)
+    assert [each["Key"] for each in (await s3.list_objects_v2(Bucket="b", Prefix=prefix))["Contents"]] == ["d/made/"]
+    found = [each async for page in pages(s3, Prefix=prefix, MaxKeys=1) for each in named(page)]
+    assert [each["Key"] for each in found] == ["d/made/", *["d/made/implied/k"] * 2, *["d/made/k"] * 2]
+    await s3.delete_objects(Bucket="b", Delete={"Objects": found})
+    assert "Contents" not in await s3.list_objects_v2(Bucket="b", Prefix="d/made")
