@@ -69,12 +69,22 @@ def http(url, token="", method="GET", body=None):
         return json.loads(answer.read() or b"null")
 
 
+def unclaimed_ports(claimed):
+    """Return two sets of free ports, and add them to `claimed`: those of a closed gateway or a stopped node look free."""
+    while True:
+        found = free_ports(2)
+        numbers = {port for each in found for port in (each.transport, each.gossip, each.page)}
+        if claimed.isdisjoint(numbers):
+            claimed |= numbers
+            return found
+
+
 class Machine:
     """A node's folder, ports and configuration, which all stay when its program changes."""
 
-    def __init__(self, folder, code, first, gateway):
+    def __init__(self, folder, code, first, gateway, claimed_ports):
         self.name, self.folder, self.data, self.watched = folder.name, folder, folder / "data", folder / "watched"
-        self.ports, others = free_ports(2)
+        self.ports, others = unclaimed_ports(claimed_ports)
         self.gateway_url = f"http://127.0.0.1:{others.page}"
         self.client = NodeClient([folder / "sock"])
         self.program, self.process, self.host = CURRENT, None, self.name
@@ -167,7 +177,7 @@ class Pool:
     def __enter__(self):
         self._temporary = tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp")  # short, for unix sockets
         self._code = JoinCode(os.urandom(32)).encode()
-        self.members, self._all = [], []
+        self.members, self._all, self._ports = [], [], set()
         return self
 
     def __exit__(self, *_):
@@ -177,7 +187,7 @@ class Pool:
 
     def machine(self, name, *, gateway="", joins=True):
         first = self.members[0] if joins and self.members else None
-        made = Machine(Path(self._temporary.name) / name, self._code if joins else "", first, gateway)
+        made = Machine(Path(self._temporary.name) / name, self._code if joins else "", first, gateway, self._ports)
         self._all.append(made)
         self.members += [made] if joins else []
         return made
