@@ -86,7 +86,8 @@ def man() -> str:
         ".SH DESCRIPTION", escaped(whole.help or ""), ".SH OPTIONS", *options(whole.params), ".SH COMMANDS",
     ]  # fmt: skip
     for name, command in sorted(whole.commands.items()):
-        lines += [f".SS ralnode {escaped(name)}", *paragraphs(command.help or ""), *options(command.params)]
+        if not command.hidden:
+            lines += [f".SS ralnode {escaped(name)}", *paragraphs(command.help or ""), *options(command.params)]
     lines += [
         ".SH FILES", ".TP", "/etc/ralnode/ralnode.toml", "configuration, with an explanation of every option", ".TP",
         "/etc/ralnode/plugins", "plugins: files named ralnode_*.py", ".TP", "/var/lib/ralnode", "blocks and keys",

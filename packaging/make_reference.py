@@ -71,7 +71,7 @@ Every command prints JSON with `--json`. For other machines, the [status page](p
 
 <!-- recipe: api -->
 ```sh
-KEY=$(ralnode token add script --scope view --scope add --json | jq -r .token)
+KEY=$(ralnode key add script --scope view --scope add --json | jq -r .token)
 curl -fsS -H "Authorization: Bearer $KEY" -T notes.txt 'http://127.0.0.1:9080/api/v1/upload?name=notes.txt&folder=inbox'
 curl -fsS -H "Authorization: Bearer $KEY" http://127.0.0.1:9080/api/v1/files/inbox
 ```

@@ -8,6 +8,9 @@ import shutil
 import subprocess
 import sys
 import tomllib
+from contextlib import suppress
+from datetime import UTC, datetime
+from itertools import dropwhile, groupby
 
 import pytest
 import typer
@@ -16,7 +19,8 @@ from interop_recipes import DOCS, filled, recipe
 from releases import ROOT, Pool, wait_for, write_tree
 
 from ralnode.cli.arguments import hoist
-from ralnode.cli.main import build
+from ralnode.cli.main import build, main
+from ralnode.cliapi import CLUSTER
 from ralnode.node.settings.config import load as load_config
 from ralnode.node.settings.plugin_find import Where
 from ralnode.node.settings.plugins import load as load_plugins
@@ -83,6 +87,60 @@ def test_commands_and_their_options_exist(page, whole_command_line):
             command = getattr(command, "commands", {}).get(word, command)
             known |= {name for each in command.params for name in (*each.opts, *each.secondary_opts)}
             assert not re.match("--?[a-z]", word) or word.partition("=")[0] in known, (word, words)
+
+
+def typed_arguments(page):
+    """Yield the arguments of each `ralnode` command in a page's shell blocks, as a shell splits them."""
+    lines = [line for block in blocks(page, "sh") for line in block.replace("\\\n", " ").splitlines()]
+    lines += [line[2:] for block in blocks(page, "console") for line in block.splitlines() if line.startswith("$ ")]
+    for line in lines:
+        shell = shlex.shlex(line, posix=True, punctuation_chars=True)
+        shell.whitespace_split = True
+        for _, group in groupby(shell, lambda word: set(word) <= set("();<>|&")):
+            words = list(dropwhile(lambda word: word in ("sudo", "env") or "=" in word, group))
+            if words and words[0].rpartition("/")[2] == "ralnode":
+                yield words[1:]
+
+
+def parse(command, arguments):
+    """Take a command line apart as the program does, without running it."""
+    line = hoist(arguments)
+    context = command.make_context("ralnode", list(line.options) or ["--debug"])
+    words = list(line.rest)
+    while words and words[0] in getattr(command, "commands", {}):
+        command = command.commands[words.pop(0)]
+    assert not (words and hasattr(command, "commands") and not words[0].startswith("-")), f"no command {words[0]}"
+    with suppress(typer.Exit):  # how --help ends
+        command.make_context("ralnode", words, parent=context)
+
+
+@each_page
+def test_command_lines_to_copy_parse(page, whole_command_line):
+    for arguments in typed_arguments(page):
+        print("ralnode", *arguments)
+        parse(whole_command_line, arguments)
+
+
+@pytest.mark.parametrize(
+    ("line", "error"),
+    [("mv a", "(?i)missing"), ("add a --copies many", "many"), ("watch dance", "dance"), ("verify a b", "a b")],
+)
+def test_a_wrong_command_line_does_not_parse(line, error, whole_command_line):
+    with pytest.raises(Exception, match=error):
+        parse(whole_command_line, line.split())
+
+
+@pytest.mark.parametrize("page", [ROOT / "README.md", *sorted(DOCS.iterdir())], ids=lambda page: page.name)
+def test_the_manual_and_the_help_say_pool(page):
+    """commands.md has every help text. Names of files and classes, as in `cluster.secret`, are no prose."""
+    assert re.findall(r"(?i).*(?<![/.\w])clusters?(?![-/.]?\w).*", page.read_text()) == []
+
+
+def test_the_help_lists_commands_under_pool_and_offers_key_for_token(capsys):
+    assert main(["--help"]) == 0
+    shown = capsys.readouterr().out
+    assert re.search(r"^ +key ", shown, re.MULTILINE) and not re.search("(?i)token|cluster", shown)
+    assert CLUSTER == "Pool"
 
 
 @pytest.fixture(scope="module")
@@ -168,6 +226,22 @@ def test_the_settings_recipe_leaves_three_copies_and_no_quota(nas):
     )
     assert (photos["copies"], photos["keep_seconds"]) == (3, 365 * 86400)
     assert (backups["keep_seconds"], backups["quota_bytes"]) == (7 * 86400, 0)
+
+
+@pytest.mark.slow
+def test_the_recipes_restore_a_folder_delete_for_good_and_verify(nas):
+    write_tree(nas.folder, {"docs/plan.txt": b"first", "old.iso": b"disc", "snapshot": b"pack"})
+    nas.run("add", "docs", "old.iso")
+    nas.run("add", "snapshot", "--to", "backups")
+    then = datetime.now(UTC).isoformat()
+    write_tree(nas.folder, {"docs/plan.txt": b"second", "docs/later.txt": b"new"})
+    nas.run("add", "docs")
+    run_recipe("restore", nas, **{"7d": then})
+    assert nas.read("docs") == {"plan.txt": b"first"}
+    assert "later.txt" in json.dumps(nas.json("ls", "--deleted"))
+    run_recipe("for good", nas, rm="rm --yes")
+    assert not re.search(r"later\.txt|old\.iso", json.dumps([nas.json("ls", "--deleted"), nas.json("ls")]))
+    run_recipe("verify", nas)
 
 
 @pytest.mark.slow

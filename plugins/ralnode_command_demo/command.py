@@ -67,7 +67,7 @@ def command(
         else:
             typer.secho(verdict(outcome), fg="green", bold=True)
         if keep:
-            typer.echo(f"The cluster keeps running until Ctrl-C. Status page: {outcome.page}", err=True)
+            typer.echo(f"The pool keeps running until Ctrl-C. Status page: {outcome.page}", err=True)
             with contextlib.suppress(KeyboardInterrupt):
                 threading.Event().wait()
 

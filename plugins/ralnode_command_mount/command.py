@@ -146,7 +146,7 @@ def _remove_key(client: NodeClient, name: str) -> None:
 
 
 def _key_name(target: Path) -> str:
-    """For `ralnode token list`: which machine, which folder. The hash tells `/mnt/a-b` from `/mnt/a/b`."""
+    """For `ralnode key list`: which machine, which folder. The hash tells `/mnt/a-b` from `/mnt/a/b`."""
     name = f"mount-{socket.gethostname()}{target}"
     return f"{re.sub(r'[^A-Za-z0-9.]+', '-', name)[:55]}-{hashlib.sha256(os.fsencode(name)).hexdigest()[:8]}"
 

@@ -25,7 +25,7 @@ def whole(found: Comparison) -> RenderableType:
     for situation in found.situations:
         listed = [figures for figures in found.figures if figures.situation == situation.title]
         if listed:
-            parts += [Text(), Text(clean(f"The cluster {situation.title}"), style="bold")]
+            parts += [Text(), Text(clean(f"The pool {situation.title}"), style="bold")]
             parts += [_copies(listed), _filling(situation, listed)]
     parts += [Text(), Text(_EXPLAINED, style="dim")]
     parts += [Text(clean(f"{name} was left out: {why}"), style="bold red") for name, why in found.failures.items()]

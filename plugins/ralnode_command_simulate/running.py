@@ -76,7 +76,7 @@ def _present(ctx: typer.Context) -> tuple[list[Machine], list[File]]:
     try:
         answer = node_client(ctx).ask(ViewAnswer, "plan_view")
     except UnavailableError as error:
-        raise UnavailableError(f"{error}; or describe a cluster: --nodes 4TB,2TB,500GB") from error
+        raise UnavailableError(f"{error}; or describe a pool: --nodes 4TB,2TB,500GB") from error
     taken: set[str] = set()
     machines = [
         Machine(node.id, scenes.free_name(name or node.id.hex()[:12], taken), node.room_bytes, node.zone, node.host)

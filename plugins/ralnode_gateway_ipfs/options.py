@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class IpfsOptions:
-    """Who may read is not said here: `ralnode share` decides it for the cluster, `[node] readers` for one machine."""
+    """Who may read is not said here: `ralnode share` decides it for the pool, `[node] readers` for one machine."""
 
     port: int = 8080
     """0 picks a free one."""

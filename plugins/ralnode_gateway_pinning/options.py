@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class PinningOptions:
-    """Anyone with the token can fill the cluster, so it answers only this machine by default."""
+    """Anyone with the token can fill the pool, so it answers only this machine by default."""
 
     port: int = 9097
     """0 picks a free one."""

@@ -129,7 +129,7 @@ class App:
         program = self._node.program_keys().get(claim.access_key)
         if program is None:
             raise S3Error(
-                "InvalidAccessKeyId", "There is no such key; on a machine of the pool, `ralnode token list` shows all"
+                "InvalidAccessKeyId", "There is no such key; on a machine of the pool, `ralnode key list` shows all"
             )
         return program, check(signed, claim, program.secret)
 

@@ -196,6 +196,6 @@ class Buckets:
         if not call.program.sees(bucket):
             raise S3Error("AccessDenied", f"The key {call.program.name} may not read the bucket {bucket}")
         if bucket == call.program.folder.partition("/")[0]:
-            return  # `ralnode token add` has named it, so it is there without a file, too
+            return  # `ralnode key add` has named it, so it is there without a file, too
         if not await self._tree.is_folder(bucket):
             raise S3Error("NoSuchBucket", f"There is no folder {bucket!r} at the top of the pool")

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class S3Options:
-    """Closed until `ralnode token add` has made the first key for a program."""
+    """Closed until `ralnode key add` has made the first key for a program."""
 
     port: int = 9070
     """0 picks a free one."""

@@ -97,7 +97,7 @@ def read_claim(asked: Signed, now_seconds: float) -> Claim:
         )
     algorithm, _, rest = asked.headers.get("authorization", "").partition(" ")
     if algorithm != ALGORITHM:
-        raise S3Error("AccessDenied", "Requests must be signed with a key that `ralnode token add` gives")
+        raise S3Error("AccessDenied", "Requests must be signed with a key that `ralnode key add` gives")
     fields = dict(part.strip().partition("=")[::2] for part in rest.split(","))
     date = asked.headers.get("x-amz-date", "")
     claim = _claim(

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class WebdavOptions:
-    """Who may read and write is said by `ralnode token`."""
+    """Who may read and write is said by `ralnode key`."""
 
     port: int = 9071
     """0 picks a free one."""

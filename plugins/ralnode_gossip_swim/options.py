@@ -1,7 +1,7 @@
 """What can be set (`[gossip.swim]`), and the bounds that cannot.
 
 The defaults are the LAN profile of hashicorp/memberlist (config.go) and Lifeguard (arXiv 1707.00788). Tests and the demo
-shorten the times; all nodes of a cluster should use the same ones.
+shorten the times; all nodes of a pool should use the same ones.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ RELAYS_MAX: Final = 256
 """Indirect probes that this node carries for others at once."""
 
 SESSIONS_MAX: Final = 2 * AUTHORS_MAX
-"""Keys and replay windows, one per sender. Only members of the cluster can make one."""
+"""Keys and replay windows, one per sender. Only members of the pool can make one."""
 
 COUNT_PER_SESSION_MAX: Final = 2**32 - 1
 """Packets under one key; then the boot number is raised (49 days at 1,000 packets a second)."""

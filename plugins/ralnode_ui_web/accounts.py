@@ -153,13 +153,13 @@ class Accounts:
         """The secret, which is shown once. Raises UsageError, RefusedError."""
         unknown = [scope for scope in scopes if scope not in SCOPES]
         if unknown or not scopes:
-            raise UsageError(f"a token needs one or more of the scopes {', '.join(SCOPES)}. Nothing was changed")
+            raise UsageError(f"a key needs one or more of the scopes {', '.join(SCOPES)}. Nothing was changed")
         if not name or len(name) > 64 or not name.isprintable() or any(token.name == name for token in self._tokens):
-            raise UsageError("a token needs a name of its own, of at most 64 printable characters. Nothing was changed")
+            raise UsageError("a key needs a name of its own, of at most 64 printable characters. Nothing was changed")
         if not 0 < days <= TOKEN_DAYS_MAX:
-            raise UsageError(f"a token lasts from 1 to {TOKEN_DAYS_MAX} days. Nothing was changed")
+            raise UsageError(f"a key lasts from 1 to {TOKEN_DAYS_MAX} days. Nothing was changed")
         if len(self._tokens) >= TOKENS_MAX:
-            raise RefusedError(f"there are {TOKENS_MAX} tokens already; remove one first. Nothing was changed")
+            raise RefusedError(f"there are {TOKENS_MAX} keys already; remove one first. Nothing was changed")
         secret, now = hashing.new_secret(TOKEN_PREFIX), self._now_ms()
         scopes = tuple(scope for scope in SCOPES if scope in scopes)
         made = Token(secrets.token_hex(4), name, scopes, now, now + days * _DAY_MS, hashing.digest(secret))
@@ -171,7 +171,7 @@ class Accounts:
         """By its id or name. Raises NotFoundError."""
         found = next((token for token in self._tokens if word in (token.id, token.name)), None)
         if found is None:
-            raise NotFoundError(f"there is no token {word[:80]!r}; see: ralnode token list")
+            raise NotFoundError(f"there is no key {word[:80]!r}; see: ralnode key list")
         async with self._changing:
             await self._save(tokens=[token for token in self._tokens if token != found])
         return found

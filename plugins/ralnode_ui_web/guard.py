@@ -182,7 +182,7 @@ class Guard:
             return Trouble(405, "Only GET, HEAD, POST and PUT.", {"Allow": "GET, HEAD, POST, PUT"})
         who = self._auth.recognise(request.scope)
         if who is None:
-            return Trouble(401, "This token does not exist or has expired.", {"WWW-Authenticate": "Bearer"})
+            return Trouble(401, "This key does not exist or has expired.", {"WWW-Authenticate": "Bearer"})
         request.state.who = passage.who = who
         if method not in _SAFE and not who.by_token and (text := self._foreign(request)):
             return Trouble(403, f"{text} Nothing was changed.")
@@ -190,7 +190,7 @@ class Guard:
         if not who.may(needed):
             if needed == "admin" and who.is_signed_in:
                 return Trouble(403, "Only an admin can do that, and you are signed in as a viewer.")
-            lacking = Trouble(403, "This token does not have permission for that.")
+            lacking = Trouble(403, "This key does not have permission for that.")
             return lacking if who.by_token else self._replies.sign_in_first(request)
         if method in _SAFE or request.url.path in _UPLOADS:  # uploading.py takes those bodies
             return None

@@ -75,7 +75,7 @@ class Looking:
         wanted = request.path_params["node"]
         card = next((card for card in cards(self._node.status()) if card.status.id == wanted), None)
         if card is None:
-            raise NotFoundError("this machine is not part of your cluster any more")
+            raise NotFoundError("this machine is not part of your pool any more")
         return self._replies.page(request, "machine.html", node=card, tab="machines")
 
     async def details(self, request: Request) -> Response:

@@ -126,7 +126,7 @@ def _absence(node: NodeStatus, status: ClusterStatus) -> str:
     if node.liveness in UP:
         return ""
     if node.liveness is Liveness.LEFT:
-        return "left the cluster"
+        return "left the pool"
     ago = (
         f"offline for {format_duration(node.last_seen_seconds)}"
         if node.last_seen_seconds >= 1

@@ -119,7 +119,7 @@ class Replies:
     def sign_in_first(self, request: Request) -> Response:
         """For a page: the way to sign in. For a program: 401."""
         if wants_json(request) or request.method not in ("GET", "HEAD") or request.url.path == "/metrics":
-            text = "Sign in, or send a token (ralnode token add): Authorization: Bearer ral_…"
+            text = "Sign in, or send a key (ralnode key add): Authorization: Bearer ral_…"
             return self.trouble(
                 request,
                 Trouble(401, text, {"WWW-Authenticate": 'Bearer realm="ralnode"'}, links=(("/sign-in", "Sign in"),)),

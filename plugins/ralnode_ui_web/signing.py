@@ -115,14 +115,14 @@ class Signing:
             )
         except RalnodeError as error:
             return self._account(request, status_of(error), problem=sentence(str(error)))
-        self._node.note("info", f"{who.name} created the token {form.text('name').strip()}")
+        self._node.note("info", f"{who.name} created the key {form.text('name').strip()}")
         return self._account(request, new_token=secret)
 
     async def remove_token(self, request: Request) -> Response:
         form, who = _asked(request)
         removed = await self._auth.accounts.remove_token(form.text("id"))
-        self._node.note("info", f"{who.name} removed the token {removed.name}")
-        who.tell(f"The token {removed.name} was removed.")
+        self._node.note("info", f"{who.name} removed the key {removed.name}")
+        who.tell(f"The key {removed.name} was removed.")
         return go_to("/account")
 
     def _warn_once(self, text: str) -> None:

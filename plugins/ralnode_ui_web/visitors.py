@@ -88,7 +88,7 @@ class Authenticator:
             if token is None:
                 return None
             role = "admin" if "admin" in token.scopes else "viewer" if "view" in token.scopes else ""
-            name = f"the token {token.name} at {address}"
+            name = f"the key {token.name} at {address}"
             return Visitor(name, address, frozenset(token.scopes), role, needs_password, is_local, by_token=True)
         session_id = HTTPConnection(scope).cookies.get(self._cookie_name(scope), "")
         session = self.sessions.find(session_id, time.monotonic()) if session_id else None

@@ -32,7 +32,7 @@ class WatchedFolders:
         members = (node for node in self._node.status().nodes if node.liveness is not Liveness.LEFT)
         nodes = [node for node in members if query.get("node", node.id) == node.id]
         if not nodes:
-            raise NotFoundError("this machine is not part of your cluster any more")
+            raise NotFoundError("this machine is not part of your pool any more")
         params = {"all": query.get("all") == "yes", "start": query.get("start", ""), "limit": _FILES_SHOWN}
         if params["all"] and not request.state.who.may_change:
             raise HTTPException(403, "Only an admin may see the names of excluded and hidden files.")

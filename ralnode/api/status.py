@@ -15,13 +15,13 @@ Readers: TypeAlias = Literal["members", "lan"]
 """Who may read files without a password: only machines of the cluster, or every machine on the LAN that knows a CID."""
 
 READERS_SHORT: Final[Mapping[str, str]] = {
-    "members": "Only your cluster can read files here without a password.",
+    "members": "Only your pool can read files here without a password.",
     "lan": "Every device on your network can read files here.",
 }
 READERS_SENTENCES: Final[Mapping[str, str]] = {
-    "members": "Only machines of your cluster can read files here. All others need a password for the status page.",
+    "members": "Only machines of your pool can read files here. All others need a password for the status page.",
     "lan": "Every device on your network can read any file here whose address (CID) it knows, without a password. "
-    "Only machines of your cluster can add or change files.",
+    "Only machines of your pool can add or change files.",
 }
 
 

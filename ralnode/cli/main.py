@@ -21,7 +21,7 @@ from typer.core import TyperCommand
 
 from ralnode.cli.arguments import Globals, Line, hoist
 from ralnode.cli.lazy import load
-from ralnode.cli.words import BY_NAME, CLI_COMMANDS, CliCommand
+from ralnode.cli.words import BY_NAME, CLI_COMMANDS, FORMER_NAMES, CliCommand
 from ralnode.cliapi import CommandPlugin
 
 COMPLETION_VARIABLE: Final = "_RALNODE_COMPLETE"
@@ -83,7 +83,7 @@ def build(line: Line) -> typer.Typer:
     )
     app.callback(invoke_without_command=True)(root)
     everything = COMPLETION_VARIABLE in os.environ
-    targets = {word.name: _load_core(word) for word in CLI_COMMANDS if everything or word.name == line.word}
+    targets = {name: _load_core(word) for name, word in BY_NAME.items() if everything or name == line.word}
     listed = [(word.name, word.summary, word.panel) for word in CLI_COMMANDS]
     declared: dict[str, CommandPlugin] = {}
     offered = typer.Typer()
@@ -101,6 +101,8 @@ def build(line: Line) -> typer.Typer:
             _add_subcommand(targets.get(words[0]), words, command.summary, target)
     for name, summary, panel in listed:
         _add(app, name, summary, panel, targets.get(name))
+    for name in FORMER_NAMES.keys() & targets.keys():
+        app.command(name, cls=_Command, help=unwrapped(targets[name]), epilog=EVERYWHERE, hidden=True)(targets[name])
     if everything or line.word == "leftovers":
         app.command("leftovers", hidden=True)(load("ralnode.compat.cli.commands", "leftovers"))
     app.registered_commands += offered.registered_commands

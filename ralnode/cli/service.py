@@ -31,7 +31,7 @@ def start(environ: Mapping[str, str]) -> bool:
     if done.returncode:
         said = " ".join(done.stderr.split()) or f"exit code {done.returncode}"
         raise LocalError(
-            f"the cluster's secret is saved, but the service does not start: {said}. See: journalctl -u ralnode -n 20"
+            f"the pool's secret is saved, but the service does not start: {said}. See: journalctl -u ralnode -n 20"
         )
     return True
 

@@ -54,7 +54,7 @@ CLI_COMMANDS: Final = (
     CliCommand("replace", "Let this machine take over from an old or dead one.", NODE),
     CliCommand("password", "Set the password for the status page.", NODE),
     CliCommand("login-link", "Print a one-time sign-in link for the status page.", NODE),
-    CliCommand("token", "Create, list or remove keys for other programs.", NODE),
+    CliCommand("key", "Create, list or remove keys for other programs.", NODE),
     CliCommand("capacity", "Show or change how much space this machine shares.", NODE),
     CliCommand("disk", "Add, list or remove the disks of this machine's service.", NODE),
     CliCommand("verify", "Check every block on disk against its hash.", NODE),
@@ -69,4 +69,8 @@ CLI_COMMANDS: Final = (
     CliCommand("version", "Print the versions of ralnode, Python and the main libraries.", NODE),
 )
 
+FORMER_NAMES: Final = {"token": "key"}
+"""Words that scripts rely on, and the command that each runs. The help does not list them."""
+
 BY_NAME: Final = {word.name: word for word in CLI_COMMANDS}
+BY_NAME.update({former: BY_NAME[name] for former, name in FORMER_NAMES.items()})

@@ -11,7 +11,7 @@ from typing import Final
 COMMAND_GROUP: Final = "ralnode.commands"
 
 FILES: Final = "Files"
-CLUSTER: Final = "Cluster"
+CLUSTER: Final = "Pool"
 NODE: Final = "This machine"
 PLUGINS: Final = "Added by plugins"
 

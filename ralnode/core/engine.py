@@ -681,7 +681,7 @@ class Engine:
                 self._letting_go.soon(now.seconds)
                 self._say(now, "info", f"{member.name} is online")
         elif member.liveness is not Liveness.SUSPECT:
-            word = "left the cluster" if member.liveness is Liveness.LEFT else "is offline"
+            word = "left the pool" if member.liveness is Liveness.LEFT else "is offline"
             word = "is turned away until its ralnode is upgraded" if member.id in self._turned_away else word
             self._say(now, "warning", f"{member.name} {word}")
         self._planning.again(now)

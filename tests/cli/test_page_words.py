@@ -68,7 +68,7 @@ def test_a_token_is_made_used_listed_and_removed(here: Cli) -> None:
     here.ok("token", "remove", "prometheus")
     assert ask(page, "/metrics", secret) == 401
     assert here("token", "remove", "prometheus").code == 66
-    assert "no tokens" in here.ok("token").out
+    assert "no keys" in here.ok("token").out
 
 
 def test_a_token_for_gateways_is_valid_on_all_machines_until_it_is_removed(

@@ -26,7 +26,7 @@ def test_who_may_read_is_decided_once_for_all_machines(new_node: Callable[..., N
     two = new_node("--name", "two", "--capacity", "100MB", "--join", code)
     own = new_node("--name", "own", "--capacity", "100MB", "--join", code, env={"RALNODE_READERS": "members"})
     one.wait_for(lambda: len(one.ask("nodes")["nodes"]) == 3)
-    assert "Only machines of your cluster can read" in one.cli.ok("share").out
+    assert "Only machines of your pool can read" in one.cli.ok("share").out
     assert two.end() == 0
     told = " ".join(one.cli.ok("share", "lan").out.split())
     assert "Every device on your network" in told

@@ -35,7 +35,7 @@ def test_a_script_is_told_when_files_were_left_out(node: NodeProcess, tmp_path: 
     failed = node.cli("add", str(camera), "--copies", "1", "--wait")
     assert failed.code != 0
     assert "left out: .thumb" in failed.err
-    assert "1 file of it is not in the cluster" in failed.err
+    assert "1 file of it is not in the pool" in failed.err
     assert node.cli("add", str(camera), "--copies", "1", "--wait", "--hidden").code == 0
     Path(os.fsdecode(os.fsencode(camera) + b"/" + 100 * b"\xf6")).write_bytes(b"koln")
     assert node.cli("add", str(camera), "--copies", "1").code != 0

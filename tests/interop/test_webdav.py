@@ -36,7 +36,7 @@ def node() -> Iterator[SingleNode]:
 
 
 def key(node: SingleNode, name: str) -> dict[str, Any]:
-    """What `ralnode token add` tells people to type."""
+    """What `ralnode key add` tells people to type."""
     lines = node.run("token", "add", name, "--scope", "write").splitlines()
     told = dict(re.split(r"\s{2,}", line.strip()) for line in lines if re.search(r"\S\s{2,}\S", line))
     assert "need one address" in " ".join(lines)

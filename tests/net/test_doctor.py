@@ -76,8 +76,8 @@ def test_a_wrong_secret_is_told_from_a_machine_that_does_not_answer(machines: Ma
     there = f"{Lan.address(2)}:10090"
     right = machines.doctor(1, RALNODE_JOIN_CODE=RIGHT, RALNODE_KNOWN_PEERS=there)
     assert not right["is_running"]
-    assert found(right, "peers")[f"{there} is in this cluster"] == "ok"
-    assert "1 other node of this cluster on this network" in found(right, "mDNS"), right
+    assert found(right, "peers")[f"{there} is in this pool"] == "ok"
+    assert "1 other node of this pool on this network" in found(right, "mDNS"), right
     machines.lan.cut(1, 2)
     silent = found(machines.doctor(1, RALNODE_JOIN_CODE=RIGHT, RALNODE_KNOWN_PEERS=there), "peers")
     assert "bad" not in silent.values()
@@ -87,6 +87,6 @@ def test_a_wrong_secret_is_told_from_a_machine_that_does_not_answer(machines: Ma
     machines.start(1, WRONG, "--peer", there)
     wrong = machines.doctor(1, RALNODE_KNOWN_PEERS=there)
     assert wrong["is_running"]
-    assert found(wrong, "peers")["this is the only machine in the cluster"] == "warning"
-    assert found(wrong, "peers")[f"{there} belongs to another cluster: it has another secret"] == "bad"
-    assert any("1 node of another cluster" in text for text in found(wrong, "mDNS")), wrong
+    assert found(wrong, "peers")["this is the only machine in the pool"] == "warning"
+    assert found(wrong, "peers")[f"{there} belongs to another pool: it has another secret"] == "bad"
+    assert any("1 node of another pool" in text for text in found(wrong, "mDNS")), wrong

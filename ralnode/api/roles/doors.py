@@ -1,4 +1,4 @@
-"""How programs sign in to gateways such as S3 and WebDAV: with a key that `ralnode token add` has made."""
+"""How programs sign in to gateways such as S3 and WebDAV: with a key that `ralnode key add` has made."""
 
 from __future__ import annotations
 

@@ -224,7 +224,7 @@ class _LocalAdd:
         kinds = ("failed", "hidden", "data folder") if self.wait or self.move else ("failed",)
         if lacking := sum(each.kind in kinds for answer in answers for each in answer.left_out):
             raise LocalError(
-                f"{count(lacking, 'file')} of it {'is' if lacking == 1 else 'are'} not in the cluster, see above"
+                f"{count(lacking, 'file')} of it {'is' if lacking == 1 else 'are'} not in the pool, see above"
             )
         if kept := sum(len(answer.originals_kept) for answer in answers):
             raise LocalError(f"{count(kept, 'original')} could not be removed, see above")

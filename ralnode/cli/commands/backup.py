@@ -137,7 +137,7 @@ def _format(done: BackedUp) -> Text:
         text.append("encrypted: it cannot be restored without the passphrase\n", "dim")
     else:
         text.append(
-            "keep it as safe as a password: with it anyone can join your cluster and pose as this node\n", "yellow"
+            "keep it as safe as a password: with it anyone can join your pool and pose as this node\n", "yellow"
         )
     text.append("your files are not in it: the other machines have copies. To use it: ralnode restore FILE", "dim")
     return text

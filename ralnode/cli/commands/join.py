@@ -140,9 +140,9 @@ def _leave_empty_cluster(client: NodeClient, folder: Path) -> None:
         unit = unit_of_copies(nodes)
         members = count(len(by_host(nodes) if unit == "machine" else nodes), unit)
         raise RefusedError(
-            f"the node running here belongs to another cluster, with {members} and {files(len(sources))}. "
-            "Nothing was changed. If it is the same cluster after `ralnode rotate`, add --again. Otherwise stop this node, and "
-            "use another data folder for the new cluster ([node] data_dir)"
+            f"the node running here belongs to another pool, with {members} and {files(len(sources))}. "
+            "Nothing was changed. If it is the same pool after `ralnode rotate`, add --again. Otherwise stop this node, and "
+            "use another data folder for the new pool ([node] data_dir)"
         )
     wait_until_gone(int(client.command("stop")["pid"]))
     (folder / load("ralnode.node.identity.identity", "SECRET_FILE")).unlink(missing_ok=True)
@@ -160,10 +160,10 @@ def store(folder: Path, code: JoinCode, *, again: bool = False) -> None:
 def _format(joined: Joined, *, runs: bool) -> Text:
     where = f" (peers at {clean(', '.join(joined.addresses))})" if joined.addresses else ""
     if joined.state == "told":
-        return Text(f"this machine is already a member of this cluster{where}")
+        return Text(f"this machine is already a member of this pool{where}")
     if joined.state == "started":
         return Text(
-            f"the cluster's secret is saved in {clean(joined.data_dir)}{where}, and the service has restarted with it"
+            f"the pool's secret is saved in {clean(joined.data_dir)}{where}, and the service has restarted with it"
         )
     then = "The node is starting" if runs else "Start the node: ralnode run"
-    return Text(f"the cluster's secret is saved in {clean(joined.data_dir)}{where}. {then}")
+    return Text(f"the pool's secret is saved in {clean(joined.data_dir)}{where}. {then}")

@@ -73,7 +73,7 @@ def _chosen(online: Sequence[NodeStatus], but: Sequence[str], *, everyone: bool)
         return []
     if not sys.stdin.isatty():
         raise UsageError(
-            "say which machines stay in the cluster: their names, --all, or --except NAME. Nothing was changed"
+            "say which machines stay in the pool: their names, --all, or --except NAME. Nothing was changed"
         )
     return [node for node in online if typer.confirm(f"Is {_described(node)} yours?", err=True)]
 
@@ -102,7 +102,7 @@ def _format(answer: RotatedAnswer, late: Sequence[str]) -> Text:
     def names(of: Sequence[str]) -> str:
         return clean(", ".join(of))
 
-    lines = [f"The cluster has a new secret. Members: {names([name for name in answer.nodes if name not in late])}"]
+    lines = [f"The pool has a new secret. Members: {names([name for name in answer.nodes if name not in late])}"]
     if late:
         lines.append(f"Still switching: {names(late)}. They have the new secret and will follow by themselves")
     if answer.left_out:

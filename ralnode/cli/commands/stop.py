@@ -50,9 +50,7 @@ def command(
     if global_options(ctx).json:
         show_json(answer)
         return
-    promise = (
-        f"; the cluster expects it back within {format_duration(answer.away_seconds)}" if answer.away_seconds else ""
-    )
+    promise = f"; the pool expects it back within {format_duration(answer.away_seconds)}" if answer.away_seconds else ""
     typer.echo(f"{clean(answer.node)} {'stopped' if wait and is_here else 'is stopping'}{promise}")
 
 

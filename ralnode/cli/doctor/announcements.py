@@ -54,10 +54,10 @@ def judged(
     strangers = [clean(where) for theirs, where in others if theirs != tag]
     if strangers:
         remedy = "to join them: ralnode invite there, then ralnode join CODE here (with a new data folder)"
-        yield warning("mDNS", f"{count(len(strangers), 'node')} of another cluster: {', '.join(strangers[:8])}", remedy)
+        yield warning("mDNS", f"{count(len(strangers), 'node')} of another pool: {', '.join(strangers[:8])}", remedy)
     if is_running and mine not in heard:
         yield warning("mDNS", "this machine does not receive its own announcements", _REMEDY)
-    yield ok("mDNS", f"{count(len(others) - len(strangers), 'other node')} of this cluster on this network")
+    yield ok("mDNS", f"{count(len(others) - len(strangers), 'other node')} of this pool on this network")
 
 
 def listen(seconds: float = SECONDS) -> dict[str, tuple[bytes, str]]:

@@ -86,11 +86,11 @@ def _secrets(data_dir: Path) -> Iterator[Finding]:
     if not (data_dir / NODE_FILE).exists() and not (data_dir / SECRET_FILE).exists():
         yield ok(
             "membership",
-            "this node has never run, and will start a new cluster. To join one instead: ralnode join CODE",
+            "this node has never run, and will start a new pool. To join one instead: ralnode join CODE",
         )
         return
     for name in (SECRET_FILE, KEY_FILE):
         try:
             secret_file.read_secret(data_dir / name, SECRET_BYTES)
         except RalnodeError as error:
-            yield bad("membership", str(error), "fix this; until then the node cannot join its cluster")
+            yield bad("membership", str(error), "fix this; until then the node cannot join its pool")

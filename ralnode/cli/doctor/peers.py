@@ -55,7 +55,7 @@ def _heard(status: ClusterStatus, heard: Set[str]) -> Finding:
             return warning("peers", f"the other {unit} does not answer", remedy)
         return warning("peers", f"none of the {len(others)} other {unit}s answers", remedy)
     remedy = "to add a machine: `ralnode invite` here, `ralnode join CODE` there"
-    return warning("peers", "this is the only machine in the cluster", remedy)
+    return warning("peers", "this is the only machine in the pool", remedy)
 
 
 def identity_of(target: Target) -> NodeIdentity | None:
@@ -101,8 +101,10 @@ def dial(address: Address, identity: NodeIdentity, heard: Set[str] | None, secon
         ):
             node = cid.peer_id(identity.node_of_certificate(secured.getpeercert(True) or b""))
     except ssl.SSLCertVerificationError:
-        remedy = "on a node of the right cluster: ralnode invite; on the wrong one, with a new data folder: ralnode join CODE"
-        return bad("peers", f"{at} belongs to another cluster: it has another secret", remedy)
+        remedy = (
+            "on a node of the right pool: ralnode invite; on the wrong one, with a new data folder: ralnode join CODE"
+        )
+        return bad("peers", f"{at} belongs to another pool: it has another secret", remedy)
     except TimeoutError:
         remedy = "is that machine on? does its firewall let this TCP port through?"
         return warning("peers", f"no answer from {at}", remedy)
@@ -113,5 +115,5 @@ def dial(address: Address, identity: NodeIdentity, heard: Set[str] | None, secon
         return warning("peers", f"{at} cannot be reached: {reason}", "start that node, or correct the address")
     if heard is not None and node not in heard:
         remedy = "let UDP through between the two machines, both ways: the [node] gossip_port of each (9090)"
-        return bad("peers", f"{at} is in this cluster and answers on TCP, but not on UDP", remedy)
-    return ok("peers", f"{at} is in this cluster")
+        return bad("peers", f"{at} is in this pool and answers on TCP, but not on UDP", remedy)
+    return ok("peers", f"{at} is in this pool")

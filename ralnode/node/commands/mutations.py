@@ -93,7 +93,7 @@ async def rotate(node: Node, params: RotateParams) -> answers.RotatedAnswer:
     for found in named.values():
         if found.id not in alive:
             raise UnavailableError(
-                f"cannot change the cluster's secret: {found.name} is offline. Nothing was changed. Leave it out, and let "
+                f"cannot change the pool's secret: {found.name} is offline. Nothing was changed. Leave it out, and let "
                 "it join again with the new code"
             )
 
@@ -118,7 +118,7 @@ async def keep_secret(node: Node, params: SecretParams) -> answers.DoneAnswer:
     except ValueError:
         secret = b""
     if len(secret) != SECRET_BYTES:
-        raise UsageError("this is not a cluster secret. Nothing was changed")
+        raise UsageError("this is not a pool's secret. Nothing was changed")
     node.rotation.keep(secret)
     return answers.DoneAnswer(node.engine.me.name)
 

@@ -164,7 +164,7 @@ async def run(
         hint = f"; {broken}" if (broken := node.plugins.warning()) else suggest(name[:80], commands)
         raise NotFoundError(f"there is no command {name[:80]!r}{hint}")
     if not command.allows(origin):
-        where = "another node of the cluster" if origin is Origin.PEER else "the status page"
+        where = "another node of the pool" if origin is Origin.PEER else "the status page"
         raise RefusedError(f"the command {name!r} is not allowed from {where}; run it on {node.engine.me.name} itself")
     name, params = await translate_request(node, name, _checked(name, params))
     command = commands[name]

@@ -22,13 +22,13 @@ async def token(node: Node, params: TokenParams) -> TokensAnswer:
         return await _answer(node, page)
     if all(each.name != params.name for each in (await _answer(node, page)).tokens):
         return await _add(node, page, params)
-    raise UsageError(f"there is a token {params.name!r} already. Nothing was changed. To replace it, remove it first")
+    raise UsageError(f"there is a key {params.name!r} already. Nothing was changed. To replace it, remove it first")
 
 
 async def _add(node: Node, page: ManagedUi | None, params: TokenParams) -> TokensAnswer:
     if set(params.scopes).isdisjoint(SCOPES):
         if params.folder:
-            raise UsageError("only tokens with the scope read or write can be for one folder. Nothing was changed")
+            raise UsageError("only keys with the scope read or write can be for one folder. Nothing was changed")
         return await _answer(node, page, await _tell(page, "add_token", params))
     if not set(params.scopes) <= set(SCOPES):
         raise UsageError("read and write cannot be combined with other scopes. Nothing was changed")
@@ -40,7 +40,7 @@ async def _remove(node: Node, page: ManagedUi | None, name: str) -> None:
     if name in node.program_keys.all():
         await node.program_keys.remove(name)
     elif page is None:
-        raise NotFoundError(f"there is no token {name[:80]!r}; see: ralnode token list")
+        raise NotFoundError(f"there is no key {name[:80]!r}; see: ralnode key list")
     else:
         await _tell(page, "remove_token", TokenParams(name=name))
 

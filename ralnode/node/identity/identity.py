@@ -133,7 +133,7 @@ def _secret_from_outside(data_dir: Path, *, joins: bool) -> bytes:
     if not joins:
         return os.urandom(SECRET_BYTES)
     raise ConfigError(
-        f"the node in {data_dir} is a member of a cluster whose secret was given from outside (--join, the configuration, a "
+        f"the node in {data_dir} is a member of a pool whose secret was given from outside (--join, the configuration, a "
         "credential), and now it is not given. Nothing was changed. Give it again, or keep it here for good with: "
         "ralnode join CODE"
     )
@@ -206,13 +206,13 @@ def _yielding(data_dir: Path) -> list[str]:
 
 def _check_secret(data_dir: Path, secret: bytes, found: bytes | None) -> None:
     if len(secret) != SECRET_BYTES:
-        raise ConfigError(f"the cluster secret has {len(secret)} bytes, not {SECRET_BYTES}. Nothing was changed.")
+        raise ConfigError(f"the pool's secret has {len(secret)} bytes, not {SECRET_BYTES}. Nothing was changed.")
     if found is not None and found != secret:
         raise ConfigError(
-            f"cannot use the cluster secret that was given: {data_dir / SECRET_FILE} holds another one, so this node "
-            "belongs to another cluster. Nothing was changed. If it is the same cluster, whose code was changed by `ralnode "
-            "rotate`: ralnode join CODE --again. Else give this cluster its own data_dir, or remove that file if the node "
-            "shall leave the old cluster."
+            f"cannot use the pool's secret that was given: {data_dir / SECRET_FILE} holds another one, so this node "
+            "belongs to another pool. Nothing was changed. If it is the same pool, whose code was changed by `ralnode "
+            "rotate`: ralnode join CODE --again. Else give this pool its own data_dir, or remove that file if the node "
+            "shall leave the old pool."
         )
 
 

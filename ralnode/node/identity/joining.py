@@ -57,7 +57,7 @@ def _from_file(path: Path) -> JoinCode:
         with path.open("rb") as file:
             data = file.read(_FILE_BYTES_MAX + 1)
     except OSError as error:
-        raise LocalError(f"cannot read the cluster secret {path}: {error.strerror}. Nothing was started") from error
+        raise LocalError(f"cannot read the pool's secret {path}: {error.strerror}. Nothing was started") from error
     if len(data) == SECRET_BYTES:
         return JoinCode(data)
     return _decode(data.decode("ascii", "replace"), str(path))

@@ -54,13 +54,11 @@ class Rotation:
         for node, outcome in zip(named, outcomes, strict=True):
             if isinstance(outcome, BaseException):
                 raise UnavailableError(
-                    f"cannot change the cluster's secret: {node.name} did not take the new one ({outcome}). Nothing was "
+                    f"cannot change the pool's secret: {node.name} did not take the new one ({outcome}). Nothing was "
                     f"changed. Try again, or leave {node.name} out and let it join again later"
                 )
         if next_secret(self._data.path) != before:  # two that went on now would part
-            raise UnavailableError(
-                "another machine is changing the cluster's secret right now. Nothing was changed here"
-            )
+            raise UnavailableError("another machine is changing the pool's secret right now. Nothing was changed here")
         keep_next(self._data.path, secret)
         self._use()
         return secret
@@ -102,7 +100,7 @@ class Rotation:
     def _use(self) -> None:
         self._data.remember_hints(self._others())
         use_next(self._data.path, self._identity.cluster_secret)
-        logger("node").warning("this cluster has a new secret; restarting with it")
+        logger("node").warning("this pool has a new secret; restarting with it")
         asyncio.get_running_loop().call_later(STOP_DELAY_SECONDS, self._reopen)
 
     def _others(self) -> list[Address]:

@@ -132,7 +132,7 @@ _SCRAPE: Final = """\
 scrape_configs:
   - job_name: ralnode
     scrape_interval: 30s
-    # From another machine, with the key that `ralnode token add prometheus --scope metrics --days 3650` prints:
+    # From another machine, with the key that `ralnode key add prometheus --scope metrics --days 3650` prints:
     # authorization: {credentials_file: /etc/prometheus/ralnode-token}
     static_configs:
       - targets: ["127.0.0.1:9080"]

@@ -56,7 +56,7 @@ class NodeOptions:
     copies: int = 2
     """Of a source that does not say otherwise."""
     readers: Readers | None = None
-    """Who may read files without a password, on this machine alone. Left out: as `ralnode share` says for the cluster."""
+    """Who may read files without a password, on this machine alone. Left out: as `ralnode share` says for the pool."""
     repair_grace_seconds: float = GRACE_SECONDS
     """A dead node's share moves on after this long while two live copies remain, …"""
     repair_grace_last_copy_seconds: float = GRACE_LAST_COPY_SECONDS

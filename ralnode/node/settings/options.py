@@ -24,7 +24,7 @@ from ralnode.core.fields import INT_MAX
 
 T = TypeVar("T")
 SUGGESTED_MAX = 40
-"""Names in one message: all options of a section, not all files of a cluster."""
+"""Names in one message: all options of a section, not all files of a pool."""
 
 _HIGHEST: Final = {"port": 65535, "_seconds": 100 * 366 * 86400, "_minutes": 100 * 366 * 1440}
 """By the end of the name; a century, since timers and dates overflow far below INT_MAX. Narrower bounds, and that 0 makes no

@@ -47,7 +47,7 @@ class ProgramKeys:
         """On every machine, as soon as it hears of it. The folder need not be there yet. Raises UsageError, RefusedError."""
         if not _NAME.fullmatch(name):
             raise UsageError(
-                f"{name[:80]!r} cannot be the name of a token for programs: it needs 1 to 64 letters, digits, dots, hyphens or underscores, "
+                f"{name[:80]!r} cannot be the name of a key for programs: it needs 1 to 64 letters, digits, dots, hyphens or underscores, "
                 "a letter or digit first. Nothing was changed"
             )
         folder = await self._namespace.reader.resolve(folder.strip("/"))

@@ -233,7 +233,7 @@ def test_who_is_heard_is_told(tmp_path: Path, others: list[Liveness], level: Lev
 @pytest.mark.parametrize(
     ("online", "offline", "words"),
     [
-        (["me-disk2"], [], "this is the only machine in the cluster"),
+        (["me-disk2"], [], "this is the only machine in the pool"),
         (["me-disk2", "nas", "nas-disk2"], [], "1 other machine online"),
         (["me-disk2"], ["nas", "nas-disk2"], "the other machine does not answer"),
         ([], ["nas", "nas-disk2", "attic"], "none of the 2 other machines answers"),

@@ -34,7 +34,7 @@ async def test_only_the_owner_of_a_machine_may_rotate_and_only_whole_secrets_are
         with pytest.raises(RefusedError):
             await run(node, "rotate", {}, origin)
     for wrong in ("", "no", "ab" * 31):
-        with pytest.raises(UsageError, match="not a cluster secret"):
+        with pytest.raises(UsageError, match="not a pool's secret"):
             await run(node, "keep_secret", {"secret": wrong}, Origin.PEER)
     assert not node.rotation.kept
     await run(node, "keep_secret", {"secret": "ab" * 32}, Origin.PEER)

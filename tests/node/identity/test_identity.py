@@ -57,9 +57,9 @@ def test_joining_stores_the_secret_and_may_be_repeated(tmp_path: Path) -> None:
 
 def test_a_node_of_one_cluster_cannot_slip_into_another(tmp_path: Path) -> None:
     store_secret(tmp_path, SECRET)
-    with pytest.raises(ConfigError, match="another cluster"):
+    with pytest.raises(ConfigError, match="another pool"):
         open_identity(tmp_path, OTHER_SECRET)
-    with pytest.raises(ConfigError, match="another cluster"):
+    with pytest.raises(ConfigError, match="another pool"):
         store_secret(tmp_path, OTHER_SECRET)
     assert (tmp_path / SECRET_FILE).read_bytes() == SECRET
 

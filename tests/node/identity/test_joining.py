@@ -49,7 +49,7 @@ def test_a_mistyped_code_names_where_it_stands(tmp_path: Path) -> None:
 
 
 def test_a_file_that_cannot_be_read_is_no_reason_to_found_another_cluster(tmp_path: Path) -> None:
-    with pytest.raises(LocalError, match="cannot read the cluster secret"):
+    with pytest.raises(LocalError, match="cannot read the pool's secret"):
         find_join_code(NodeOptions(secret_file=tmp_path / "none"), {})
 
 

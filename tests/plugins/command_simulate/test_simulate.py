@@ -51,9 +51,9 @@ def test_people_read_a_table_with_every_node(alone: None, capsys: pytest.Capture
     assert main(["plan", "simulate", *LAB, "--lose", "attic", "--grow", "2TB,spare=1TB"]) == 0
     out = capsys.readouterr().out
     for words in (
-        "The cluster as it is",
-        "The cluster without attic",
-        "The cluster with new-1 and spare",
+        "The pool as it is",
+        "The pool without attic",
+        "The pool with new-1 and spare",
         "attic @roof",
     ):
         assert words in out

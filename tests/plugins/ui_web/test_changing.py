@@ -174,7 +174,7 @@ async def test_who_did_what_stands_in_the_event_log(web: Web) -> None:
     await token.send("/api/v1/actions/undrain", {"node": CELLAR})
     assert web.node.notes[-2:] == [
         "admin at 127.0.0.1: cellar stores new files again",
-        "the token tadmin at 127.0.0.1: cellar stores new files again",
+        "the key tadmin at 127.0.0.1: cellar stores new files again",
     ]
 
 

@@ -86,7 +86,7 @@ def _check_cluster(contents: Contents, config: Config, environ: Mapping[str, str
     code = find_join_code(config.node, environ)
     if code is not None and code.secret != contents.files[SECRET_FILE]:
         raise ConfigError(
-            "the join code or secret that is configured here belongs to another cluster than this backup. Nothing was "
+            "the join code or secret that is configured here belongs to another pool than this backup. Nothing was "
             "changed. Take it out of the configuration (join_code, secret_file, the service's credential)"
         )
 

@@ -124,7 +124,7 @@ async def test_a_secret_that_is_configured_for_another_cluster_is_refused_before
     backup: Contents, plugins: PluginSet, tmp_path: Path
 ) -> None:
     code = JoinCode(bytes(32), ()).encode()
-    with pytest.raises(ConfigError, match="another cluster"):
+    with pytest.raises(ConfigError, match="another pool"):
         await restore(backup, config(tmp_path / "new", join_code=code), plugins, {}, force=True)
     assert not (tmp_path / "new").exists()
 

@@ -1,4 +1,4 @@
-"""`ralnode token`."""
+"""`ralnode key`."""
 
 from __future__ import annotations
 
@@ -51,10 +51,10 @@ def command(
 
     \b
     Examples:
-      ralnode token add restic --scope write --folder backups
-      ralnode token add prometheus --scope metrics --days 3650
-      ralnode token list
-      ralnode token remove restic
+      ralnode key add restic --scope write --folder backups
+      ralnode key add prometheus --scope metrics --days 3650
+      ralnode key list
+      ralnode key remove restic
     """
     if folder is not None and not folder.strip("/"):
         raise UsageError("--folder names no folder. Nothing was changed. For the whole pool, leave it out")
@@ -96,7 +96,7 @@ def _fields(lines: SignInLines) -> Table:
 
 def _listed(tokens: tuple[TokenLine, ...]) -> Table | Text:
     if not tokens:
-        return Text("no tokens yet; create one: ralnode token add NAME")
+        return Text("no keys yet; create one: ralnode key add NAME")
     table = grid("NAME", "PERMISSIONS", "FOLDER", "EXPIRES")
     for token in tokens:
         table.add_row(
