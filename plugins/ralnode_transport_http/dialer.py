@@ -204,7 +204,7 @@ class Dialer:
             tls.do_handshake()
             node = self._identity.node_of_certificate(tls.getpeercert(True) or b"")
             if expected is not None and node != expected:
-                raise PeerError("another node of the cluster answers there")
+                raise PeerError("another node of the pool answers there")
             tls.settimeout(self._stall_seconds)
         except BaseException:
             tls.close()
@@ -215,7 +215,7 @@ class Dialer:
 def explain(error: Exception) -> str:
     """A failure of a connection in a few words."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return "what answers is not of this cluster"
+        return "what answers is not of this pool"
     if isinstance(error, TimeoutError):
         return "no answer in time"
     if isinstance(error, OSError) and error.strerror:
