@@ -49,7 +49,7 @@ class Row:
     size_bytes: int
     changed_unix_ms: int
     file_count: int = 0
-    """Of a folder at the top."""
+    """Of a folder."""
     state: State | None = None
     """Where something is wrong."""
 
@@ -84,22 +84,30 @@ class Query:
     page: int = 1
     start: str = ""
     """Of folders that are too large to be sorted: what the part before gave as next."""
+    at: str = ""
+    """The time at which the folder is shown, as after `@`; empty for now."""
 
     @staticmethod
     def of(path: str, params: Mapping[str, str]) -> Query:
         page, order = params.get("page", "1"), params.get("order", "")
+        day, clock = params.get("at", "").strip(), params.get("clock", "").strip()
         return Query(
             path=path,
             text=params.get("q", "").strip()[:QUERY_CHARS_MAX],
             order=order if order in _ORDERS else "name",
             page=int(page) if page.isascii() and page.isdecimal() and len(page) <= 6 else 1,
             start=params.get("start", ""),
+            at=(f"{day}T{clock}" if day and clock else day or clock)[:QUERY_CHARS_MAX],
         )
+
+    def elsewhere(self, path: str) -> str:
+        """Return the address of another folder at the same time."""
+        return Query(path, order=self.order, at=self.at).href()
 
     def href(self, **changes: Any) -> str:
         query, usual = replace(self, **changes), Query()
-        given = {"q": query.text, "order": query.order, "page": query.page, "start": query.start}
-        plain = {"q": usual.text, "order": usual.order, "page": usual.page, "start": usual.start}
+        given = {"q": query.text, "order": query.order, "page": query.page, "start": query.start, "at": query.at}
+        plain = {"q": usual.text, "order": usual.order, "page": usual.page, "start": usual.start, "at": usual.at}
         text = urlencode({name: value for name, value in given.items() if value != plain[name]}, errors="replace")
         return address("files", query.path) + (f"?{text}" if text else "")
 
@@ -141,9 +149,9 @@ def row_of(folder: str, line: ListingLine, top: EntryStatus | None) -> Row:
         path=f"{folder}/{line.path}".lstrip("/"),
         name=line.path,
         is_folder=line.kind == "directory",
-        size_bytes=top.size_bytes if top else line.size_bytes,
+        size_bytes=top.size_bytes if top else line.total_bytes or line.size_bytes,
         changed_unix_ms=line.mtime_unix_ms or (top.changed_unix_ms if top else 0),
-        file_count=top.file_count if top else 0,
+        file_count=top.file_count if top else line.file_count or 0,
         state=state(top) if top and top.needs_attention else _damage(line),
     )
 

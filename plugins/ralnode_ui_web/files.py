@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from starlette.requests import Request
@@ -12,6 +13,7 @@ from starlette.routing import Route
 
 from ralnode.api import NodeApi, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.api.policy_text import setting_lines, undo_sentence
+from ralnode.api.tree_answers import ListingLine
 from ralnode_ui_web import blockmap
 from ralnode_ui_web.bounds import FOLDER_SORTED_MAX, FOUND_MAX, INDEX_DIGITS_MAX, TEXT_BYTES_MAX
 from ralnode_ui_web.damaged import DamagedList
@@ -19,8 +21,9 @@ from ralnode_ui_web.filelist import ORDER_NAMES, Query, is_listed, page_of, row_
 from ralnode_ui_web.fragments import View
 from ralnode_ui_web.looking import Looking
 from ralnode_ui_web.media import TEXT, type_of
+from ralnode_ui_web.past import read_past, zone_name
 from ralnode_ui_web.replies import Replies, go_to, trouble_of
-from ralnode_ui_web.words import address, listed, natural, sentence
+from ralnode_ui_web.words import address, clock, listed, natural, sentence, version
 
 
 class Files:
@@ -49,6 +52,8 @@ class Files:
         """A folder, or what in it and below has the words that were searched for; or a file."""
         path = await self._node.tree.resolve(request.path_params.get("path", "").strip("/"))
         query = Query.of(path, request.query_params)
+        if query.at:
+            return await self._past(request, query)
         if query.text:
             found = await self._node.tree.search(path, query.text, FOUND_MAX + 1)
         else:
@@ -57,13 +62,54 @@ class Files:
             return await self._file(request, path)
         tops = {} if path else {entry.name: entry for entry in self._node.status().entries}
         lines = found.entries[:FOUND_MAX] if query.text else found.entries
-        rows = (row_of(path, line, tops.get(line.path)) for line in lines if is_listed(line))
+        sized = await self._with_sizes(path, lines, known=tops)
+        rows = (row_of(path, line, tops.get(line.path)) for line in sized if is_listed(line))
         return self._looking.tab(
             request, "folder.html", View("files", path.partition("/")[0]), path=path, above=above(path),
-            listed=page_of(rows, query, self._files_shown), next=found.next, orders=ORDER_NAMES,
+            listed=page_of(rows, query, self._files_shown), next="" if query.text else found.next, orders=ORDER_NAMES,
+            zone=zone_name(), has_past=not found.is_fixed,
             has_settings=bool(path) and not found.is_fixed, unreadable_count=found.unreadable_count,
             may_write=request.state.who.may_change and not found.is_fixed, is_cut=len(lines) < len(found.entries),
         )  # fmt: skip
+
+    async def _past(self, request: Request, query: Query) -> Response:
+        """Show a folder as it was. If nothing is kept from then, another day can be chosen."""
+        path, parts = query.path, query.path.split("/")
+        show = partial(
+            self._looking.tab, request, "past.html", View("files", parts[0]), path=path, query=query, orders=ORDER_NAMES,
+            folders=["/".join(parts[:count]) for count in range(1, len(parts))], zone=zone_name(),
+        )  # fmt: skip
+        try:
+            past = await read_past(self._node, query)
+        except NotFoundError as error:
+            response = show(past=None, problem=sentence(str(error)))
+            response.status_code = 404
+            return response
+        suffix = version("", past.time_unix_ms)
+        if any(not line.path for line in past.lines):  # it was a file
+            return go_to(address("content", past.path + suffix))
+        lines = await self._with_sizes(past.path, past.lines, past.time_unix_ms)
+        rows = (row_of(past.path, line, None) for line in lines if is_listed(line))
+        return show(
+            past=past, listed=page_of(rows, query, self._files_shown), suffix=suffix,
+            moment=f"{clock(past.time_unix_ms)} {zone_name(past.time_unix_ms)}",
+            fixed={joined(past.path, line.path) for line in lines if line.cid}, may_write=request.state.who.may_change,
+            later_count=await self._node.tree.count_later(past.path, past.time_unix_ms) if path else 0,
+        )  # fmt: skip
+
+    async def _with_sizes(
+        self, folder: str, lines: Sequence[ListingLine], time_ms: int | None = None, known: Container[str] = ()
+    ) -> Sequence[ListingLine]:
+        """Count the files in the subfolders, but for the `known` ones and those that came by a CID."""
+        names = (line.path for line in lines if line.kind == "directory" and not line.cid and line.path not in known)
+        if not (paths := [joined(folder, name) for name in names]):
+            return lines
+        sizes = await self._node.tree.folder_sizes(paths, time_ms)
+        pairs = ((line, sizes.get(joined(folder, line.path))) for line in lines)
+        return [
+            replace(line, file_count=size.file_count, total_bytes=size.size_bytes) if size else line
+            for line, size in pairs
+        ]
 
     async def change(self, request: Request) -> Response:
         """In a folder: makes one, or deletes or moves what was ticked. Nothing is asked first, so nothing is deleted that has no trash."""

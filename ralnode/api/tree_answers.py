@@ -50,6 +50,9 @@ class ListingLine:
     mtime_unix_ms: int = 0
     unreadable_count: int = 0
     """Files at or below it that cannot be read now."""
+    file_count: int | None = None
+    total_bytes: int | None = None
+    """Of the files in a folder at any depth; None where they were not counted."""
 
 
 @dataclass(frozen=True, slots=True)

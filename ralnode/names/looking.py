@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from heapq import merge
 from itertools import islice
-from typing import Any, Final
-from unicodedata import normalize
 
 from ralnode.core.files import HIDDEN
 from ralnode.names.deleted import TOGETHER_MS, Deleted, list_deleted, trash_bytes
@@ -17,9 +15,6 @@ from ralnode.names.folders import IMPLIED, is_implied
 from ralnode.names.links import LinkMoves
 from ralnode.names.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, is_within, joined, shown, split
 from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table
-
-_SEARCHED_AT_ONCE: Final = 20_000
-"""Names: at most 5 MB."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,56 +128,6 @@ class ReadTransaction:
             yield DirEntry(path, None)
             at = path + "\x01" if found[0] == path else path + "0"  # `a-b` comes between `a` and `a/c`
 
-    def find(self, folder: str, words: str, limit: int) -> list[DirEntry]:
-        """Files and folders at any depth whose names have all these words, in any case and either spelling of accents."""
-        wanted = _folded(words).split()
-        found: dict[str, DirEntry] = {}  # a folder that somebody made has a row, and those above what is in it
-        known = {folder, *folders_above(folder)}
-        with closing(self._candidates(folder, wanted)) as candidates:
-            for parent, name in candidates:
-                paths = [joined(parent, name)] if name else [*folders_above(parent), parent]
-                for each in (each for each in paths if each not in known and not each.startswith(HIDDEN)):
-                    if not name:
-                        known.add(each)
-                    if _has_all(split(each)[1], wanted) and (seen := self.stat(each)):
-                        found[each] = seen
-                if len(found) >= limit:
-                    break
-        return list(found.values())[:limit]
-
-    def _candidates(self, folder: str, words: Sequence[str]) -> Generator[tuple[str, str], None, None]:
-        """Yield in order (folder, "") for each folder that has the words in its path, and (folder, name) for such names.
-
-        The names of a folder are searched as one text, since SQLite knows the case of ASCII letters only.
-        """
-        for parent, names in self._names_by_folder(folder):
-            if is_within(parent, folder):
-                if _has_all(parent, words):
-                    yield parent, ""
-                if _has_all(names, words):
-                    yield from ((parent, name) for name in sorted(names.split("/")) if _has_all(name, words))
-
-    def _names_by_folder(self, folder: str) -> Iterator[tuple[str, str]]:
-        """Yield in order the folders whose paths begin like this one, each with its names joined by "/"; a large one in parts."""
-        ask, rows = self.table.db.execute, "FROM rows INDEXED BY by_shown WHERE shown IS NOT NULL"
-        between = f"{rows} AND parent >= ? AND parent < ?"
-        part = f"SELECT shown {rows} AND parent = ? AND shown > ? ORDER BY shown LIMIT {_SEARCHED_AT_ONCE}"
-        start: Any = folder
-        end = f"{folder}0" if folder else b""  # "0" comes after "/", and bytes after all text
-        while start != end:
-            query = f"SELECT parent {between} ORDER BY parent LIMIT 1 OFFSET {_SEARCHED_AT_ONCE}"
-            (following,) = ask(query, (start, end)).fetchone() or (end,)
-            if following == start:
-                last, following = "", f"{start}\x01"
-                query = f"SELECT group_concat(shown, '/'), max(shown) FROM ({part})"
-                while (found := ask(query, (start, last)).fetchone())[0]:
-                    yield start, found[0]
-                    last = found[1]
-            else:
-                query = f"SELECT parent, group_concat(shown, '/') {between} GROUP BY parent"
-                yield from ask(query, (start, following)).fetchall()
-            start = following
-
     # --- time -------------------------------------------------------------------------------------------------------
 
     def at(self, path: str, time_ms: int) -> Sequence[Row]:
@@ -192,11 +137,14 @@ class ReadTransaction:
         by_path: dict[str, list[Row]] = {}
         for row in self.table.rows(where, time=time_ms, parent=parent, name=name, path=path):
             if row.content.root or row.content.kind in (Kind.LINK, Kind.FOLDER):
-                was_plain = row.is_beside and (row.path == path or not self._was_beside(row, time_ms))
-                by_path.setdefault(row.path, []).append(replace(row, is_beside=False) if was_plain else row)
+                by_path.setdefault(row.path, []).append(row)
         filled = {folder for each in by_path for folder in folders_above(each)}
         taken = filled | by_path.keys()
-        found = [row for each, rows in by_path.items() for row in self._as_shown(rows, taken, is_folder=each in filled)]
+        found = [
+            row
+            for each, rows in by_path.items()
+            for row in self.shown_then(rows, time_ms, taken.__contains__, is_folder=each in filled, exact=path)
+        ]
         kept = (row for row in found if is_within(row.path, path) and not (row.path in filled and row.facts == IMPLIED))
         return sorted(kept, key=lambda row: row.path)
 
@@ -206,8 +154,16 @@ class ReadTransaction:
         where = "r.parent = :parent AND r.name = :name AND r.ended > :time AND r.ended < :ended LIMIT 1"
         return not list(self.table.rows(where, parent=parent, name=name, time=time_ms, ended=row.ended))
 
-    def _as_shown(self, rows: list[Row], taken: set[str], *, is_folder: bool) -> list[Row]:
-        """Give the concurrent rows of one path the paths under which they are shown."""
+    def shown_then(
+        self, rows: list[Row], time_ms: int, is_taken: Callable[[str], bool], *, is_folder: bool, exact: str = ""
+    ) -> list[Row]:
+        """Give the rows that one path had at a time the paths under which they were shown; `exact` was asked for by name."""
+        rows = [
+            replace(row, is_beside=False)
+            if row.is_beside and (row.path == exact or not self._was_beside(row, time_ms))
+            else row
+            for row in rows
+        ]
         if len(rows) == 1 and not (is_folder or rows[0].is_beside):
             return rows
         parent = split(rows[0].path)[0]
@@ -215,7 +171,7 @@ class ReadTransaction:
             rows,
             is_folder=is_folder,
             machine_of=self.table.machine_of,
-            is_taken=lambda name: joined(parent, name) in taken,
+            is_taken=lambda name: is_taken(joined(parent, name)),
         )
         return [replace(twins[0], path=joined(parent, name)) for name, twins in names.items()]
 
@@ -310,14 +266,6 @@ class ReadTransaction:
     def trash_bytes(self) -> int:
         """What is kept for old versions and deleted files alone."""
         return trash_bytes(self.table)
-
-
-def _folded(text: str) -> str:
-    return normalize("NFC", text).casefold()
-
-
-def _has_all(text: str, words: Sequence[str]) -> bool:
-    return all(map(_folded(text).__contains__, words))
 
 
 def _is_mode_change(earlier: Row, row: Row) -> bool:

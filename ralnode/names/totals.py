@@ -33,6 +33,15 @@ def version_totals(table: Table, path: str) -> tuple[int, int]:
     return count, int(size_bytes)
 
 
+def later_count(table: Table, path: str, time_ms: int) -> int:
+    """Return the number of files below a folder whose paths had none at a time."""
+    then = "SELECT 1 FROM rows t WHERE t.parent = r.parent AND t.name = r.name AND t.born <= :time AND t.ended > :time"
+    where = f"r.shown IS NOT NULL AND r.kind != 3 AND r.born > :time AND {SUBTREE} AND NOT EXISTS ({then})"
+    return int(
+        table.db.execute(f"SELECT count(*) FROM rows r WHERE {where}", {"path": path, "time": time_ms}).fetchone()[0]
+    )
+
+
 def counts_by_nearest(table: Table, paths: Iterable[str], condition: str = "r.kind != 3") -> dict[str, int]:
     """Return for each of these paths the number of files at and below it that are below no nearer one."""
     totals = {path: shown_totals(table, path, condition)[0] for path in paths}

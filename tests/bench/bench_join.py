@@ -26,9 +26,12 @@ from pairs import Figure, options, report, sized
 
 from ralnode.api import Facts, Peer
 from ralnode.names.looking import ReadTransaction
+from ralnode.names.patterns import Pattern
 from ralnode.names.rows import Content, Kind, encode_facts
 from ralnode.names.store import Names
 from ralnode.names.table import FILE, Table
+from ralnode.names.views import View
+from ralnode.names.walking import Walk, find_step
 from ralnode.names.writing import WriteBatch
 from ralnode.node.clock import clock
 from ralnode.node.namespace.db import NamespaceDb
@@ -124,13 +127,23 @@ def side(work: Callable[..., object], folder: Path, pipe: Connection, results: C
     results.send(figures)
 
 
+def search_all(looking: ReadTransaction, words: str) -> None:
+    """Search as the page does: until the end, or 1,000 names."""
+    count, place = 0, ""
+    while count < 1000:
+        found, place = find_step(View(looking), Walk("", place), Pattern(words), 1000 - count)
+        count += len(found)
+        if not place:
+            return
+
+
 def search(folder: Path, results: Connection) -> None:
     figures, looking = [], ReadTransaction(Table(folder / FILE, is_reader=True))
     for what, words in SEARCHES.items():
         times = []
         for _ in range(3):
             before = time.process_time()
-            looking.find("", words, 1000)
+            search_all(looking, words)
             times.append(time.process_time() - before)
         figures.append(figure(f"search, {what}: CPU", statistics.median(times), "s", 0.3, f"first {times[0]:.2f} s"))
     results.send(figures)

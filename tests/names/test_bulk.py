@@ -9,13 +9,15 @@ from dataclasses import replace
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from name_search import find_names
 from name_tables import Node, Tables, content
 
 from ralnode.api import BadNameError, Facts, RalnodeError
-from ralnode.names import deleted, looking, merging, moving, totals
+from ralnode.names import deleted, merging, moving, totals
 from ralnode.names.checking import check_all
 from ralnode.names.checksums import digest_of
 from ralnode.names.rows import DAY_MS, Content, Kind, encode_facts
+from ralnode.names.views import View
 
 PATHS = ("a", "a/x", "a/b", "a/b/y", "a/b/c/z", "a-b/x", "d", "d/b", "d/e/f")
 SETTINGS = ({"copies": 1}, {"keep_seconds": 5 * 86_400}, {"quota_bytes": 250})
@@ -157,11 +159,11 @@ def test_a_move_that_makes_one_path_too_long_changes_nothing(pool: Tables) -> No
 
 @pytest.mark.parametrize("at_once", [1, 2, 1000])
 def test_search_finds_the_same_however_the_names_are_cut(pool: Tables, monkeypatch, at_once: int) -> None:
-    monkeypatch.setattr(looking, "_SEARCHED_AT_ONCE", at_once)
+    monkeypatch.setattr(View, "STRETCH_NAMES_MAX", at_once)
     a, _ = pool.nodes
     for path in ("d/Straße", "d/x", "d/y STRASSE", "d/strasse 2/z", "d-e/strasse", "strasse"):
         a.put(path, content(path))
-    found = [[each.path for each in a.names.looking.find(folder, "strasse", 10)] for folder in ("d", "")]
+    found = [find_names(a.names.looking, folder, "strasse", 10) for folder in ("d", "")]
     assert found[0] == ["d/Straße", "d/y STRASSE", "d/strasse 2"]
     assert sorted(found[1]) == sorted([*found[0], "d-e/strasse", "strasse"])
 

@@ -9,6 +9,7 @@ from random import Random
 from typing import Any
 
 import pytest
+from name_search import find_names
 
 from ralnode.api import Facts, NotFoundError, PeerError, RefusedError, UsageError
 from ralnode.core import dagcbor
@@ -612,7 +613,7 @@ def test_files_and_folders_are_found_at_any_depth_by_words_in_their_names(attic:
     attic.do("put", "Reise/Köln leer", Content(Kind.FOLDER))
 
     def found(words: str, folder: str = "", limit: int = 9) -> list[str]:
-        return sorted(seen.path for seen in attic.names.looking.find(folder, words, limit))
+        return sorted(find_names(attic.names.looking, folder, words, limit))
 
     assert found("köln 2026") == ["2026 KÖLN.txt", "Reise/Köln 2026"]
     assert found("köln", "Reise") == ["Reise/Köln 2026", "Reise/Köln leer"]
@@ -631,7 +632,7 @@ def test_a_search_finds_both_spellings_of_an_accent(attic: Machine) -> None:
     paths = [f"linux/{composed}", f"mac/{decomposed}", f"mac/{decomposed} 2026"]
     attic.put(f"linux/{composed}", f"mac/{decomposed}", f"mac/{decomposed} 2026/Dom.jpg")
     for words in (composed, decomposed, composed.upper(), decomposed.upper()):
-        assert sorted(seen.path for seen in attic.names.looking.find("", words, 9)) == paths
+        assert sorted(find_names(attic.names.looking, "", words, 9)) == paths
 
 
 def test_the_log_of_a_large_change_is_given_back(tmp_path: Path) -> None:

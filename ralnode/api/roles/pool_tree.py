@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from ralnode.api.damaged import PAGE_FILES_MAX, DamagedPage
+from ralnode.api.finding import FolderSize, FoundPage, Search, UsagePage
 from ralnode.api.policy import PolicyChange
 from ralnode.api.roles.versioned_tree import VersionedTree
 from ralnode.api.tree_answers import (
@@ -30,8 +32,27 @@ class PoolTree(VersionedTree, Protocol):
         """List one page of a folder, which may be given by its CID. `start` is the `next` of the page before."""
         ...
 
-    async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
-        """Find names at any depth that contain all the words, in any case. Paths are relative to the folder."""
+    async def search(self, folder: str, words: str, limit: int = 1000, start: str = "") -> FolderAnswer:
+        """Find names at any depth that contain all the words or match them as a shell pattern, in any case.
+
+        Paths are relative to the folder. Unless `next` is empty there may be more: give it as `start`.
+        """
+        ...
+
+    async def find(self, reference: str, search: Search, start: str = "", limit: int = 1000) -> FoundPage:
+        """Take one short step of a search below `PATH` or `PATH@TIME`. `start` is the `next` of the step before."""
+        ...
+
+    async def usage(self, reference: str, depth: int = 1, start: str = "") -> UsagePage:
+        """Take one short step of counting the files below `PATH` or `PATH@TIME`, by folders down to `depth`."""
+        ...
+
+    async def folder_sizes(self, paths: Sequence[str], time_ms: int | None = None) -> Mapping[str, FolderSize]:
+        """Count the files in each of these folders, now or at a time. Takes as long as they are many."""
+        ...
+
+    async def count_later(self, path: str, time_ms: int) -> int:
+        """Count the files below a folder whose paths had no file at a time."""
         ...
 
     async def describe(self, path: str) -> FileAnswer:

@@ -13,7 +13,7 @@ from ralnode.api.quantities import format_size, parse_size
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.render.nodes import bar
-from ralnode.cli.text import clean
+from ralnode.cli.text import clean, count
 from ralnode.node.commands.answers import CapacityAnswer
 
 
@@ -56,7 +56,7 @@ def _format(answer: CapacityAnswer) -> RenderableType:
     )
     text = (
         f"{clean(answer.node)} shares {format_size(answer.capacity_bytes)}{changed}\n"
-        f"{bar(answer.used_bytes, answer.capacity_bytes)} {format_size(answer.used_bytes)} used in {answer.block_count:,} blocks"
+        f"{bar(answer.used_bytes, answer.capacity_bytes)} {format_size(answer.used_bytes)} used in {count(answer.block_count, 'block')}"
         f"{cached}{reserved}{linked}\n"
         f"its disk has {format_size(answer.disk_free_bytes)} of {format_size(answer.disk_total_bytes)} left for it"
     )

@@ -60,7 +60,8 @@ def listing(answer: ListingAnswer) -> RenderableType:
     is_folder = answer.top.kind == "directory"
     for line in sorted(answer.entries, key=lambda line: natural(line.path)) if is_folder else (answer.top,):
         is_inner = line.kind == "directory"
-        size = "" if is_inner and not line.size_bytes else format_size(line.size_bytes)
+        is_unknown = is_inner and not line.size_bytes and line.total_bytes is None
+        size = "" if is_unknown else format_size(line.total_bytes or line.size_bytes)
         mark = [Text(format_unreadable(line.unreadable_count, is_folder=is_inner), "red")] * has_damage
         made.add_row(clean(line.path) + ("/" if is_inner else ""), size, when(line.mtime_unix_ms), *mark)
     if is_folder and not answer.entries:

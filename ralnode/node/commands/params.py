@@ -7,6 +7,7 @@ from typing import Any
 
 from ralnode.api import Address, Readers
 from ralnode.api.damaged import PAGE_FILES_MAX
+from ralnode.api.finding import Search
 from ralnode.api.limits import ABSENCE_DAYS_MAX
 
 AWAY_MINUTES_MAX = ABSENCE_DAYS_MAX * 24 * 60
@@ -48,6 +49,27 @@ class FindParams:
     path: str
     words: str
     limit: int = 1000
+    start: str = ""
+    """What the page before said in `next`."""
+
+
+@dataclass(frozen=True, slots=True)
+class WalkParams(Search):
+    path: str = ""
+    """PATH or PATH@TIME."""
+    start: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class UsageParams:
+    path: str = ""
+    """PATH or PATH@TIME."""
+    depth: int = 1
+    start: str = ""
+
+    def __post_init__(self) -> None:
+        if self.depth < 0:
+            raise ValueError(f"depth = {self.depth}: must not be negative")
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,8 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 
-from ralnode.api import UnavailableError, UsageError
+from ralnode.api import Listed, Reading, UnavailableError, UsageError
+from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
 from ralnode.core.catalogue import PREFIX
 from ralnode.dag import cid
@@ -25,9 +26,10 @@ from ralnode.node.identity.backup.archive import pack
 from ralnode.node.identity.backup.collecting import Origin, collect, incomplete_names
 from ralnode.node.node import Node
 from ralnode.node.settings.options import parse_query
-from ralnode.node.tree.browser import line_of
+from ralnode.node.tree.name_finder import line_of
 
 PIECE_BYTES = 256 * 1024
+_SIZED_AT_ONCE = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,12 +110,27 @@ class Downloads:
         old_keys = {"ticket": ""}  # of 5bd0c8b, always empty
         await answer.line(to_jsonable(entry_of(top, top.name)) | old_keys | mark(path, top.cid))
         if top.kind == "directory":
-            async for listed in top.entries():
+            async for listed, size in self._with_sizes(asked.ref, top):
                 kind = "" if listed.is_folder is None else "directory" if listed.is_folder else "file"
                 root = cid.to_text(listed.cid) if listed.cid else ""
                 facts = {"mtime_unix_ms": listed.mtime_ms, "kind": kind} | mark(joined(path, listed.name), listed.cid)
+                facts |= {"file_count": size.file_count, "total_bytes": size.size_bytes} if size else {}
                 await answer.line({"path": listed.name, "cid": root, "size_bytes": listed.size_bytes, **facts})
         await answer.end()
+
+    async def _with_sizes(self, reference: str, folder: Reading) -> AsyncIterator[tuple[Listed, FolderSize | None]]:
+        """Yield the entries of a folder, its subfolders with their sizes. What came by a CID has its own."""
+        if folder.cid:
+            async for listed in folder.entries():
+                yield listed, None
+            return
+        top, time_ms = await self._node.tree.locate(reference)
+        entries = folder.entries()
+        while batch := [each for _ in range(_SIZED_AT_ONCE) if (each := await anext(entries, None))]:
+            paths = [joined(top.path, each.name) for each in batch if each.is_folder and not each.cid]
+            sizes = await self._node.tree.folder_sizes(paths, time_ms)
+            for listed in batch:
+                yield listed, sizes.get(joined(top.path, listed.name))
 
     async def _lost_file(self, reference: str) -> ListingLine | None:
         namespace = self._node.namespace

@@ -14,10 +14,14 @@ from ralnode.core.engine import Engine
 from ralnode.core.keysets import distinct
 from ralnode.dag import cid
 from ralnode.names.looking import DirEntry, ReadTransaction
-from ralnode.names.rows import Kind, decode_facts, joined
+from ralnode.names.patterns import Pattern
+from ralnode.names.rows import Kind, joined
+from ralnode.names.views import View
+from ralnode.names.walking import Walk, find_step
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.sample import sample_map
 from ralnode.node.tree.access import NamespaceAccess
+from ralnode.node.tree.name_finder import line_of, next_of, resumed
 from ralnode.node.tree.policies import PathPolicies
 
 
@@ -76,11 +80,20 @@ class Browser:
         lines = (ListingLine(each.name, cid.to_text(each.cid), each.size_bytes) for each in found)
         return FolderAnswer(path, is_folder=True, entries=tuple(lines), next=following)
 
-    async def search(self, folder: str, words: str, limit: int = 1000) -> FolderAnswer:
-        folder = await self._namespace.reader.resolve(folder)
-        found = await self._namespace.look(partial(ReadTransaction.find, folder=folder, words=words, limit=limit))
+    async def search(self, folder: str, words: str, limit: int = 1000, start: str = "") -> FolderAnswer:
+        folder, pattern, found = await self._namespace.reader.resolve(folder), Pattern(words), list[DirEntry]()
+        _, place = resumed(folder, None, start)
+
+        def step(looking: ReadTransaction) -> tuple[list[DirEntry], str]:
+            return find_step(View(looking), Walk(folder, place), pattern, limit - len(found))
+
+        while len(found) < limit:
+            more, place = await self._namespace.look(step)
+            found += more
+            if not place:
+                break
         lines = (replace(line_of(seen), path=seen.path[len(folder) :].lstrip("/")) for seen in found)
-        return await self._marked(FolderAnswer(folder, is_folder=True, entries=tuple(lines)))
+        return await self._marked(FolderAnswer(folder, is_folder=True, entries=tuple(lines), next=next_of(None, place)))
 
     async def describe(self, path: str) -> FileAnswer:
         seen = await self._namespace.stat(path)
@@ -128,12 +141,3 @@ def _folder(looking: ReadTransaction, path: str, start: str, limit: int) -> Fold
         last = found.pop()
     following = "" if last is None else f"{last.name}/" if last.is_folder else last.name
     return FolderAnswer(path, is_folder=True, entries=tuple(map(line_of, found)), next=following)
-
-
-def line_of(seen: DirEntry) -> ListingLine:
-    if seen.row is None:
-        return ListingLine(seen.name, "", kind="directory")
-    content, facts = seen.row.content, decode_facts(seen.row.facts)
-    kind = "directory" if seen.is_folder else "symlink" if content.kind is Kind.LINK else "file"
-    root = cid.to_text(content.root) if content.root else ""
-    return ListingLine(seen.name, root, content.size_bytes, kind, facts.target, facts.mtime_ms or seen.row.born)

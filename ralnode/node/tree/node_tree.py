@@ -48,6 +48,7 @@ from ralnode.node.tree.item_rows import (
     require_item,
     version_rows,
 )
+from ralnode.node.tree.name_finder import NameFinder
 from ralnode.node.tree.policies import PathPolicies
 from ralnode.node.tree.versions import FileVersions
 
@@ -85,6 +86,12 @@ class NodeTree:
         self.browse = browser.browse
         self.search = browser.search
         self.describe = browser.describe
+        names = NameFinder(namespace, now)
+        self.locate = names.locate
+        self.find = names.find
+        self.usage = names.usage
+        self.folder_sizes = names.folder_sizes
+        self.count_later = names.count_later
         self.damaged = namespace.damaged.page
         self.history = history.history
         self.trash = history.trash

@@ -402,3 +402,30 @@ async def test_the_page_restores_a_folder_and_keeps_a_replaced_file_private(tmp_
         page = (await client.get("/files/d")).text
         assert "1 later file moved to the trash: d/later" in page and 'name="trash_later"' in page
         assert (await client.get(address("content", "d/key"))).body == b"old"
+
+
+async def test_folders_have_sizes_and_can_be_seen_as_they_were(tmp_path: Path) -> None:
+    def links(page: str) -> dict[str, str]:
+        return {name: html.unescape(href) for href, name in re.findall(r'class="name" href="(.*?)">(.*?)<', page)}
+
+    async with running(tmp_path, "attic") as attic:
+        client = await page_of(attic)
+        for name, size_bytes in (("a", 2), ("b", 3100), ("c", 300)):
+            await send(client, f"folder=d/{name}&name={name}.HEIC", b"x" * size_bytes)
+        page = (await client.get("/files/d?order=size")).text
+        assert list(links(page)) == ["b", "c", "a"] and 'type="date"' in page and "time zone" in page
+        assert len(links((await client.get("/files/d?q=*.heic")).text)) == 3
+        then = datetime.fromtimestamp((await attic.tree.history("d")).versions[0].born_unix_ms / 1000, UTC)
+        await attic.tree.remove("d/b")
+        await send(client, "folder=d&name=later", b"later")
+        page = (await client.get(f"/files/d?{urlencode({'at': then.isoformat(), 'order': 'size'})}")).text
+        assert list(links(page)) == ["b", "c", "a"] and "1 file was added since" in page
+        inner = (await client.get(links(page)["b"])).text
+        assert (await client.get(links(inner)["b.HEIC"])).body == b"x" * 3100
+        await press(client, "undelete", path=re.findall(r'name="path" value="(.*?)"', inner)[0])
+        assert (await client.get("/content/d/b/b.HEIC")).body == b"x" * 3100
+        assert list(links((await client.get("/files?at=2999-01-01&clock=12:30")).text)) == ["d"]
+        early = await client.get("/files/d?at=2001-01-01&clock=")
+        assert early.status == 404 and "Nothing is kept" in early.text and 'value="2001-01-01"' in early.text
+        for wrong in ("soon", "a@b", "%00", "../x", "0001-01-01", "9999-12-31T23:59"):
+            assert (await client.get(f"/files/d?at={wrong}")).status in (200, 400, 404)

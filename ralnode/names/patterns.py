@@ -1,0 +1,42 @@
+"""Matches names against what people search for, in any case and either spelling of accents. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from fnmatch import translate
+from unicodedata import normalize
+
+
+class Pattern:
+    """A name matches if it contains all the words, or if the text is a shell pattern for the whole name.
+
+    Both count at once, since `[draft]` and `why?` are also parts of names.
+    """
+
+    def __init__(self, text: str) -> None:
+        self._words = _folded(text).split()
+        has_wildcard = bool(re.search(r"[*?[]", text))
+        self._shell = re.compile(translate(_folded(text))) if has_wildcard else None
+        self._by_letter = re.compile(translate(normalize("NFC", text)), re.IGNORECASE) if has_wildcard else None
+        """Folding makes two letters of `ß`, which one `?` must still match."""
+        self._parts = re.sub(r"[*?]|\[.*\]|\[", " ", _folded(text), flags=re.DOTALL).split()
+        """What every match contains."""
+
+    def matches(self, name: str) -> bool:
+        folded = _folded(name)
+        if all(map(folded.__contains__, self._words)):
+            return True
+        if self._shell is None or self._by_letter is None:
+            return False
+        return bool(self._shell.match(folded) or self._by_letter.match(normalize("NFC", name)))
+
+    def among(self, names: Sequence[str]) -> list[str]:
+        """Return the names that match. Most lists have none, which one look at all their text shows."""
+        if not all(map(_folded("/".join(names)).__contains__, self._parts)):
+            return []
+        return list(filter(self.matches, names))
+
+
+def _folded(text: str) -> str:
+    return normalize("NFC", text).casefold()
