@@ -1,5 +1,12 @@
-"""What plugins import, beside `ralnode.dag` for IPFS data and `ralnode.cliapi` for commands. Versioned by `API_VERSION`."""
+"""What plugins import, beside `ralnode.dag` for IPFS data and `ralnode.cliapi` for commands. Versioned by `API_VERSION`.
 
+Roles and hooks are imported when one of their names is first used: a short command needs none of them.
+"""
+
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+from ralnode.api import limits as limits
 from ralnode.api.errors import (
     BadBlockError,
     BadNameError,
@@ -18,7 +25,6 @@ from ralnode.api.errors import (
     UnavailableError,
     UsageError,
 )
-from ralnode.api.hooks import API_VERSION, ENTRY_POINT_GROUP, NodeCommand, NoOptions, Provider, hookimpl, hookspec
 from ralnode.api.model import (
     Address,
     Block,
@@ -42,59 +48,6 @@ from ralnode.api.model import (
     Usage,
     View,
 )
-from ralnode.api.roles import (
-    ANY,
-    NO_FACTS,
-    BlockClient,
-    BlockSource,
-    Condition,
-    Content,
-    Context,
-    Discovery,
-    Document,
-    Door,
-    ExplainingPlanner,
-    Facts,
-    Gateway,
-    GaugingGossip,
-    Gossip,
-    GossipOutput,
-    Hint,
-    Identity,
-    Item,
-    KeyScope,
-    Listed,
-    Listening,
-    ListsHeld,
-    ManagedUi,
-    Member,
-    MemberChanged,
-    Metric,
-    NodeApi,
-    PeerService,
-    Planner,
-    ProgramKey,
-    Reading,
-    Reservation,
-    Room,
-    ScalingPlanner,
-    SendDatagram,
-    Service,
-    Settings,
-    SignIn,
-    Staged,
-    Storage,
-    Transport,
-    Tree,
-    Ui,
-    VerifyProgress,
-    VersionHeard,
-    joined_etag,
-    numbered_paths,
-    with_remark,
-)
-from ralnode.api.roles.pool_tree import PoolTree
-from ralnode.api.roles.versioned_tree import FileVersion, VersionedTree
 from ralnode.api.status import (
     READERS_SENTENCES,
     READERS_SHORT,
@@ -110,6 +63,62 @@ from ralnode.api.status import (
     Readers,
 )
 from ralnode.compat.api import restore
+
+if TYPE_CHECKING:
+    from ralnode.api.hooks import API_VERSION, ENTRY_POINT_GROUP, NodeCommand, NoOptions, Provider, hookimpl, hookspec
+    from ralnode.api.roles import (
+        ANY,
+        NO_FACTS,
+        BlockClient,
+        BlockSource,
+        Condition,
+        Content,
+        Context,
+        Discovery,
+        Document,
+        Door,
+        ExplainingPlanner,
+        Facts,
+        Gateway,
+        GaugingGossip,
+        Gossip,
+        GossipOutput,
+        Hint,
+        Identity,
+        Item,
+        KeyScope,
+        Listed,
+        Listening,
+        ListsHeld,
+        ManagedUi,
+        Member,
+        MemberChanged,
+        Metric,
+        NodeApi,
+        PeerService,
+        Planner,
+        ProgramKey,
+        Reading,
+        Reservation,
+        Room,
+        ScalingPlanner,
+        SendDatagram,
+        Service,
+        Settings,
+        SignIn,
+        Staged,
+        Storage,
+        Transport,
+        Tree,
+        Ui,
+        VerifyProgress,
+        VersionHeard,
+        joined_etag,
+        numbered_paths,
+        with_remark,
+    )
+    from ralnode.api.roles.pool_tree import PoolTree
+    from ralnode.api.roles.versioned_tree import FileVersion, VersionedTree
 
 __all__ = [
     "ANY",
@@ -223,4 +232,21 @@ __all__ = [
 ]
 
 
+_LATER = frozenset(__all__).difference(globals())
+_LATER_MODULES = ("hooks", "roles", "roles.pool_tree", "roles.versioned_tree")
+
 restore(__name__)
+
+if not TYPE_CHECKING:  # or type checkers would take any name
+    _find_former = globals()["__getattr__"]
+
+    def __getattr__(name: str) -> object:
+        if name in _LATER_MODULES:
+            return import_module(f"{__name__}.{name}")
+        if name not in _LATER:
+            return _find_former(name)
+        modules = (vars(import_module(f"{__name__}.{each}")) for each in _LATER_MODULES)
+        return globals().setdefault(name, next(module[name] for module in modules if name in module))
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *_LATER})

@@ -88,3 +88,10 @@ STOP_SECONDS: Final = 8.0
 
 
 restore(__name__)
+
+GRACE_SECONDS: Final = 600.0
+GRACE_LAST_COPY_SECONDS: Final = 60.0
+"""Defaults of [node] repair_grace and repair_grace_last_copy."""
+
+BANDWIDTH_BYTES_PER_SECOND_MIN: Final = 500_000
+"""The lowest limit for copying. Writes with `sync` count on this rate, in every release."""

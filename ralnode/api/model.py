@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import NamedTuple, TypeAlias
-
-import numpy as np
-import numpy.typing as npt
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from ralnode.api.problems import Problem
 from ralnode.compat.api import restore
@@ -19,9 +16,15 @@ NodeId: TypeAlias = bytes
 BlockKey: TypeAlias = bytes
 """Binary CIDv1 of a block (a CIDv0 is lifted to v1 dag-pb): what the store and the wire know a block by."""
 
-Keys: TypeAlias = npt.NDArray[np.uint64]
-"""Short keys: the first 8 bytes of each block's digest as a number (`ralnode.dag.cid.short_keys`). Plans, and what nodes ask
-each other about blocks, are made of these. Two blocks with one short key are treated alike, and hardly ever exist."""
+if TYPE_CHECKING:
+    import numpy as np
+    import numpy.typing as npt
+
+    Keys: TypeAlias = npt.NDArray[np.uint64]
+    """Short keys: the first 8 bytes of each block's digest as a number (`ralnode.dag.cid.short_keys`). Plans, and what nodes ask
+    each other about blocks, are made of these. Two blocks with one short key are treated alike, and hardly ever exist."""
+else:
+    Keys = Any  # numpy would take a quarter of the time of a short command
 
 Root: TypeAlias = bytes
 """Binary CID of a source's root, in the version (0 or 1) that it was made with."""

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from ralnode.api import NodeId, Root
+from ralnode.api.limits import GRACE_LAST_COPY_SECONDS, GRACE_SECONDS
 from ralnode.core.features import SUPPORTED
-from ralnode.core.placement import GRACE_LAST_COPY_SECONDS, GRACE_SECONDS
 from ralnode.core.planning import PlanOptions
 from ralnode.core.rounds import RoundOptions
 

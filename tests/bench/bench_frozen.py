@@ -14,7 +14,8 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from pairs import IS_SMALL, Figure, leave_out, options, report, sized
@@ -40,14 +41,14 @@ def version(program: list[str]) -> tuple[float, float]:
     return time.perf_counter() - begun, processor_seconds() - used
 
 
-def ready(program: list[str]) -> tuple[float, float]:
-    """A first start with a new data folder. The processor time is that of the whole run, with its end."""
+@contextmanager
+def running(program: list[str]) -> Iterator[tuple[Path, float]]:
+    """A first start with a new data folder: that folder, and the seconds until READY."""
     folder = Path(tempfile.mkdtemp(prefix="ral-", dir="/tmp"))
     ports = ["--port", "0", "--gossip-port", "0", "--page-port", "0", "--listen", "127.0.0.1"]
     (folder / "c.toml").write_text("[gateway.ipfs]\nport = 0\n")
     environ = {"HOME": str(folder), "PATH": os.environ["PATH"], "NOTIFY_SOCKET": str(folder / "n")}
-    line = [*program, "--socket", str(folder / "s"), "--config", str(folder / "c.toml"), "run", *ports]
-    used = processor_seconds()
+    line = [*program, "--socket", str(folder / "ralnode.sock"), "--config", str(folder / "c.toml"), "run", *ports]
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as told:
         told.bind(str(folder / "n"))
         told.settimeout(READY_SECONDS_MAX)
@@ -59,12 +60,35 @@ def ready(program: list[str]) -> tuple[float, float]:
         try:
             while b"READY=1" not in told.recv(4096):
                 pass
-            seconds = time.perf_counter() - begun
+            yield folder, time.perf_counter() - begun
         finally:
             node.terminate()
             node.wait()
             shutil.rmtree(folder, ignore_errors=True)
+
+
+def ready(program: list[str]) -> tuple[float, float]:
+    """The processor time is that of the whole run, with its end."""
+    used = processor_seconds()
+    with running(program) as (_, seconds):
+        pass
     return seconds, processor_seconds() - used
+
+
+def status(pairs: int) -> Figure:
+    """From the folder, which is what `install` and the package put in place. It finds the node as there: after reading the settings."""
+
+    def once(program: list[str], folder: Path) -> float:
+        environ = {"HOME": str(folder), "RALNODE_CONFIG": str(folder / "c.toml"), "RALNODE_DATA_DIR": str(folder)}
+        used = processor_seconds()
+        subprocess.run([*program, "status"], env=environ, stdout=subprocess.DEVNULL, check=True)
+        return processor_seconds() - used
+
+    installed = [str(FOLDER / "ralnode")]
+    with running(installed) as (folder, _):
+        rows = [(once(installed, folder), once(SOURCE, folder)) for _ in range(pairs + 1)][1:]
+    ours, source = (statistics.median(column) for column in zip(*rows, strict=True))
+    return Figure("status, onedir: CPU", ours, "s", 0.25, at_least=False, detail=f"{source:.2f} s from the source")
 
 
 def figures(timed: Timed, what: str, bars: dict[str, float], pairs: int) -> list[Figure]:
@@ -103,6 +127,7 @@ def main() -> int:
         [
             *sizes(),
             *figures(version, "--version, warm", {"onedir": 0.3, "onefile": 0.9}, arguments.pairs),
+            status(arguments.pairs),
             *figures(ready, "first `run` to READY", {"onedir": 1.5, "onefile": 1.5}, arguments.pairs),
         ]
     )

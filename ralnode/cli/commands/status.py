@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Annotated
 
 import typer
-from rich.live import Live
 
 from ralnode.api import ClusterStatus, Health, UnavailableError, UsageError
 from ralnode.api.safety import is_safe
 from ralnode.cli.context import global_options, node_client
+from ralnode.cli.lazy import load
 from ralnode.cli.output import console, show_json
 from ralnode.cli.render import status as render
 from ralnode.compat.cli.output import ask_and_show, watch_status
@@ -66,7 +66,7 @@ def _watch(ctx: typer.Context) -> None:
         for status in statuses:
             out.print(render.whole(status))
     else:
-        with Live(console=out, screen=True, auto_refresh=False) as live:
+        with load("rich.live", "Live")(console=out, screen=True, auto_refresh=False) as live:
             for status in statuses:
                 live.update(render.whole(status), refresh=True)
     raise UnavailableError("the node has stopped")

@@ -10,7 +10,8 @@ from rich.text import Text
 from ralnode.api import READERS_SHORT, Address, ClusterStatus, GatewayStatus, Health, Liveness
 from ralnode.api.machines import by_host, unit_of_copies
 from ralnode.api.quantities import format_duration, format_size
-from ralnode.cli.render import files, health, nodes
+from ralnode.cli.lazy import load
+from ralnode.cli.render import health, nodes
 from ralnode.cli.text import clean, count
 
 FILES_SHOWN_MAX: Final = 5
@@ -23,7 +24,6 @@ _TOLD_PART: Final = 10
 
 def whole(status: ClusterStatus) -> RenderableType:
     needy = [entry for entry in status.entries if entry.needs_attention]
-    needy.sort(key=lambda entry: (_WORST_FIRST.index(entry.health), files.natural(entry.name)))
     busy = [Text(f"{clean(each.text)}: {each.done_count:,} of {each.total_count:,}.") for each in status.activities]
     parts: list[RenderableType] = [health.sentence(status)]
     parts += [line for line in busy if line.plain != status.sentence]
@@ -35,6 +35,8 @@ def whole(status: ClusterStatus) -> RenderableType:
     ]
     parts += [Text(), nodes.table(status.nodes), Text()]
     if needy:
+        files = load("ralnode.cli.render.files")
+        needy.sort(key=lambda entry: (_WORST_FIRST.index(entry.health), files.natural(entry.name)))
         parts += [files.table(needy[:FILES_SHOWN_MAX]), Text()]
     if status.entries:
         size = format_size(sum(entry.size_bytes for entry in status.entries))

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import typer
 from rich.console import RenderableType
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.cli.context import global_options, node_client
+from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
-from ralnode.compat.node.added import describe_added
-from ralnode.node.commands.answers import AddedAnswer, CidAnswer
+
+if TYPE_CHECKING:
+    from ralnode.node.commands.answers import AddedAnswer
 
 T = TypeVar("T")
 
@@ -39,10 +41,10 @@ def watch_status(ctx: typer.Context) -> Iterator[dict[str, Any]]:
 
 def show_added(ctx: typer.Context, added: AddedAnswer, human: Callable[[AddedAnswer], RenderableType]) -> None:
     """Print what was added; with `--json` a folder gets its CID, too."""
-    keys = describe_added(added)
+    keys = load("ralnode.compat.node.added", "describe_added")(added)
     if global_options(ctx).json and added.is_folder and not added.root:
         try:
-            keys["root"] = node_client(ctx).ask(CidAnswer, "cid", {"path": added.path}).cid
+            keys["root"] = node_client(ctx).command("cid", {"path": added.path})["cid"]
         except RalnodeError as error:
             typer.echo(clean(f"{added.path} was added, but its CID could not be made: {error}"), err=True)
     show(ctx, keys, lambda _: human(added))
