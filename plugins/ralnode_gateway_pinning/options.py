@@ -12,8 +12,7 @@ class PinningOptions:
     port: int = 9097
     """0 picks a free one."""
     public: bool = False
-    """Listen on all addresses, for other machines of the LAN. The token then crosses it in the clear: a proxy with TLS in
-    front keeps it secret."""
+    """Listen on all addresses, for other machines of the LAN. Without a certificate the token crosses it in the clear."""
     token_file: str = ""
     """A file with the token. Empty: one is made in the data folder, `pinning.token`."""
     gateways: tuple[str, ...] = ()
@@ -28,3 +27,7 @@ class PinningOptions:
     give_up_minutes: int = 60
     """After so long without success a pin has failed. It may be asked for again."""
     connections_max: int = 64
+    tls_certificate: str = ""
+    """PEM file with a certificate of your own, the chain behind it: then the port speaks HTTPS."""
+    tls_key: str = ""
+    """PEM file with the key for it, if that is not in the same file."""

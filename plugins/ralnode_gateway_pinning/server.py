@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import ConfigError, Context, LocalError
+from ralnode.api.certificate import Certificate
 from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
 from ralnode_gateway_pinning.app import PinningApp, load_token
 from ralnode_gateway_pinning.book import Book
@@ -31,10 +32,15 @@ class PinningGateway:
         self._port = options.port
         self._trouble: LocalError | None = None
         self._stack = contextlib.AsyncExitStack()
+        self._certificate = (
+            Certificate(options.tls_certificate, options.tls_key, "the pinning service", context.log)
+            if options.tls_certificate
+            else None
+        )
 
     @property
     def url(self) -> str:
-        return f"http://127.0.0.1:{self._port}"
+        return f"{'https' if self._certificate else 'http'}://127.0.0.1:{self._port}"
 
     @property
     def token_path(self) -> Path:
@@ -43,6 +49,11 @@ class PinningGateway:
 
     async def start(self) -> None:
         token = load_token(self.token_path, may_make=not self._options.token_file)
+        try:
+            tls = await self._certificate.open() if self._certificate else None
+        except OSError as error:
+            self._trouble = LocalError(f"[gateway.pinning] tls_certificate: {error}")
+            return
         try:
             listener = bind_port(
                 self._host, self._options.port, "the pinning service",
@@ -64,14 +75,14 @@ class PinningGateway:
             app = PinningApp(self._context.node, book, worker, token, self._options)
             server = AsgiServer(app, Limits(self._options.connections_max, CLOSE_SECONDS), BoundedBodyProtocol)
             stack.push_async_callback(server.close)
-            await server.listen(listener)
+            await server.listen(listener, tls)
             self._stack = stack.pop_all()
         self._context.log.info("pinning service at port %d; its token is in %s", self._port, self.token_path)
 
     async def wait(self) -> None:
         if self._trouble is not None:
             raise self._trouble
-        await asyncio.Event().wait()
+        await (self._certificate.follow() if self._certificate else asyncio.Event().wait())
 
     async def stop(self) -> None:
         await self._stack.aclose()
@@ -82,6 +93,8 @@ def check_options(options: PinningOptions) -> None:
     for name in ("port", "client_port"):
         if not 0 <= getattr(options, name) <= 65_535:
             raise ConfigError(f"[gateway.pinning] {name} = {getattr(options, name)} is not a port")
+    if options.tls_key and not options.tls_certificate:
+        raise ConfigError("[gateway.pinning] tls_key is set and tls_certificate is not: set both, or neither")
     if options.origins not in ("lan", "any", "none"):
         raise ConfigError(f"[gateway.pinning] origins = {options.origins!r}: it may be lan, any or none")
     for name in ("pulls_max", "pins_max", "give_up_minutes", "connections_max"):

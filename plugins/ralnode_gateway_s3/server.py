@@ -46,8 +46,10 @@ class S3Gateway:
         return self._server.listening()
 
     def sign_in(self, host: str, key: ProgramKey) -> SignIn:
-        has_tls, options = bool(self._options.tls_certificate), self._options
-        endpoint = f"https://{host}:{options.tls_port}" if has_tls else f"http://{host}:{options.port}"
+        options, open_at = self._options, self._server.listening()
+        endpoint = f"http://{host}:{open_at.port or options.port}"
+        if options.tls_certificate:
+            endpoint = f"https://{host}:{open_at.tls_port or options.tls_port}"
         fields = {"Endpoint": endpoint, "Region": "ralnode", "Access key": key.name, "Secret key": key.secret}
         if key.folder:
             fields["Bucket"], _, prefix = key.folder.partition("/")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from http import HTTPStatus
 from typing import Final, TypeVar
 from urllib.parse import parse_qsl, unquote, urlsplit
@@ -21,6 +21,7 @@ from ralnode.api import (
     UsageError,
     limits,
 )
+from ralnode.api.roles.transport import LimitingService
 from ralnode.dag import car
 from ralnode.dag import cid as cids
 from ralnode.dag.carplan import Emit, plan_car
@@ -46,6 +47,7 @@ _STATUSES: Final[tuple[tuple[type[Exception], HTTPStatus], ...]] = (
     (UnavailableError, HTTPStatus.SERVICE_UNAVAILABLE),
     (LocalError, HTTPStatus.INTERNAL_SERVER_ERROR),
 )
+_IS_COPY: Final = {wire.COPY_TARGET: True, wire.READ_TARGET: False}
 _CBOR: Final = {"content-type": "application/vnd.ipld.dag-cbor"}
 _CAR: Final = {"content-type": "application/vnd.ipld.car; version=1"}
 _CAR_HEAD: Final = car.encode_header([bytes.fromhex("01550000")])
@@ -69,6 +71,7 @@ def body_bytes_max(method: str, target: str) -> int:
 class Routes:
     def __init__(self, service: PeerService) -> None:
         self._service = service
+        self._limiting = service if isinstance(service, LimitingService) else None
         self._streams = asyncio.Semaphore(bounds.STREAMS_MAX)
 
     async def answer(self, request: Request) -> Answer:
@@ -84,7 +87,7 @@ class Routes:
     async def _route(self, request: Request) -> Answer:
         path = request.target.partition("?")[0]
         if path == wire.BLOCKS_PATH:
-            return await _begin(_CAR, self._car_pieces(self._service.blocks(wire.decode_keys(request.body))))
+            return await _begin(_CAR, self._blocks(request))
         if path == wire.INTERIOR_PATH:
             return await _begin(_CAR, self._car_pieces(self._service.interior(wire.decode_root(request.body))))
         if path == wire.SYNC_PATH:
@@ -93,10 +96,18 @@ class Routes:
             return Response(200, _CBOR, await self._service.answer_command(request.peer, request.body))
         return await self._gateway(request)
 
-    async def _car_pieces(self, source: AsyncIterator[Sequence[Block]]) -> AsyncGenerator[Pieces, None]:
-        """The header comes with the first batch: what fails until then can still be answered with a status."""
+    def _blocks(self, request: Request) -> AsyncGenerator[Pieces, None]:
+        keys, is_copy = wire.decode_keys(request.body), _IS_COPY.get(request.target)
+        limited = self._limiting.limited_blocks(request.peer, keys, is_copy=is_copy) if self._limiting else None
+        return self._car_pieces(limited or self._service.blocks(keys), is_limited=limited is not None)
+
+    async def _car_pieces(
+        self, source: AsyncIterator[Sequence[Block]], *, is_limited: bool = False
+    ) -> AsyncGenerator[Pieces, None]:
+        """The header comes with the first batch: what fails until then can still be answered with a status. A limited stream
+        holds little, and must not take a reader's place."""
         head = _CAR_HEAD
-        async with self._streams, _closing(source) as batches:
+        async with nullcontext() if is_limited else self._streams, _closing(source) as batches:
             async for batch in batches:
                 for pieces in _writes(batch):
                     yield [head, *pieces]

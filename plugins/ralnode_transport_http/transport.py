@@ -144,11 +144,17 @@ class HttpTransport:
         return data
 
     def fetch_blocks(self, peer: Peer, keys: Keys) -> AsyncGenerator[list[Block], None]:
+        return self._fetch(peer, keys, wire.READ_TARGET)
+
+    def fetch_copies(self, peer: Peer, keys: Keys) -> AsyncGenerator[list[Block], None]:
+        return self._fetch(peer, keys, wire.COPY_TARGET)
+
+    def _fetch(self, peer: Peer, keys: Keys, target: str) -> AsyncGenerator[list[Block], None]:
         if len(keys) > limits.KEYS_MAX:
             raise UsageError(f"{len(keys)} blocks in one request; {limits.KEYS_MAX} at most")
         _, first = np.unique(keys, return_index=True)
         keys = keys[np.sort(first)]  # a block that repeats in a file is asked for once
-        return self._stream(peer, Ask("POST", wire.BLOCKS_PATH, wire.encode_keys(keys)), partial(check_blocks, keys))
+        return self._stream(peer, Ask("POST", target, wire.encode_keys(keys)), partial(check_blocks, keys))
 
     def fetch_interior(self, peer: Peer, root: Root) -> AsyncGenerator[list[Block], None]:
         return self._stream(peer, Ask("POST", wire.INTERIOR_PATH, root), partial(check_interior, root))

@@ -10,6 +10,9 @@ from ralnode.api import Keys, PeerError, Root
 from ralnode.dag import cid as cids
 
 BLOCKS_PATH: Final = "/ral/v1/blocks"
+COPY_TARGET: Final = f"{BLOCKS_PATH}?for=copy"
+READ_TARGET: Final = f"{BLOCKS_PATH}?for=read"
+"""Release 636bb0d sends no query, and ignores it."""
 INTERIOR_PATH: Final = "/ral/v1/interior"
 SYNC_PATH: Final = "/ral/v1/sync"
 COMMAND_PATH: Final = "/ral/v1/command"

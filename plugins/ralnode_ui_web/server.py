@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from ralnode.api import ConfigError, Context, LocalError, RalnodeError, UnavailableError, UsageError
-from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port, load_tls
+from ralnode.api.certificate import Certificate
+from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
 from ralnode_ui_web.accounts import ROLES, Accounts
 from ralnode_ui_web.app import Site
 from ralnode_ui_web.bounds import CLOSE_SECONDS, CONNECTIONS_MAX, LINK_SECONDS, TOKEN_DAYS
@@ -20,7 +21,7 @@ from ralnode_ui_web.visitors import Authenticator
 
 _LOOPBACK = "127.0.0.1"
 _FOLLOW_SECONDS = 1.0
-"""How often the page looks for a password that was changed on another machine."""
+"""How often the page looks for a password that was changed on another machine, and for a renewed certificate."""
 
 
 class Listener:
@@ -72,6 +73,11 @@ class WebUi:
         hosts = Hosts(options.hosts, socket.gethostname())
         self._site = Site(context.node, options, self._auth, hosts, self._password_changed)
         self._listener = Listener(self._site.app)
+        self._certificate = (
+            Certificate(options.tls_certificate, options.tls_key, "the status page", context.log)
+            if options.tls_certificate
+            else None
+        )
         self._ended = asyncio.Event()
         self._moving: asyncio.Task[None] | None = None
         self._following: asyncio.Task[None] | None = None
@@ -90,10 +96,10 @@ class WebUi:
         self._accounts.load()
         await self._adopt_passwords()
         self._ended.clear()
-        tls = await asyncio.to_thread(_tls, self._options)
+        tls = await _tls(self._certificate)
         await self._listener.open(self._wanted_host(), self._context.settings.page_port, tls)
         await self._site.start()
-        self._following = asyncio.create_task(self._follow_passwords(), name="the pool's passwords")
+        self._following = asyncio.create_task(self._follow(), name="the pool's passwords, and the certificate")
 
     async def wait(self) -> None:
         if self._following is None:
@@ -166,9 +172,11 @@ class WebUi:
         address = next((node.address for node in status.nodes if node.is_me), "")
         return address.rpartition(":")[0].strip("[]") or socket.gethostname()
 
-    async def _follow_passwords(self) -> None:
+    async def _follow(self) -> None:
         while True:
             await asyncio.sleep(_FOLLOW_SECONDS)
+            if self._certificate:
+                await self._certificate.refresh()
             before = self._wanted_host()
             await self._adopt_passwords()
             if self._wanted_host() != before:
@@ -210,10 +218,8 @@ def _is_any(host: str) -> bool:
         return False
 
 
-def _tls(options: WebOptions) -> ssl.SSLContext | None:
-    if options.tls_certificate is None:
-        return None
+async def _tls(certificate: Certificate | None) -> ssl.SSLContext | None:
     try:
-        return load_tls(options.tls_certificate, options.tls_key)
+        return await certificate.open() if certificate else None
     except OSError as error:
         raise ConfigError(f"[ui.web] tls_certificate: {error}. Nothing was started") from error

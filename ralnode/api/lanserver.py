@@ -10,12 +10,12 @@ import logging
 import socket
 import ssl
 from collections.abc import Callable
-from pathlib import Path
 from typing import Final, Protocol
 
+from ralnode.api.certificate import Certificate
 from ralnode.api.errors import ConfigError, LocalError
 from ralnode.api.lan import ANY, is_lan
-from ralnode.api.serve import BACKLOG, CONNECTIONS_PER_CLIENT_MAX, AsgiServer, bind_port, client_of, load_tls
+from ralnode.api.serve import BACKLOG, CONNECTIONS_PER_CLIENT_MAX, AsgiServer, bind_port, client_of
 from ralnode.api.sockets import accept
 from ralnode.api.status import GatewayStatus
 
@@ -73,7 +73,11 @@ class LanServer:
         self._trouble: LocalError | None = None
         self._plain: _Listener | None = None
         self._tls: _Listener | None = None
-        self._certificate_stamp: tuple[int, ...] = ()
+        self._certificate = (
+            Certificate(options.tls_certificate, options.tls_key, f"the {name} gateway", log)
+            if options.tls_certificate
+            else None
+        )
         self._tls_trouble = ""
 
     @property
@@ -121,27 +125,20 @@ class LanServer:
 
     async def _look_after_tls(self) -> None:
         """Opens the port, and reads the certificate again when its files have changed. Trouble is told once; what worked before stays."""
-        options = self._options
-        if not options.tls_certificate:
+        if self._certificate is None:
             return
-        paths = [Path(path) for path in (options.tls_certificate, options.tls_key) if path]
+        if self._tls is not None:
+            await self._certificate.refresh()
+            return
+        cure = f"Stop the program that uses that port, or set [gateway.{self._name}] tls_port"
         try:
-            stamp = tuple(path.stat().st_mtime_ns for path in paths)
-            if self._tls is not None and stamp == self._certificate_stamp:
-                return
-            context = await asyncio.to_thread(load_tls, *paths)
-            if self._tls is None:
-                cure = f"Stop the program that uses that port, or set [gateway.{self._name}] tls_port"
-                what = f"the {self._name} gateway's port for TLS"
-                self._tls = _Listener(
-                    bind_port(self._host, options.tls_port, what, cure), self._server, self._log, context
-                )
-            self._tls.tls, self._certificate_stamp, self._tls_trouble = context, stamp, ""
-        except (LocalError, OSError, ssl.SSLError) as error:
+            context = await self._certificate.open()
+            listener = bind_port(self._host, self._options.tls_port, f"the {self._name} gateway's port for TLS", cure)
+            self._tls, self._tls_trouble = _Listener(listener, self._server, self._log, context), ""
+        except (LocalError, OSError) as error:
             if str(error) != self._tls_trouble:
                 self._tls_trouble = str(error)
-                how = "keeps its old certificate" if self._tls else "does without TLS"
-                self._log.warning("the %s gateway %s, and tries again: %s", self._name, how, error)
+                self._log.warning("the %s gateway does without TLS, and tries again: %s", self._name, error)
 
 
 def _check(name: str, options: LanOptions) -> None:
@@ -164,8 +161,7 @@ class _Listener:
         """`listener`: a bound socket, ours from now on."""
         listener.listen(BACKLOG)
         self.port: int = listener.getsockname()[1]
-        self.tls = tls
-        """For the next connections; may be replaced at any time."""
+        self._tls = tls
         self._listener = listener
         self._server = server
         self._log = log
@@ -201,10 +197,10 @@ class _Listener:
             task.add_done_callback(self._greeting.pop)
 
     async def _greet(self, client: socket.socket) -> None:
-        seconds = HANDSHAKE_SECONDS if self.tls else None
+        seconds = HANDSHAKE_SECONDS if self._tls else None
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
-                self._server.connection, client, ssl=self.tls, ssl_handshake_timeout=seconds
+                self._server.connection, client, ssl=self._tls, ssl_handshake_timeout=seconds
             )
         except OSError as error:
             self._log.debug("a client of port %d left, or its TLS handshake failed: %s", self.port, error)

@@ -1,4 +1,4 @@
-"""Sizes and durations as people read and write them: `500 GB`, `1.5 TiB`, `10 min`, `1h 30min`. Nothing else lives here."""
+"""Sizes and durations as people read and write them: `500 GB`, `1.5 TiB`, `10 min`, `1h 30min`; and rates. Nothing else lives here."""
 
 from __future__ import annotations
 
@@ -32,6 +32,7 @@ _SECONDS: Final = {
 } | dict.fromkeys(("ms", "msec", "millisecond", "milliseconds"), Decimal("0.001"))
 _PART: Final = re.compile(r"(\.?\d+(?:[.,'_ ]\d+)*) ?([a-z]+)(?:,? (?:and )?)?", re.ASCII)
 _GROUPED: Final = re.compile(r"([1-9]\d{0,2}([.,'_ ])\d{3}(?:\2\d{3})*)(?:(?!\2)[.,](\d+))?")
+_RATE: Final = re.compile(r"(.*?)([bB]|(?i:bits?|bytes?))(?i: ?/ ?s(?:ec)?|ps)")
 _TEXT_MAX: Final = 40
 """Longer than any quantity; keeps a hostile text from costing time."""
 
@@ -72,6 +73,25 @@ def parse_size(text: str) -> int:
     if size_bytes >= 2**63:  # what the numbers of a record can hold
         raise ValueError(f"{text!r} is more than any disk has")
     return size_bytes
+
+
+def parse_rate(text: str) -> int:
+    """Read a rate in bytes per second: `10MB/s`, `80Mbit/s`, `80 Mbps`. Raises ValueError."""
+    refusal = f"{text[:_TEXT_MAX]!r} is not a rate such as '10MB/s' or '80Mbit/s'"
+    words = tidy(text) if len(text) <= _TEXT_MAX else ""
+    found = _RATE.fullmatch(words)
+    if found is None:
+        raise ValueError(refusal)
+    amount, unit = found.groups()
+    if unit == "b" and "/" in words:
+        raise AmbiguousError(f"the b in {text!r} could be bits or bytes; write {amount}bit/s or {amount}B/s")
+    try:
+        size = parse_size(f"{amount}B")
+    except AmbiguousError:
+        raise
+    except ValueError:
+        raise ValueError(refusal) from None
+    return size // 8 if unit == "b" or unit.lower().startswith("bit") else size
 
 
 def parse_duration(text: str, *, may_be_months: bool = False) -> float:

@@ -263,12 +263,24 @@ def load_tls(certificate: Path, key: Path | None = None) -> ssl.SSLContext:
     """For `AsgiServer.listen`, from PEM files; `key` may be in the same one. Raises OSError (SSLError is one)."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     made.minimum_version = ssl.TLSVersion.TLSv1_2
+    for path in filter(None, (certificate, key)):
+        try:
+            Path(path).open("rb").close()  # OpenSSL does not say which file it could not open
+        except OSError as error:
+            raise OSError(
+                f"cannot use the certificate {certificate}: {path} cannot be read ({error.strerror}). The user that runs ralnode must "
+                "be able to read it; the service gets a file of root's by LoadCredential="
+            ) from error
     try:
         made.load_cert_chain(certificate, key, password=lambda: "")  # never ask on a terminal
     except OSError as error:
+        if getattr(error, "reason", "") in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED"):
+            raise OSError(
+                f"cannot use the certificate {certificate}: the key in {key or certificate} is that of another one"
+            ) from error
         raise OSError(
             f"cannot use the certificate {certificate}: {error}. It must be a PEM file with its chain, and its key in it or in a file of its "
-            "own; the user that runs ralnode must be able to read both"
+            "own, without a passphrase"
         ) from error
     return made
 

@@ -15,9 +15,6 @@ from typing import Final
 from ralnode.api import Instant, Liveness, NodeId, NodeInfo, PlanNode
 from ralnode.core.hosts import with_hosts
 
-GRACE_SECONDS: Final = 600.0
-GRACE_LAST_COPY_SECONDS: Final = 60.0
-"""Defaults of [node] repair_grace and repair_grace_last_copy."""
 _START_SECONDS: Final = 30.0
 
 

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import AsyncExitStack, aclosing
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, Final
 from urllib.parse import quote
 
 from ralnode.api import (
@@ -48,6 +48,7 @@ from ralnode.node.add import Added, AddOptions, UploadFile
 from ralnode.node.add.ingest import uploaded_totals
 from ralnode.node.add.model import FILE, UploadEntry
 from ralnode.node.add.pull.download import download
+from ralnode.node.blocks.bandwidth import BandwidthLimit
 from ralnode.node.blocks.finder import Wanted
 from ralnode.node.blocks.read_groups import find_blocks
 from ralnode.node.commands.registry import COMMANDS, Origin, answer, dispatch
@@ -56,6 +57,9 @@ from ralnode.node.namespace.sync import is_request
 from ralnode.node.node import Node
 from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import PluginSet
+
+_ORDERED_ON_PURPOSE_KEYS: Final = 8
+"""So many keys of a file are in order once in 40,320 times."""
 
 
 def new_node(
@@ -325,6 +329,31 @@ class Peers:
         async with aclosing(find_blocks(self._node.storage, keys)) as batches:
             async for batch in batches:
                 yield batch
+
+    def limited_blocks(
+        self, peer: NodeId, keys: Keys, *, is_copy: bool | None
+    ) -> AsyncIterator[Sequence[Block]] | None:
+        limit = self._node.bandwidth
+        if limit is None or not (self._looks_like_copy(peer, keys) if is_copy is None else is_copy):
+            return None
+        return self._node.meters.served(self._limited_blocks(limit, keys))
+
+    async def _limited_blocks(self, limit: BandwidthLimit, keys: Keys) -> AsyncIterator[Sequence[Block]]:
+        if self._node.is_open:
+            await self._node.folders.restore(keys)
+        async with aclosing(limit.send(self._node.storage, keys)) as batches:
+            async for batch in batches:
+                yield batch
+
+    def _looks_like_copy(self, peer: NodeId, keys: Keys) -> bool:
+        """Judge a request of 636bb0d. It copies in the order of the keys, and reads in that of the file; since a few keys may be in
+        order by chance, the plan must give those to the peer."""
+        if (keys[1:] < keys[:-1]).any():
+            return False
+        if not self._node.is_open:
+            return len(keys) >= _ORDERED_ON_PURPOSE_KEYS
+        named = self._node.engine.holders_of(keys[:_ORDERED_ON_PURPOSE_KEYS])
+        return len(keys) >= _ORDERED_ON_PURPOSE_KEYS or all(peer in {each.id for each in holders} for holders in named)
 
     def interior(self, root: Root) -> AsyncIterator[Sequence[Block]]:
         return self._node.meters.served(self._interior(root))

@@ -20,6 +20,7 @@ from ralnode.api import (
     READERS_SENTENCES,
     Address,
     ClusterStatus,
+    ConfigError,
     Context,
     Discovery,
     EventLine,
@@ -46,6 +47,7 @@ from ralnode.api import (
 )
 from ralnode.api.policy import PolicyChange
 from ralnode.api.quantities import format_size
+from ralnode.api.roles.transport import CopyingTransport
 from ralnode.compat.node.memo import Memo
 from ralnode.core.border import Border
 from ralnode.core.engine import Engine
@@ -78,6 +80,7 @@ from ralnode.node.add.publishing import publish
 from ralnode.node.add.pull import Puller
 from ralnode.node.add.resume import forget_old
 from ralnode.node.add.staging import Staging
+from ralnode.node.blocks.bandwidth import BandwidthLimit
 from ralnode.node.blocks.border import GuardedTransport
 from ralnode.node.blocks.capacity import fitting, room_bytes
 from ralnode.node.blocks.check import VerifyJob
@@ -120,7 +123,7 @@ from ralnode.node.process.notify import Notifier, StoreProbe
 from ralnode.node.process.services import OptionalServices
 from ralnode.node.process.supervise import bounded, guarded_start, run_essential
 from ralnode.node.settings.addresses import addresses_of, gateways_of, reachable_port
-from ralnode.node.settings.building import Named, build_one, check_options, role_name
+from ralnode.node.settings.building import Named, build_one, check_certificate, check_options, role_name
 from ralnode.node.settings.choose import Chosen, check_tables, choose
 from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import Offer, PluginSet
@@ -218,6 +221,7 @@ class Node:
         self.inbox, self.border, self.gc_guard = Inbox(), Border(), GcGuard()
         self.problems = ProblemReporter(WatchProblems(lambda: self.watchers))
         self.udp = UdpEndpoint(self.inbox)
+        self.bandwidth = BandwidthLimit(config.node.bandwidth_limit) if config.node.bandwidth_limit else None
         self._environ = environ
         self._extras = extras
         self._log = logger("node")
@@ -238,6 +242,7 @@ class Node:
             return
         self.chosen = choose(self.plugins, self.config)
         check_options(self.plugins, self.config)
+        check_certificate(self.config)
         for warning in (*self.config.warnings, *check_tables(self.plugins, self.config)):
             self._log.warning("%s", warning)
         async with AsyncExitStack() as stack:
@@ -405,6 +410,10 @@ class Node:
 
         self.store = build(self.chosen.one("storage"))
         transport = build(self.chosen.one("transport"))
+        if self.bandwidth and not isinstance(transport, CopyingTransport):
+            raise ConfigError(
+                "[node] bandwidth_limit: the chosen transport cannot tell copies from reads. Nothing was started"
+            )
         self.gossip = build(self.chosen.one("gossip"))
         self.planner = build(self.chosen.one("planner"))
         self.discoveries, self.gateways, self.pages = several("discovery"), several("gateway"), several("ui")
@@ -487,7 +496,7 @@ class Node:
         )
         self.problems.sources.append(self.engine.problems)
         stored, held = self.usage.changed, self.store if isinstance(self.store, ListsHeld) else None
-        fetches = Fetches(self.storage, self.transport, self.inbox, self._tasks, stored)
+        fetches = Fetches(self.storage, self.transport, self.inbox, self._tasks, stored, limit=self.bandwidth)
         self.inventory = Inventory(
             self.storage, self.transport, self.dag, self.inbox, self._tasks, self.gc_guard, self.say, stored, held,
         )  # fmt: skip
@@ -586,7 +595,10 @@ class Node:
     # --- questions --------------------------------------------------------------------------------------------------
 
     def status(self) -> ClusterStatus:
-        status = self.engine.status(clock(), self.rates.per_node, self.problems.current())
+        rates, limit = self.rates.per_node, self.bandwidth
+        if limit:
+            rates = {**rates, self.identity.id: limit.steady(rates[self.identity.id])}
+        status = self.engine.status(clock(), rates, self.problems.current())
         warning = "; ".join(filter(None, (each.warning() for each in (self.services, self.plugins) if each)))
         me = next(node for node in status.nodes if node.is_me)
         warning = "; ".join(filter(None, (me.warning or warning, me.problem_warning)))
@@ -597,7 +609,7 @@ class Node:
         )
         return replace(
             status,
-            sentence=f"{status.sentence} {advice}".rstrip(),
+            sentence=" ".join(filter(None, (status.sentence, limit.sentence if limit else "", advice))),
             nodes=tuple(replace(n, warning=warning) if n.is_me else n for n in status.nodes),
             gateways=self.open_gateways(),
             check=self.verify_job.state.status,

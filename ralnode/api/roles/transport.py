@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from ralnode.api.model import Address, Block, BlockKey, Keys, NodeId, Peer, Root
 
@@ -27,6 +27,27 @@ class PeerService(Protocol):
 
     def interior(self, root: Root) -> AsyncIterator[Sequence[Block]]:
         """All interior nodes of the source, depth first, each once. Raises NotFoundError if they are not all here."""
+        ...
+
+
+@runtime_checkable
+class LimitingService(Protocol):
+    """What a `PeerService` may offer as well: blocks for copies, within the node's bandwidth limit."""
+
+    def limited_blocks(
+        self, peer: NodeId, keys: Keys, *, is_copy: bool | None
+    ) -> AsyncIterator[Sequence[Block]] | None:
+        """As `blocks`, with pauses in which no other request may be held up; None if no limit applies. `is_copy` is None if the peer
+        did not say."""
+        ...
+
+
+@runtime_checkable
+class CopyingTransport(Protocol):
+    """What a `Transport` needs for `[node] bandwidth_limit`: it tells copies from reads, and asks a `LimitingService` first."""
+
+    def fetch_copies(self, peer: Peer, keys: Keys) -> AsyncIterator[Sequence[Block]]:
+        """As `fetch_blocks`, and tells the peer that nobody is reading these."""
         ...
 
 

@@ -23,7 +23,7 @@ _NODE_NAME_BYTES_MAX: Final = 64
 """What gossip carries."""
 _PORTS_TRIED_MAX: Final = 500
 _OWN_SETTINGS: Final = re.compile(
-    r"node\.(name|data_dir|sources_dir|announce|capacity|join_code|secret_file|\w+_port)"
+    r"node\.(name|data_dir|sources_dir|announce|capacity|join_code|secret_file|tls_\w+|\w+_port)"
     r"|use\.(gateway|ui|service)|(gateway|ui|service(?!\.notify\.))\..*"
 )
 """Not inherited: they describe one node, are secret, or open ports."""

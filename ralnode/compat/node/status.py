@@ -32,7 +32,9 @@ async def status_keys(node: Node, status: ClusterStatus) -> Json:
     moves = node.engine.plan_moves  # before anything is awaited, so that they belong to this status
     sources = await describe_sources(node, status.entries, LISTING_FILES_MAX)
     census = await node.compat.census.take(node.engine, node.finder)
-    certificate = node.config.tables.get("gateway", {}).get("ipfs", {}).get("tls_certificate")
+    certificate = node.config.with_certificate(node.config.tables.get("gateway", {}).get("ipfs", {})).get(
+        "tls_certificate"
+    )
     fingerprint = await asyncio.to_thread(_read_fingerprint, Path(certificate)) if certificate else ""
     return {
         "sources": sources,

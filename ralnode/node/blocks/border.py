@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from typing import Any
 
 from ralnode.api import Address, Block, BlockKey, Keys, NodeId, Peer, Root, Transport
+from ralnode.api.roles.transport import CopyingTransport
 from ralnode.core.border import Border
+
+
+def copy_fetcher(transport: Transport) -> Callable[[Peer, Keys], AsyncIterator[Sequence[Block]]]:
+    """Return the method by which a transport fetches copies."""
+    return transport.fetch_copies if isinstance(transport, CopyingTransport) else transport.fetch_blocks
 
 
 class GuardedTransport:
@@ -37,6 +43,9 @@ class GuardedTransport:
 
     def fetch_blocks(self, peer: Peer, keys: Keys) -> AsyncIterator[Sequence[Block]]:
         return self._guarded(self._transport.fetch_blocks(peer, keys))
+
+    def fetch_copies(self, peer: Peer, keys: Keys) -> AsyncIterator[Sequence[Block]]:
+        return self._guarded(copy_fetcher(self._transport)(peer, keys))
 
     def fetch_interior(self, peer: Peer, root: Root) -> AsyncIterator[Sequence[Block]]:
         return self._guarded(self._transport.fetch_interior(peer, root))

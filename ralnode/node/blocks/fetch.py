@@ -14,6 +14,7 @@ from ralnode.api import (
     BadBlockError,
     Block,
     BlockKey,
+    Keys,
     LocalError,
     RalnodeError,
     Reservation,
@@ -24,6 +25,8 @@ from ralnode.api import (
 from ralnode.api.limits import FETCH_TASKS_MAX, PUT_BATCH_BLOCKS
 from ralnode.core.events import BlocksGone, BlocksStored, CopyLinked, FetchBlocks, FetchEnded
 from ralnode.dag import cid
+from ralnode.node.blocks.bandwidth import BandwidthLimit, Batches
+from ralnode.node.blocks.border import copy_fetcher
 from ralnode.node.blocks.streams import store_stream, with_limits
 from ralnode.node.blocks.writer import Budget, GroupWriter
 from ralnode.node.limits import COPY_RETRY_SECONDS, GROUP_BYTES
@@ -42,10 +45,13 @@ class Fetches:
         tasks: Tasks,
         stored: Callable[[], None],
         copy_retry_seconds: float = COPY_RETRY_SECONDS,
+        *,
+        limit: BandwidthLimit | None = None,
     ) -> None:
         """`stored` is called whenever the use of the disk has changed."""
         self._storage = storage
         self._transport = transport
+        self._limit = limit
         self._inbox = inbox
         self._tasks = tasks
         self._stored = stored
@@ -97,9 +103,12 @@ class Fetches:
         return FetchEnded(number, reason, peer_fault=isinstance(error, BadBlockError), full=full)
 
     async def _fetch(self, effect: FetchBlocks) -> None:
+        def fetch(keys: Keys) -> Batches:
+            return with_limits(copy_fetcher(self._transport)(effect.peer, keys))
+
         reservation = await self._storage.reserve(effect.size_bytes)
         try:
-            stream = with_limits(self._transport.fetch_blocks(effect.peer, effect.keys))
+            stream = self._limit.receive(fetch, effect.keys, effect.size_bytes) if self._limit else fetch(effect.keys)
             async with self._writer(effect.task, reservation) as writer, aclosing(stream) as batches:
                 await store_stream(batches, writer)
         finally:

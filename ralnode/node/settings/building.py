@@ -1,4 +1,4 @@
-"""From the chosen providers to role objects: options parsed, `build` called, the result looked at. No IO."""
+"""From the chosen providers to role objects: options parsed, `build` called, the result looked at. No IO, but in `check_certificate`."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
 from ralnode.api import (
+    ConfigError,
     Context,
     Discovery,
     Gateway,
@@ -22,6 +23,7 @@ from ralnode.api import (
     Ui,
     UnavailableError,
 )
+from ralnode.api.serve import load_tls
 from ralnode.compat.api.plugins import adapt, adapt_context, check_supported
 from ralnode.node.settings.config import Config
 from ralnode.node.settings.plugins import Offer, PluginSet
@@ -54,6 +56,15 @@ def check_options(plugins: PluginSet, config: Config) -> None:
     for offer in plugins.offers:
         if offer.provider.name in config.tables.get(offer.role, {}):
             config.provider_options(offer.role, offer.provider.name, offer.provider.options)
+
+
+def check_certificate(config: Config) -> None:
+    """Raise ConfigError if the certificate of `[node]` cannot be used: listeners would go without TLS. Reads its files."""
+    if config.node.tls_certificate is not None:
+        try:
+            load_tls(config.node.tls_certificate, config.node.tls_key)
+        except OSError as error:
+            raise ConfigError(f"[node] tls_certificate: {error}. Nothing was started") from error
 
 
 class NoNode:

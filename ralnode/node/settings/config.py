@@ -10,7 +10,7 @@ import os
 import socket
 import stat
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, fields, is_dataclass, replace
 from pathlib import Path
 from typing import Any, Final, get_type_hints
 
@@ -39,6 +39,7 @@ ALIASES: Final[Mapping[str, str]] = {
 }
 """The proof of concept's variables."""
 
+_CERTIFICATE_KEYS: Final = frozenset({"tls_certificate", "tls_key"})
 _SECTIONS: Final[Mapping[str, type]] = {"node": NodeOptions, "use": UseOptions}
 
 
@@ -60,7 +61,21 @@ class Config:
     def provider_options(self, role: str, name: str, cls: type) -> Any:
         """The table of one provider as its dataclass. Raises ConfigError."""
         where = f"[{role}.{name}] in {self.path or 'flags'}"
-        return parse(cls, self.tables.get(role, {}).get(name, {}), where, self.lines.get(f"{role}.{name}"))
+        table = self.tables.get(role, {}).get(name, {})
+        if role in ("gateway", "ui") and is_dataclass(cls) and {each.name for each in fields(cls)} >= _CERTIFICATE_KEYS:
+            table = self.with_certificate(table)
+        return parse(cls, table, where, self.lines.get(f"{role}.{name}"))
+
+    def with_certificate(self, table: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Add the certificate of `[node]` to a listener's table, unless that names its own, or none by an empty text."""
+        node = self.node
+        if node.tls_certificate is None or not _CERTIFICATE_KEYS.isdisjoint(table):
+            return table
+        return {
+            **table,
+            "tls_certificate": str(node.tls_certificate),
+            "tls_key": str(node.tls_key or node.tls_certificate),
+        }
 
     def effective(self) -> list[tuple[str, Any, str]]:
         """Rows (key, value, where it came from) of `[node]` and `[use]` for `ralnode doctor`; a secret is not shown."""

@@ -7,9 +7,17 @@ from pathlib import Path
 from typing import Literal
 
 from ralnode.api import Address, Readers
-from ralnode.api.limits import CAPACITY_BYTES_MIN, COPIES_MAX, GIB, NAME_BYTES_MAX
+from ralnode.api.limits import (
+    BANDWIDTH_BYTES_PER_SECOND_MIN,
+    CAPACITY_BYTES_MIN,
+    COPIES_MAX,
+    GIB,
+    GRACE_LAST_COPY_SECONDS,
+    GRACE_SECONDS,
+    NAME_BYTES_MAX,
+)
 from ralnode.api.peer_text import GOSSIP_PORT, PAGE_PORT, TRANSPORT_PORT, parse_peer, split_peers
-from ralnode.core.placement import GRACE_LAST_COPY_SECONDS, GRACE_SECONDS
+from ralnode.api.quantities import parse_rate
 
 
 class KnownPeer(Address):
@@ -26,6 +34,21 @@ class KnownPeer(Address):
     def parse_several(cls, text: str) -> list[KnownPeer]:
         """Read all peers that a text lists. Raises ValueError."""
         return [cls.parse(each) for each in split_peers(text)]
+
+
+class Bandwidth(int):
+    """Bytes per second; 0 is no limit."""
+
+    __slots__ = ()
+
+    @classmethod
+    def parse(cls, text: str) -> Bandwidth:
+        """Read a rate, or `off`. Raises ValueError."""
+        if text.strip().lower() == "off":
+            return cls()
+        if (rate := parse_rate(text)) < BANDWIDTH_BYTES_PER_SECOND_MIN:
+            raise ValueError('must be at least 500kB/s (4Mbit/s), or writes would time out; "off" is no limit')
+        return cls(rate)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +87,12 @@ class NodeOptions:
     log_level: Literal["debug", "info", "warning", "error"] = "info"
     host: str = ""
     """Nodes with one host count as one machine. Left out: a hash of the machine id and the host name."""
+    bandwidth_limit: Bandwidth | None = None
+    """For copies, in each direction."""
+    tls_certificate: Path | None = None
+    """For every listener whose own table names none."""
+    tls_key: Path | None = None
+    """Left out: it is in the certificate's file."""
 
     def __post_init__(self) -> None:
         for key in ("name", "group", "zone", "host"):
@@ -75,6 +104,8 @@ class NodeOptions:
             )
         if not 1 <= self.copies <= COPIES_MAX:
             raise ValueError(f"copies = {self.copies}: from 1 to {COPIES_MAX} copies can be kept")
+        if self.tls_key and not self.tls_certificate:
+            raise ValueError("tls_key is set and tls_certificate is not: set both, or neither")
         if not self.group:
             raise ValueError("group must not be empty")
 

@@ -1,0 +1,64 @@
+"""The owner's certificate for a listener: read from its files, and again when they change, so that a renewal needs no restart."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import ssl
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api.serve import load_tls
+
+LOOK_SECONDS: Final = 1.0
+"""Between two looks at the files."""
+
+
+class Certificate:
+    """`open` once, then `refresh` from time to time, or `follow`."""
+
+    def __init__(self, certificate: str | Path, key: str | Path | None, listener: str, log: logging.Logger) -> None:
+        """`key`: empty if it is in the certificate's file. `listener` names it in the log, as in `the s3 gateway`."""
+        self._paths = [Path(path) for path in (certificate, key) if path]
+        self._listener = listener
+        self._log = log
+        self._stamp: tuple[int, ...] = ()
+        self._latest: ssl.SSLContext | None = None
+        self._trouble = ""
+
+    async def open(self) -> ssl.SSLContext:
+        """Return a context that presents whichever certificate was read last. Raises OSError."""
+        context = await self._read()
+        context.sni_callback = self._present_latest  # called in every handshake, also without a host name
+        return context
+
+    async def refresh(self) -> None:
+        """Read the files again if they have changed. Trouble is told once; what worked before stays."""
+        try:
+            if self._read_stamp() != self._stamp:
+                await self._read()
+        except OSError as error:
+            if str(error) != self._trouble:
+                self._trouble = str(error)
+                self._log.warning("%s keeps its old certificate, and tries again: %s", self._listener, error)
+
+    async def follow(self) -> None:
+        """Refresh until cancelled."""
+        while True:
+            await asyncio.sleep(LOOK_SECONDS)
+            await self.refresh()
+
+    async def _read(self) -> ssl.SSLContext:
+        stamp = self._read_stamp()
+        self._latest = await asyncio.to_thread(load_tls, *self._paths)
+        self._stamp, self._trouble = stamp, ""
+        return self._latest
+
+    def _read_stamp(self) -> tuple[int, ...]:
+        try:
+            return tuple(path.stat().st_mtime_ns for path in self._paths)
+        except OSError:  # reading them says what is wrong
+            return ()
+
+    def _present_latest(self, connection: Any, _host: str | None, _context: Any) -> None:
+        connection.context = self._latest

@@ -1,0 +1,118 @@
+"""The limit on what this node sends and receives for copies, with all peers together. Reads, names and gossip never come here.
+
+No connection waits for long. A receiver asks for a little at a time, and pauses between requests, so the sender need not know of
+the limit. A sender pauses between blocks, and serves only as many streams as get a block each before their receivers give up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from contextlib import aclosing
+from typing import Final
+
+from ralnode.api import Block, Keys, Storage, UnavailableError
+from ralnode.api.limits import BLOCK_BYTES_MAX, MIB
+from ralnode.api.quantities import format_size
+
+_PORTION_SECONDS: Final = 0.25
+"""A request asks for what the limit allows in this time, and for at least one block."""
+_SILENCE_SECONDS_MAX: Final = 25.0
+"""Between two blocks of a stream. Receivers of every release give up after 30 s."""
+_STREAMS_MAX: Final = 16
+"""A quarter of the requests that the transport answers at once: the rest stays free for reads and names."""
+_READ_BLOCKS_MAX: Final = 16
+"""Read from the store at once for a stream: 32 MiB at the worst."""
+_SLOWING_SECONDS: Final = 3.0
+"""After the last pause the status still names the limit for so long."""
+
+Batches = AsyncGenerator[Sequence[Block], None]
+
+
+class Pace:
+    """Gives out turns in one direction, in the order of asking."""
+
+    def __init__(
+        self,
+        bytes_per_second: int,
+        clock: Callable[[], float] = time.monotonic,
+        sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+    ) -> None:
+        self._bytes_per_second = bytes_per_second
+        self._clock = clock
+        self._sleep = sleep
+        self._free_at = self._paused_until = float("-inf")
+
+    @property
+    def is_slowing(self) -> bool:
+        return self._clock() < self._paused_until + _SLOWING_SECONDS
+
+    async def take(self, size_bytes: int) -> None:
+        """Wait until all earlier bytes have had their time."""
+        now = self._clock()
+        turn_at = max(self._free_at, now - _PORTION_SECONDS)  # a timer that was late costs no bandwidth
+        self._free_at = turn_at + size_bytes / self._bytes_per_second
+        if turn_at > now:
+            self._paused_until = turn_at
+            await self._sleep(turn_at - now)
+
+    def correct(self, more_bytes: int) -> None:
+        """Count bytes that came beyond what was taken; negative for those that did not come."""
+        self._free_at += more_bytes / self._bytes_per_second
+
+
+class BandwidthLimit:
+    """One per node, and none while no limit is set. Each direction has the whole rate."""
+
+    def __init__(self, bytes_per_second: int, make_pace: Callable[[int], Pace] = Pace) -> None:
+        self._bytes_per_second = bytes_per_second
+        self._receiving, self._sending = make_pace(bytes_per_second), make_pace(bytes_per_second)
+        self._streams_left = min(_STREAMS_MAX, int(bytes_per_second * _SILENCE_SECONDS_MAX / BLOCK_BYTES_MAX))
+
+    @property
+    def sentence(self) -> str:
+        """For the status; empty unless the limit slows copying now."""
+        if not (self._receiving.is_slowing or self._sending.is_slowing):
+            return ""
+        return f"This machine limits copying to {format_size(self._bytes_per_second)}/s."
+
+    def steady(self, measured: tuple[float, float]) -> tuple[float, float]:
+        """Return the rates (received, sent), with the limit in place of what swings with every block that it lets through."""
+        received, sent = measured
+        rate = self._bytes_per_second
+        return rate if self._receiving.is_slowing else received, rate if self._sending.is_slowing else sent
+
+    async def receive(self, fetch: Callable[[Keys], Batches], keys: Keys, size_bytes: int) -> Batches:
+        """Yield what `fetch` yields for these keys, in several requests. `size_bytes`: of all their blocks."""
+        block_bytes = max(1, size_bytes // max(1, len(keys)))
+        count = max(1, int(self._bytes_per_second * _PORTION_SECONDS) // block_bytes)
+        for at in range(0, len(keys), count):
+            portion = keys[at : at + count]
+            expected_bytes, came_bytes = len(portion) * block_bytes, 0
+            try:
+                await self._receiving.take(expected_bytes)
+                async with aclosing(fetch(portion)) as batches:
+                    async for batch in batches:
+                        came_bytes += sum(len(block.data) for block in batch)
+                        yield batch
+            finally:
+                self._receiving.correct(came_bytes - expected_bytes)
+
+    async def send(self, storage: Storage, keys: Keys) -> Batches:
+        """Yield the blocks that are here, one a turn. Raises UnavailableError at once if too many streams share the limit."""
+        if not self._streams_left:
+            raise UnavailableError("its bandwidth limit is taken up by other copies; try again in a moment")
+        self._streams_left -= 1
+        try:
+            found, at, count = await storage.find(keys), 0, 1
+            while part := found[at : at + count]:
+                read = zip(part, await storage.get_many(part), strict=True)
+                blocks = [Block(key, data) for key, data in read if data is not None]
+                for block in blocks:
+                    await self._sending.take(len(block.data))
+                    yield [block]
+                largest_bytes = max((len(block.data) for block in blocks), default=MIB)
+                at, count = at + count, max(1, min(_READ_BLOCKS_MAX, MIB // max(1, largest_bytes)))
+        finally:
+            self._streams_left += 1

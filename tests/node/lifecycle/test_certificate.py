@@ -1,0 +1,89 @@
+"""`[node] tls_certificate`: one certificate for every listener of a real node."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import ssl
+from urllib.parse import urlsplit
+
+import pytest
+from certificates import make_certificate
+from home_nodes import Home, until
+
+from ralnode.api import ConfigError
+from ralnode.node.commands.registry import Origin, dispatch
+
+TABLES = {"ipfs": "tls_port = 0", "s3": "tls_port = 0", "webdav": "tls_port = 0", "pinning": ""}
+
+
+def start(folder, certificate, key, page="", **more):
+    tables = "".join(f"[gateway.{name}]\nport = 0\n{text}\n{more.get(name, '')}\n" for name, text in TABLES.items())
+    (folder / "c.toml").write_text(
+        f'[node]\ntls_certificate = "{certificate}"\ntls_key = "{key}"\n{tables}[ui.web]\n{page}'
+    )
+    return Home(folder, config=folder / "c.toml").node("attic", **{"use.gateway": ",".join(TABLES)})
+
+
+async def printed_urls(node):
+    """Return where each listener says that it is, with TLS if it has that."""
+    gateways = {each.name.split()[1]: each.service for each in node.gateways}
+    await dispatch(node, "token", {"action": "add", "name": "laptop", "scopes": ["write"]}, None, Origin.SOCKET)
+    await until(lambda: gateways["s3"].ports.port and gateways["webdav"].url)
+    key, urls = (
+        node.api.program_keys()["laptop"],
+        {"page": node.pages[0].service.url, "pinning": gateways["pinning"].url},
+    )
+
+    def has_ports():
+        webdav = gateways["webdav"].sign_in("127.0.0.1", key).fields
+        urls["webdav"] = webdav.get("With TLS", webdav["Address"])
+        urls["s3"] = gateways["s3"].sign_in("127.0.0.1", key).fields["Endpoint"]
+        return all(urlsplit(url).port for url in urls.values())
+
+    await until(has_ports)
+    return urls | {"ipfs": f"https://127.0.0.1:{node.status().gateways[0].tls_port}"}
+
+
+async def presented(url):
+    assert url.startswith("https://")
+    return await asyncio.to_thread(ssl.get_server_certificate, ("127.0.0.1", urlsplit(url).port))
+
+
+async def test_every_listener_presents_it_and_takes_its_renewal(tmp_path):
+    files = make_certificate(tmp_path / "all")
+    async with start(tmp_path, *files) as node:
+        urls = await printed_urls(node)
+        assert [await presented(url) for url in urls.values()] == [files[0].read_text()] * 5
+        for new, old in zip(make_certificate(tmp_path / "new"), files, strict=True):
+            shutil.copy(new, old)
+        async with asyncio.timeout(40):
+            for url in urls.values():
+                while await presented(url) != files[0].read_text():
+                    await asyncio.sleep(0.1)
+
+
+async def test_a_listeners_own_table_wins_and_can_opt_out(tmp_path):
+    shared, own = make_certificate(tmp_path / "all"), make_certificate(tmp_path / "own")
+    none, other = 'tls_certificate = ""', f'tls_certificate = "{own[0]}"\ntls_key = "{own[1]}"'
+    async with start(tmp_path, *shared, page=none, pinning=none, webdav=none, s3=other) as node:
+        urls = await printed_urls(node)
+        assert [urlsplit(urls[name]).scheme for name in ("page", "pinning", "webdav")] == ["http"] * 3
+        assert await presented(urls["s3"]) == own[0].read_text()
+        assert await presented(urls["ipfs"]) == shared[0].read_text()
+
+
+@pytest.mark.parametrize(
+    ("certificate", "key", "says"),
+    [
+        ("a/certificate.pem", "gone.pem", "gone.pem cannot be read"),
+        ("a/certificate.pem", "b/key.pem", "b/key.pem is that of another one"),
+        ("a/key.pem", "a/key.pem", "must be a PEM file"),
+        ("", "a/key.pem", "tls_key is set and tls_certificate is not"),
+    ],
+)
+async def test_files_that_cannot_be_used_are_refused(tmp_path, certificate, key, says):
+    make_certificate(tmp_path / "a"), make_certificate(tmp_path / "b")
+    with pytest.raises(ConfigError, match=says):
+        async with start(tmp_path, certificate and tmp_path / certificate, tmp_path / key):
+            pass
