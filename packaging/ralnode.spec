@@ -19,6 +19,11 @@ for package in ["ralnode", *plugins]:
     hidden += collect_submodules(package)  # commands and plugins are imported by name
     datas += collect_data_files(package)  # templates and styles of the status page
 
+# entry.py runs the thumbnail worker by its path. The wheel of pi-heif names the LGPL, but lacks its text.
+datas += [(os.path.join(ROOT, "plugins", "ralnode_ui_web", "thumbnail_worker.py"), "ralnode_ui_web")]
+datas += copy_metadata("pillow") + copy_metadata("pi_heif")
+datas += [(str(text), "pi_heif.libs") for text in Path("/usr/share/common-licenses").glob("*GPL-3")]
+
 # multiformats reads its tables of codecs at run time.
 datas += collect_data_files("multiformats_config")
 
@@ -35,13 +40,15 @@ hidden += ["anyio._backends._asyncio"]
 
 # Nothing of ours needs these; they would come along through hooks of libraries that can use them.
 EXCLUDED = [
-    "tkinter", "PIL", "setuptools", "pip", "pytest", "IPython", "PyInstaller",
+    "tkinter", "setuptools", "pip", "pytest", "IPython", "PyInstaller",
     "nis",  # NIS of the nineties, gone from Python 3.13; brings libtirpc and Kerberos, 2 MB
     "readline",  # nothing here reads a terminal; libreadline is GPL
     # Parts of NumPy that a planner does not need: code generators, tests, Fourier; and dice, since all must get the same plan.
     "numpy.f2py", "numpy.testing", "numpy._core.tests", "numpy._core._multiarray_tests", "numpy._core._umath_tests",
     "numpy._core._operand_flag_tests", "numpy._core._rational_tests", "numpy._core._struct_ufunc_tests", "numpy.fft",
     "numpy.random", "numpy.polynomial",
+    # Parts of Pillow that thumbnails do not need: AVIF, fonts and windows, 8 MB with their libraries.
+    "PIL._avif", "PIL.AvifImagePlugin", "PIL._imagingft", "PIL._imagingtk", "PIL.ImageTk", "PIL.ImageQt",
     "anyio._backends._trio",  # we run asyncio
 ]  # fmt: skip
 # Drop-in plugins may import anything of the standard library, so all of it is inside.
@@ -96,10 +103,10 @@ analysis.datas = [
 # These come from the host: every distribution has them, and Debian 12's own need glibc 2.36.
 FROM_HOST = ("libstdc++.so.6", "libgcc_s.so.1", "libexpat.so.1")
 analysis.binaries = [entry for entry in analysis.binaries if entry[0] not in FROM_HOST]
-# strip halves the size of the rest, but breaks NumPy's bundled libraries ("load command address/offset not page-aligned"):
+# strip halves the size of the rest, but breaks the libraries that wheels bundle ("load command address/offset not page-aligned"):
 # as data they are left alone. It would save 1 MB of OpenBLAS's 25, which is machine code for each kind of CPU; NumPy without
 # OpenBLAS is no wheel, it would need a C compiler, and a planner that multiplies matrices would be slow.
-unstripped = [entry for entry in analysis.binaries if "numpy.libs" in entry[0]]
+unstripped = [entry for entry in analysis.binaries if entry[0].startswith(("numpy.libs", "pillow.libs", "pi_heif.libs"))]
 analysis.binaries = [entry for entry in analysis.binaries if entry not in unstripped]
 analysis.datas += [(name, path, "DATA") for name, path, _kind in unstripped]
 # The oldest glibc that this runs with; `ralnode --version` tells it.

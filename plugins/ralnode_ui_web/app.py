@@ -54,13 +54,14 @@ class Site:
         templates = make_templates()
         self._replies = Replies(templates)
         self._looking = Looking(node, options, templates, self._replies)
+        self._contents = Contents(node)
         parts = (
             self._looking,
             Signing(node, auth, self._replies, password_changed),
             Connecting(node, self._replies),
             Uploading(node, self._replies),  # before the pattern /actions/{action}
             Changing(node, self._replies),
-            Contents(node),
+            self._contents,
             Files(node, self._looking, self._replies, options.files_shown),
             WatchedFolders(node, self._replies),
             Facts(node),
@@ -85,10 +86,12 @@ class Site:
         self.app: ASGIApp = Guard(inner, auth, hosts, self._replies)
 
     async def start(self) -> None:
+        self._contents.thumbnails.start()
         await self._looking.start()
 
     async def stop(self) -> None:
         await self._looking.stop()
+        await self._contents.thumbnails.stop()
 
     async def root(self, _request: Request) -> Response:
         return RedirectResponse("/files", 302)

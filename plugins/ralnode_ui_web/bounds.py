@@ -73,6 +73,27 @@ TEXT_BYTES_MAX: Final = 64 * 1024
 """Shown of a text on the page of its file."""
 
 SMALL_PICTURE_BYTES_MAX: Final = 300 * 1024
-"""Up to this size a picture stands for itself in a list."""
+"""Up to this size an SVG or AVIF picture stands for itself in a list."""
+
+PICTURE_BYTES_MAX: Final = 64 * 1024 * 1024
+PICTURE_PIXELS_MAX: Final = 64_000_000
+"""As decoded: phones take 50 million, and a large JPEG is decoded at an eighth of its width."""
+
+PICTURE_READ_SECONDS_MAX: Final = 60.0
+DECODE_SECONDS_MAX: Final = 30
+"""A small ARM board needs many seconds for a large HEIC photo."""
+
+DECODERS_MAX: Final = 2
+DECODER_MEMORY_BYTES_MAX: Final = 768 * 1024 * 1024
+"""Address space of each: a HEIC photo of 50 million pixels fits."""
+
+DECODER_IDLE_SECONDS: Final = 15.0
+THUMBNAIL_BYTES_MAX: Final = 512 * 1024
+
+PICTURES_WAITING_MAX: Final = 32
+"""For a decoder; further ones get the icon for now. A browser asks for 6 at once."""
+
+FAILED_PICTURES_MAX: Final = 10_000
+"""Remembered, so that they are not decoded again: about 1 MB."""
 
 INDEX_DIGITS_MAX: Final = 12

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from typing import Final
 from urllib.parse import quote
 
@@ -23,8 +24,9 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.tar import write_tar
 from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX
 from ralnode_ui_web.damaged import readable_part
-from ralnode_ui_web.media import HEAD_BYTES, HEIC, PDF, small_picture, type_of
+from ralnode_ui_web.media import DECODED, PDF, type_of
 from ralnode_ui_web.replies import NO_STORE
+from ralnode_ui_web.thumbnails import Thumbnails
 
 _ALWAYS: Final = {
     "Content-Security-Policy": "default-src 'none'; sandbox; frame-ancestors 'none'",
@@ -44,6 +46,7 @@ class Contents:
 
     def __init__(self, node: NodeApi) -> None:
         self._node = node
+        self.thumbnails = Thumbnails(node)
 
     def routes(self) -> list[Route]:
         paths = ("/content/{path:path}", "/api/v1/content/{path:path}")
@@ -69,16 +72,22 @@ class Contents:
         raise UsageError(f"{found.name[:80]!r} is a link to another file; only files and folders can be downloaded")
 
     async def small(self, request: Request) -> Response:
-        """A small picture for lists: the one that the camera put into the photo, else the picture itself if it is small, else an icon."""
-        found = await self._node.open(request.path_params["path"])
-        kind = type_of(found.name)
+        """Return the thumbnail of a picture, or lead to an icon."""
+        return await self.thumbnail(request, await self._node.open(request.path_params["path"]))
+
+    async def thumbnail(self, request: Request, found: Reading) -> Response:
+        """SVG and AVIF are not decoded here: small ones stand for themselves."""
+        kind = type_of(found.name) if found.kind == "file" else ""
+        data = b""
+        with suppress(UnavailableError):
+            if kind in DECODED:
+                data, kind = await self.thumbnails.get(found, request.is_disconnected), "image/webp"
+            elif kind.startswith("image/") and found.size_bytes <= SMALL_PICTURE_BYTES_MAX:
+                data = b"".join([piece async for piece in found.read(0, found.size_bytes)])
+        if not data:
+            return RedirectResponse("/static/picture.svg", 302, {**_ALWAYS, **NO_STORE})
         headers = {**_ALWAYS, "Cache-Control": "private, max-age=604800"}  # its address changes with the file
-        try:
-            if data := await _small(found, kind):
-                return Response(data, 200, headers, kind)
-        except UnavailableError:
-            headers |= NO_STORE
-        return RedirectResponse("/static/picture.svg", 302, headers)
+        return Response(data, 200, headers, kind)
 
     async def _file(self, request: Request, found: Reading) -> Response:
         """With `show` in the address to be looked at, where browsers can."""
@@ -121,17 +130,6 @@ async def _begun(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             yield piece
 
     return all_of_it()
-
-
-async def _small(found: Reading, kind: str) -> bytes:
-    if found.kind != "file" or not kind.startswith("image/") or kind == HEIC:
-        return b""
-    small = small_picture(await _bytes(found, HEAD_BYTES)) if kind == "image/jpeg" else b""
-    return small or (await _bytes(found, found.size_bytes) if found.size_bytes <= SMALL_PICTURE_BYTES_MAX else b"")
-
-
-async def _bytes(found: Reading, count: int) -> bytes:
-    return b"".join([piece async for piece in found.read(0, min(count, found.size_bytes))])
 
 
 async def _in_words(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -49,6 +49,7 @@ from ralnode.node.add.ingest import uploaded_totals
 from ralnode.node.add.model import FILE, UploadEntry
 from ralnode.node.add.pull.download import download
 from ralnode.node.blocks.bandwidth import BandwidthLimit
+from ralnode.node.blocks.derived import DerivedCache
 from ralnode.node.blocks.finder import Wanted
 from ralnode.node.blocks.read_groups import find_blocks
 from ralnode.node.commands.registry import COMMANDS, Origin, answer, dispatch
@@ -86,6 +87,10 @@ class Api:
         if not self._given.is_open:
             raise UnavailableError("the node is still starting; try again in a moment")
         return self._given
+
+    @cached_property
+    def _derived(self) -> DerivedCache:
+        return DerivedCache(self._node.storage)
 
     @property
     def tree(self) -> PoolTree:
@@ -283,6 +288,12 @@ class Api:
     async def save_state(self, owner: str, changes: Mapping[bytes, bytes | None]) -> None:
         scope = _state_scope(owner)
         await self._node.storage.save_state({scope + key: value for key, value in changes.items()})
+
+    async def load_cached(self, owner: str, name: bytes) -> bytes | None:
+        return await self._derived.load(_state_scope(owner) + name)
+
+    async def save_cached(self, owner: str, name: bytes, data: bytes) -> None:
+        await self._derived.save(_state_scope(owner) + name, data)
 
     async def pool_settings(self, owner: str) -> Mapping[str, str]:
         return await self._node.namespace.look(partial(read_settings, owner=owner))

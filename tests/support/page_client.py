@@ -198,6 +198,13 @@ class RecordingNode(ToldNode):
         self.refusal = ""
         self.one_copy_helps = False
         self.tree = RecordingTree(self)
+        self.cached: dict[tuple[str, bytes], bytes] = {}
+
+    async def load_cached(self, owner: str, name: bytes) -> bytes | None:
+        return self.cached.get((owner, name))
+
+    async def save_cached(self, owner: str, name: bytes, data: bytes) -> None:
+        self.cached[owner, name] = data
 
     @property
     def changes_told(self) -> list[Told]:

@@ -178,6 +178,16 @@ class NodeApi(Protocol):
         """Save small values durably on this node, all or none; None deletes a key. Raises StorageError."""
         ...
 
+    async def load_cached(self, owner: str, name: bytes) -> bytes | None:
+        """Return what `save_cached` has saved, or None if it is gone."""
+        ...
+
+    async def save_cached(self, owner: str, name: bytes, data: bytes) -> None:
+        """Cache up to 512 KiB that can be made again, on this node. It counts against the capacity and is evicted for files.
+
+        A full or failing store saves nothing. Raises UsageError if `data` is too large."""
+        ...
+
     async def pool_settings(self, owner: str) -> Mapping[str, str]:
         """Read what `owner`, a provider's name, has set for the whole pool, as far as this node has heard.
 

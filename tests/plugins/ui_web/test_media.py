@@ -3,44 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-import struct
 
 import pytest
 from page_client import FakeFile, FakeFolder, Web
 
 from ralnode.api import qr
 from ralnode_ui_web.bounds import SMALL_PICTURE_BYTES_MAX
-from ralnode_ui_web.media import small_picture, type_of
-
-SMALL = b"\xff\xd8 the small picture \xff\xd9"
-END = b"\xff\xda" + bytes(SMALL_PICTURE_BYTES_MAX)
-
-
-def photo(order: str = "<", orientation: int = 6) -> bytes:
-    """A JPEG as cameras write it: another segment, then EXIF with the turn of the photo and a small picture."""
-    photo_fields = struct.pack(f"{order}HHHIHHI", 1, 0x0112, 3, 1, orientation, 0, 26)
-    small_fields = struct.pack(f"{order}HHHIIHHIII", 2, 0x0201, 4, 1, 56, 0x0202, 4, 1, len(SMALL), 0)
-    head = (b"II" if order == "<" else b"MM") + struct.pack(f"{order}HI", 42, 8)
-    exif = b"Exif\0\0" + head + photo_fields + small_fields + SMALL
-    return b"\xff\xd8\xff\xe0\0\x04ab\xff\xe1" + struct.pack(">H", 2 + len(exif)) + exif + END
-
-
-@pytest.mark.parametrize("order", ["<", ">"])
-def test_the_small_picture_of_a_photo_is_found_and_turned_as_the_photo_is(order: str) -> None:
-    found = small_picture(photo(order))
-    assert found.startswith(b"\xff\xd8\xff\xe1") and found.endswith(SMALL[2:])
-    assert struct.pack("<HHIH", 0x0112, 3, 1, 6) in found
-
-
-def test_no_damaged_photo_makes_a_fault() -> None:
-    whole = photo()[:200]
-    for at in range(len(whole)):
-        for damaged in (
-            whole[:at],
-            whole[:at] + b"\xff\xff\xff\xff" + whole[at + 4 :],
-            whole[:at] + bytes(4) + whole[at + 4 :],
-        ):
-            assert not (found := small_picture(damaged)) or found.startswith(b"\xff\xd8")
+from ralnode_ui_web.media import type_of
 
 
 @pytest.mark.parametrize(
@@ -66,17 +35,14 @@ async def test_a_file_is_shown_by_its_name_in_a_sandbox_and_never_as_a_page(web:
         assert is_shown == (found.headers["content-type"] != "application/octet-stream") == bool(type_of(name))
 
 
-async def test_lists_have_small_pictures(web: Web) -> None:
+async def test_in_lists_a_small_picture_that_is_not_decoded_stands_for_itself(web: Web) -> None:
     client, small = web.client(), bytes(1000)
-    large = b"\xff\xd8" + END
-    things = {"photo.jpg": photo(), "small.png": small, "large.png": END, "large.jpg": large, "film.mp4": small}
-    web.node.things |= {name: FakeFile(name, data) for name, data in things.items()} | {
-        "a.jpg": FakeFolder("a.jpg", {})
-    }
-    assert (await client.get("/small/photo.jpg")).body == small_picture(photo())
-    found = await client.get("/small/small.png")
-    assert (found.body, found.headers["content-type"]) == (small, "image/png")
-    for name in ("large.png", "large.jpg", "film.mp4", "a.jpg"):
+    things = {"small.svg": small, "large.avif": bytes(SMALL_PICTURE_BYTES_MAX + 1), "film.mp4": small, "empty.jpg": b""}
+    web.node.things |= {name: FakeFile(name, data) for name, data in things.items()}
+    web.node.things["a.jpg"] = FakeFolder("a.jpg", {})
+    found = await client.get("/small/small.svg")
+    assert (found.body, found.headers["content-type"]) == (small, "image/svg+xml")
+    for name in ("large.avif", "film.mp4", "empty.jpg", "a.jpg"):
         found = await client.get(f"/small/{name}")
         assert (found.status, found.headers["location"]) == (302, "/static/picture.svg")
     assert (await client.get("/static/picture.svg")).status == 200
@@ -100,7 +66,6 @@ def test_a_qr_code_takes_as_much_as_it_says() -> None:
     assert qr.path("x" * (qr.BYTES_MAX + 1)) == (0, "")
 
 
-async def test_a_heic_photo_is_shown_as_one_and_has_an_icon_in_lists(web: Web) -> None:
+async def test_a_heic_photo_is_shown_as_one(web: Web) -> None:
     web.node.things["a.HEIC"] = FakeFile("a.HEIC", b"small")
     assert (await web.client().get("/content/a.HEIC?show")).headers["content-type"] == "image/heic"
-    assert (await web.client().get("/small/a.HEIC")).headers["location"] == "/static/picture.svg"

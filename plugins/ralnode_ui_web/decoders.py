@@ -1,0 +1,163 @@
+"""The processes that run thumbnail_worker.py: started on demand, ended when idle, too slow or at stop."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import subprocess
+import sys
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import Reading, UnavailableError
+from ralnode_ui_web import bounds
+
+_INHERITED: Final = ("LD_LIBRARY_PATH", "PYTHONHOME", "_PYI_")
+"""What Python and the executable need to find their own files. Other variables may hold secrets."""
+
+
+class PictureError(Exception):
+    """This content has no thumbnail."""
+
+
+class Decoder:
+    """One process. After any error it is not used again."""
+
+    def __init__(self) -> None:
+        self._socket, theirs = socket.socketpair()
+        try:
+            # Not asyncio's subprocesses: uvloop forks the whole node for them.
+            self._process = subprocess.Popen(
+                _command(),
+                stdin=theirs.fileno(),
+                stdout=subprocess.DEVNULL,
+                env=_environment(),
+                cwd="/",
+                start_new_session=True,
+            )
+        except OSError:
+            self._socket.close()
+            raise
+        finally:
+            theirs.close()
+        self._socket.setblocking(False)
+
+    @property
+    def is_alive(self) -> bool:
+        return self._process.poll() is None
+
+    async def thumbnail(self, file: Reading) -> bytes:
+        """Return a WebP. Raises PictureError, or UnavailableError if the file cannot be read now."""
+        try:
+            await self._send(file)
+            async with asyncio.timeout(bounds.DECODE_SECONDS_MAX):
+                size_bytes = int.from_bytes(await self._receive(4), "big")
+                if size_bytes > bounds.THUMBNAIL_BYTES_MAX:
+                    raise PictureError("the thumbnail is too large")
+                answer = await self._receive(size_bytes)
+        except TimeoutError:
+            raise PictureError("decoding took too long") from None
+        except ConnectionError:
+            raise PictureError("the decoder ended") from None
+        if not answer.startswith(b"RIFF"):
+            raise PictureError(repr(answer[:200].decode(errors="replace")))
+        return answer
+
+    def kill(self) -> None:
+        self._process.kill()
+
+    async def close(self) -> None:
+        self.kill()
+        self._socket.close()
+        await asyncio.to_thread(self._process.wait)
+
+    async def _send(self, file: Reading) -> None:
+        loop = asyncio.get_running_loop()
+        try:
+            async with asyncio.timeout(bounds.PICTURE_READ_SECONDS_MAX):
+                await loop.sock_sendall(self._socket, file.size_bytes.to_bytes(4, "big"))
+                async for piece in file.read(0, file.size_bytes):
+                    await loop.sock_sendall(self._socket, piece)
+        except TimeoutError:
+            raise UnavailableError("the picture could not be read in time") from None
+
+    async def _receive(self, size_bytes: int) -> bytes:
+        data = bytearray()
+        while len(data) < size_bytes:
+            piece = await asyncio.get_running_loop().sock_recv(self._socket, size_bytes - len(data))
+            if not piece:
+                raise ConnectionResetError
+            data += piece
+        return bytes(data)
+
+
+class Decoders:
+    """Keeps decoders for reuse, between `start` and `stop`."""
+
+    def __init__(self) -> None:
+        self._busy: set[Decoder] = set()
+        self._idle: dict[Decoder, asyncio.TimerHandle] = {}
+        self._closing: set[asyncio.Task[None]] = set()
+        self._is_open = False
+
+    def start(self) -> None:
+        self._is_open = True
+
+    async def stop(self) -> None:
+        self._is_open = False
+        for decoder in self._busy:
+            decoder.kill()  # its borrower closes it
+        for decoder in list(self._idle):
+            self._retire(decoder)
+        await asyncio.gather(*self._closing)
+
+    async def thumbnail(self, file: Reading) -> bytes:
+        """See `Decoder.thumbnail`. Each concurrent call takes a process."""
+        decoder = self._take()
+        self._busy.add(decoder)
+        try:
+            made = await decoder.thumbnail(file)
+        except BaseException:
+            await decoder.close()
+            raise
+        finally:
+            self._busy.discard(decoder)
+        if self._is_open:
+            loop = asyncio.get_running_loop()
+            self._idle[decoder] = loop.call_later(bounds.DECODER_IDLE_SECONDS, self._retire, decoder)
+        else:
+            await decoder.close()
+        return made
+
+    def _take(self) -> Decoder:
+        if not self._is_open:
+            raise UnavailableError("the page is stopping")
+        for decoder in list(self._idle):
+            if decoder.is_alive:
+                self._idle.pop(decoder).cancel()
+                return decoder
+            self._retire(decoder)
+        try:
+            return Decoder()
+        except OSError as error:
+            raise UnavailableError(f"cannot start the decoder: {error}") from error
+
+    def _retire(self, decoder: Decoder) -> None:
+        self._idle.pop(decoder).cancel()
+        task = asyncio.create_task(decoder.close(), name="a decoder ends")
+        self._closing.add(task)
+        task.add_done_callback(self._closing.discard)
+
+
+def _command() -> list[str]:
+    script = str(Path(__file__).with_name("thumbnail_worker.py"))
+    how = ["--thumbnail-worker"] if getattr(sys, "frozen", False) else ["-P", script]  # see packaging/entry.py
+    limits = (bounds.PICTURE_PIXELS_MAX, bounds.DECODER_MEMORY_BYTES_MAX, bounds.DECODE_SECONDS_MAX)
+    return [sys.executable, *how, *map(str, limits)]
+
+
+def _environment() -> dict[str, str]:
+    inherited = {name: value for name, value in os.environ.items() if name.startswith(_INHERITED)}
+    path = os.pathsep.join(each for each in sys.path if Path(each).is_absolute())
+    return inherited | {"PYTHONPATH": path, "MALLOC_ARENA_MAX": "1"}  # each arena would take 64 MiB of the limit

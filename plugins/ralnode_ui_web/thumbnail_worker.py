@@ -1,0 +1,115 @@
+"""The program that makes thumbnails. It runs as a process of its own, since decoders are C code that reads untrusted bytes.
+
+The node never imports this file, and this file imports nothing of ralnode. Standard input is a socket. A request is a length
+of 4 bytes and a picture. Its answer is a length and a WebP, or a reason in words. The program ends when the socket does.
+"""
+
+from __future__ import annotations
+
+import io
+import resource
+import signal
+import socket
+import sys
+import warnings
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import pi_heif
+from PIL import ExifTags, Image, ImageCms, ImageOps
+
+# Loaded now, because no file can be opened later. Photos of phones are often MPO, and EXIF is read as TIFF.
+from PIL import MpoImagePlugin, TiffImagePlugin, WebPImagePlugin  # noqa: F401  # isort: skip
+
+FORMATS: Final = ("JPEG", "PNG", "WEBP", "GIF", "HEIF")
+WIDTH, HEIGHT = 560, 420
+"""A tile of the gallery on a phone with three pixels to the point."""
+_QUALITY: Final = 80
+_SIDEWAYS: Final = (5, 6, 7, 8)
+"""Orientations that exchange width and height (Exif 2.32, section 4.6.4)."""
+_SRGB: Final = ImageCms.createProfile("sRGB")
+
+
+def main(pixels_max: int, memory_bytes_max: int, seconds_max: int) -> None:
+    Image.preinit()
+    Image.MAX_IMAGE_PIXELS = None  # `thumbnail` has its own limit, which allows for JPEG's scaled decoding
+    pi_heif.register_heif_opener(thumbnails=False, depth_images=False, aux_images=False, decode_threads=1)
+    warnings.simplefilter("ignore")  # about odd metadata
+    with socket.socket(fileno=0) as node, node.makefile("rwb") as stream:
+        _confine(memory_bytes_max)
+        while len(head := stream.read(4)) == 4:
+            data = stream.read(int.from_bytes(head, "big"))
+            signal.alarm(seconds_max)  # ends this process, even if the node has died
+            try:
+                answer = thumbnail(data, pixels_max)
+            except Exception as error:  # decoders raise all kinds
+                answer = f"{type(error).__name__}: {error}"[:200].encode(errors="replace")
+            signal.alarm(0)
+            stream.write(len(answer).to_bytes(4, "big") + answer)
+            stream.flush()
+
+
+def _confine(memory_bytes_max: int) -> None:
+    """Give up new files and sockets, core dumps and more memory for good, and be the first to go when memory is short."""
+    with suppress(OSError):
+        Path("/proc/self/oom_score_adj").write_text("1000")
+    limits = {resource.RLIMIT_AS: memory_bytes_max, resource.RLIMIT_CORE: 0, resource.RLIMIT_NOFILE: 0}
+    for kind, wanted in limits.items():
+        _, before = resource.getrlimit(kind)
+        limit = wanted if before == resource.RLIM_INFINITY else min(wanted, before)
+        resource.setrlimit(kind, (limit, limit))
+
+
+def thumbnail(data: bytes, pixels_max: int) -> bytes:
+    """Return the middle of a picture as a WebP: upright, in sRGB, without metadata, and never enlarged."""
+    image: Image.Image = Image.open(io.BytesIO(data), formats=FORMATS)
+    image.draft(None, (WIDTH, WIDTH))
+    if image.width * image.height > pixels_max:
+        raise ValueError(f"{image.width} x {image.height} pixels are too many")
+    image.load()
+    orientation, profile = _orientation(image), image.info.get("icc_profile")
+    image = _reduced(_plain(image), (HEIGHT, WIDTH) if orientation in _SIDEWAYS else (WIDTH, HEIGHT))
+    image = _in_srgb(image, profile)
+    image.info = {}
+    image.getexif()[ExifTags.Base.Orientation] = orientation
+    ImageOps.exif_transpose(image, in_place=True)
+    made = io.BytesIO()
+    image.save(made, "WEBP", quality=_QUALITY, method=2, exif=b"")
+    return made.getvalue()
+
+
+def _orientation(image: Image.Image) -> int:
+    try:
+        return int(image.getexif().get(ExifTags.Base.Orientation, 1))
+    except Exception:  # broken EXIF does not spoil the picture
+        return 1
+
+
+def _plain(image: Image.Image) -> Image.Image:
+    """Convert to a mode of 8 bits a channel that can be resampled."""
+    if image.mode.startswith("I"):  # `convert` alone would clip 16 bits to white
+        return image.point(lambda value: value / 257).convert("L")
+    mode = "RGBA" if image.has_transparency_data else image.mode if image.mode in ("L", "CMYK") else "RGB"
+    return image if mode == image.mode else image.convert(mode)
+
+
+def _reduced(image: Image.Image, size: tuple[int, int]) -> Image.Image:
+    scale = min(image.width / size[0], image.height / size[1])
+    width, height = min(image.width, size[0] * scale), min(image.height, size[1] * scale)
+    left, top = (image.width - width) / 2, (image.height - height) / 2
+    if scale < 1:
+        size = (max(1, round(width)), max(1, round(height)))
+    return image.resize(size, Image.Resampling.LANCZOS, (left, top, left + width, top + height), reducing_gap=2)
+
+
+def _in_srgb(image: Image.Image, profile: bytes | None) -> Image.Image:
+    mode = "RGBA" if image.mode == "RGBA" else "RGB"
+    if profile:
+        with suppress(ImageCms.PyCMSError):  # browsers, too, ignore a broken profile
+            return ImageCms.profileToProfile(image, io.BytesIO(profile), _SRGB, outputMode=mode) or image
+    return image.convert(mode)
+
+
+if __name__ == "__main__":
+    main(*map(int, sys.argv[-3:]))

@@ -1,0 +1,66 @@
+"""What plugins can make again, such as thumbnails, kept as cache in the store: within the capacity, and evicted for files.
+
+The store finds blocks only by their hash, so small documents lead from names to blocks. They are buckets of a fixed number
+and size, since nothing tells when a block is evicted. These blocks belong to no file and are never copied to other nodes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import secrets
+from contextlib import suppress
+from typing import Final
+
+from ralnode.api import Block, BlockKey, RalnodeError, Storage, UsageError
+from ralnode.api.limits import MIB
+from ralnode.dag import cid
+
+DATA_BYTES_MAX: Final = MIB // 2
+_BUCKET_ENTRIES_MAX: Final = 16
+"""In 16,384 buckets: 260,000 entries and 14 MB at most. A bucket fits into a quarter of a database page."""
+_TAG_BYTES: Final = 16
+_ENTRY_BYTES: Final = _TAG_BYTES + len(cid.make(cid.RAW, b""))
+_SALT_BYTES: Final = 16
+"""Random, so that no file has the same block, and nobody can guess its CID and ask a gateway for it."""
+
+
+class DerivedCache:
+    """A store that is full or failing only makes it forget."""
+
+    def __init__(self, storage: Storage) -> None:
+        self._storage = storage
+        self._saving = asyncio.Lock()
+
+    async def load(self, name: bytes) -> bytes | None:
+        bucket, tag = _place(name)
+        with suppress(RalnodeError):
+            for entry in await self._entries(bucket):
+                if entry.startswith(tag) and (block := await self._storage.get(BlockKey(entry[_TAG_BYTES:]))):
+                    return block[_SALT_BYTES:]
+        return None
+
+    async def save(self, name: bytes, data: bytes) -> None:
+        if len(data) > DATA_BYTES_MAX:
+            raise UsageError(f"{len(data):,} bytes cannot be cached; the limit is {DATA_BYTES_MAX:,}")
+        bucket, tag = _place(name)
+        salted = secrets.token_bytes(_SALT_BYTES) + data
+        key = cid.to_key(cid.make(cid.RAW, salted))
+        with suppress(RalnodeError):
+            try:
+                await self._storage.put([Block(key, salted)], staged=True)  # never a copy, even after a crash
+            finally:
+                await self._storage.release([key])
+            async with self._saving:
+                others = [entry for entry in await self._entries(bucket) if not entry.startswith(tag)]
+                await self._storage.save_state({bucket: b"".join([tag + key, *others][:_BUCKET_ENTRIES_MAX])})
+
+    async def _entries(self, bucket: bytes) -> list[bytes]:
+        """Newest first."""
+        found = (await self._storage.load_state(bucket)).get(bucket, b"")
+        return [found[at : at + _ENTRY_BYTES] for at in range(0, len(found) - _ENTRY_BYTES + 1, _ENTRY_BYTES)]
+
+
+def _place(name: bytes) -> tuple[bytes, bytes]:
+    digest = hashlib.sha256(name).digest()
+    return b"derived/%04x" % (int.from_bytes(digest[:2], "big") >> 2), digest[-_TAG_BYTES:]
