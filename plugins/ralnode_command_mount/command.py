@@ -50,6 +50,7 @@ def command(
         bool, typer.Option("--all-users", help="For root: all users can read every file there, private ones too.")
     ] = False,
     unit: Annotated[bool, typer.Option("--unit", help="Print a systemd unit that does this at every start.")] = False,
+    for_backup: Annotated[bool, typer.Option("--for-backup", hidden=True)] = False,
 ) -> None:
     """Show the pool as a folder of this machine.
 
@@ -71,6 +72,7 @@ def command(
             *(["--folder", folder] if folder else []),
             *(["--read-only"] if read_only else []),
             *(["--all-users"] if all_users else []),
+            *(["--for-backup"] if for_backup else []),
         ]
         typer.echo(_UNIT.format(folder=target, command=" ".join(map(_quoted, [*program(), *words]))), nl=False)
         return
@@ -83,7 +85,7 @@ def command(
     client, key = node_client(ctx), _key_name(target)
     try:
         fields = _new_key(client, key, folder, "read" if read_only else "write")
-        mount.start(fields["Address"], fields["User name"], fields["Password"])
+        mount.start(fields["Address"], fields["User name"], fields["Password"], is_for_backup=for_backup)
         notify_ready()
         typer.echo(f"The pool is at {target}. Press Ctrl-C to unmount it.", err=True)
         _run(mount)

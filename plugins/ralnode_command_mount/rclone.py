@@ -84,8 +84,12 @@ class PoolMount:
         if os.path.ismount(self._folder) or not is_empty:
             raise RefusedError(f"{self._folder} is in use: choose an empty folder. Nothing was changed")
 
-    def start(self, url: str, user: str, password: str) -> None:
-        """Returns when files can be used. Raises LocalError, UnavailableError."""
+    def start(self, url: str, user: str, password: str, *, is_for_backup: bool = False) -> None:
+        """Returns when files can be used. Raises LocalError, UnavailableError.
+
+        `is_for_backup` takes rclone's other FUSE library. With the usual one, Debian's build answers a request for
+        extended attributes with EIO, and restic then leaves every file out.
+        """
         obscured = subprocess.run(
             [self._rclone, "obscure", "-"],
             input=password.encode(),
@@ -97,9 +101,10 @@ class PoolMount:
         config, self._log_read_bytes = self._cache / "rclone.conf", 0
         text = _CONFIG.format(url=_reachable(url), user=user, password=obscured.stdout.decode().strip())
         atomic_write(config, text.encode())
-        command = [self._rclone, "mount", "ralnode:", str(self._folder), *_FLAGS]
+        command = [self._rclone, "mount2" if is_for_backup else "mount", "ralnode:", str(self._folder), *_FLAGS]
         command += [f"--cache-dir={self._cache}", f"--config={config}"]
         command += ["--read-only"] if self._is_read_only else []
+        command += ["--low-level-retries=2"] if is_for_backup else []  # else each unreadable file takes minutes
         if os.geteuid() == 0:  # for services, which have users of their own: the modes decide who gets in
             command += ["--allow-other", "--default-permissions"]
         # WebDAV carries no modes, so a private file looks like any other. A user's own RCLONE_UMASK wins.

@@ -12,13 +12,14 @@ from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from ralnode.api import ClusterStatus, Health, Liveness, NodeStatus
-from ralnode.api.problems import DISK_KINDS, NAMES_STUCK, SCANNING
+from ralnode.api.problems import DISK_KINDS, NAMES_STUCK, OFFSITE_OVERDUE, SCANNING
 from ralnode.api.safety import is_safe
 from ralnode_service_notify.model import Message, NotifyOptions
 
 LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 _COPIES: Final = "copies"
 _UNREADABLE: Final = "unreadable"
+_OFFSITE: Final = "offsite"
 _OFFLINE: Final = "offline-"
 _UNDER_WAY: Final = (Health.UNCOPIED, Health.REPAIRING, Health.CHECKING)
 _STALL_FACTOR: Final = 6
@@ -131,7 +132,9 @@ def _causes(before: ClusterStatus, status: ClusterStatus) -> Iterator[tuple[str,
     for node in status.nodes:
         was = earlier.get(node.id, node)
         for problem in node.problems:
-            if problem.kind != SCANNING:  # it has no count that would show progress
+            if problem.kind == OFFSITE_OVERDUE:  # every machine shows it as its own
+                yield _OFFSITE, Cause("the off-site copy is overdue")
+            elif problem.kind != SCANNING:  # it has no count that would show progress
                 text = one_line(f"on {node.name}, {problem.summary}")
                 gets_on = problem.is_transient and (problem not in was.problems or node.used_bytes > was.used_bytes)
                 cause = Cause(text, gets_on or node.liveness not in LIVE, _STALL_FACTOR if problem.is_transient else 1)

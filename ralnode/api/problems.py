@@ -23,6 +23,8 @@ NAMES_DAMAGED: Final = "names damaged"
 NAMES_MISSING: Final = "names missing"
 NAMES_DIFFERED: Final = "names differed"
 NAMES_TOO_LARGE: Final = "names too large"
+OFFSITE_OVERDUE: Final = "off-site copy overdue"
+"""Of the whole pool: each node shows it as its own, and tells no other."""
 RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST, NAMES_DAMAGED, NAMES_TOO_LARGE)
 """These matter only while their node is online: afterwards its copies are replaced like those of any other."""
 
@@ -45,6 +47,7 @@ _WORDS: Final = {
     NAMES_MISSING: ("list of files is incomplete", "lists of files are incomplete", f"switch on the other machines, or restore a backup; if the missing names are gone for good, run {_ACCEPT}"),
     NAMES_TOO_LARGE: ("list of files does not fit the capacity", "lists of files do not fit the capacity", "share more of that machine's disk with `ralnode capacity`"),
     NAMES_DIFFERED: ("file differed from another machine's list", "files differed from another machine's list", f"bring back what you miss from `ralnode ls --deleted`, then run {_ACCEPT}"),
+    OFFSITE_OVERDUE: ("off-site copy is overdue", "off-site copies are overdue", "see `ralnode offsite`, and `journalctl -u ralnode-offsite` on the machine that makes it; `ralnode offsite off` ends this warning"),
 }  # fmt: skip
 """For each kind: singular, plural and advice."""
 KINDS: Final = tuple(_WORDS)

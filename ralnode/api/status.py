@@ -8,7 +8,8 @@ from enum import StrEnum
 from typing import Final, Literal, TypeAlias
 
 from ralnode.api.model import Liveness
-from ralnode.api.problems import Problem
+from ralnode.api.offsite import OffsiteStatus
+from ralnode.api.problems import OFFSITE_OVERDUE, Problem
 from ralnode.compat.api import restore
 
 Readers: TypeAlias = Literal["members", "lan"]
@@ -111,7 +112,8 @@ class NodeStatus:
     @property
     def problem_warning(self) -> str:
         """Describe the problems that need somebody's help."""
-        return "; ".join(each.text or each.summary for each in self.problems if not each.is_transient)
+        own = (each for each in self.problems if each.kind != OFFSITE_OVERDUE)
+        return "; ".join(each.text or each.summary for each in own if not each.is_transient)
 
     @property
     def other_warning(self) -> str:
@@ -247,6 +249,8 @@ class ClusterStatus:
     """Files that cannot be read now; `ralnode ls --damaged` lists them."""
     is_unreadable_count_exact: bool = True
     """False while the machines are still being asked: there are at least so many."""
+    offsite: OffsiteStatus | None = None
+    """The copy outside the house; None in a pool that has none and expects none."""
 
     @property
     def stored_health(self) -> Health:

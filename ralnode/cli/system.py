@@ -24,6 +24,11 @@ def run(command: Sequence[str | Path], **options: Any) -> subprocess.CompletedPr
     )
 
 
+def program() -> list[str]:
+    """Return the command line that starts this same ralnode."""
+    return [sys.executable] if getattr(sys, "frozen", False) else [sys.executable, "-m", "ralnode"]
+
+
 def environment() -> dict[str, str]:
     """Return the environment for a program of the host, which must not load the executable's bundled libraries."""
     environ = dict(os.environ)

@@ -43,6 +43,7 @@ CLI_COMMANDS: Final = (
     CliCommand("status", "Show whether your files are safe, and how each machine is doing.", CLUSTER),
     CliCommand("nodes", "List the machines in the pool.", CLUSTER),
     CliCommand("plan", "Show which blocks this machine should keep, and why.", CLUSTER),
+    CliCommand("offsite", "Keep an encrypted copy of all files outside the house.", CLUSTER),
     CliCommand("forget", "Remove a machine that is gone for good.", CLUSTER),
     CliCommand("share", "Say who may read files without a password.", CLUSTER),
     CliCommand("invite", "Print the join code for adding another machine.", CLUSTER),

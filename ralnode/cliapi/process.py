@@ -4,18 +4,12 @@ from __future__ import annotations
 
 import os
 import secrets
-import sys
 
-from ralnode.cli.system import environment, run
+from ralnode.cli.system import environment, program, run
 from ralnode.node.identity.join_code import JoinCode
 from ralnode.node.process.notify import Notifier
 
 __all__ = ["environment", "new_join_code", "notify_ready", "program", "run"]
-
-
-def program() -> list[str]:
-    """Return the command line that starts this same ralnode."""
-    return [sys.executable] if getattr(sys, "frozen", False) else [sys.executable, "-m", "ralnode"]
 
 
 def new_join_code() -> str:

@@ -115,6 +115,7 @@ from ralnode.node.namespace.folders import Folders
 from ralnode.node.namespace.guard import NamesGuard
 from ralnode.node.namespace.sync import NamespaceSync
 from ralnode.node.namespace.telling import PART_CONTENTS_MAX
+from ralnode.node.offsite import OffsiteRecord, with_offsite
 from ralnode.node.problems import ProblemReporter
 from ralnode.node.process.background import BackgroundService
 from ralnode.node.process.logs import logger
@@ -220,6 +221,7 @@ class Node:
         self.watchers: list[FolderWatcher] = []
         self.inbox, self.border, self.gc_guard = Inbox(), Border(), GcGuard()
         self.problems = ProblemReporter(WatchProblems(lambda: self.watchers))
+        self.offsite = OffsiteRecord()
         self.udp = UdpEndpoint(self.inbox)
         self.bandwidth = BandwidthLimit(config.node.bandwidth_limit) if config.node.bandwidth_limit else None
         self._environ = environ
@@ -379,6 +381,7 @@ class Node:
         reporting = Tasks(self.fail)  # ends before the watchers do, so that their last state stands
         closing("the report of problems", reporting.close, limits.TASKS_STOP_SECONDS)
         reporting.spawn("problems", self.problems.run(self.engine, self.inbox))
+        reporting.spawn("off-site copy", self.offsite.follow(self.api))
 
     def _hinted(self, hint: Hint) -> None:
         self.inbox.offer(PeerHinted(hint.address, hint.origin))
@@ -607,7 +610,7 @@ class Node:
             if status.stored_health in (Health.HEALTHY, Health.FULL)
             else self._format1.advice(self.engine.ever_met())
         )
-        return replace(
+        status = replace(
             status,
             sentence=" ".join(filter(None, (status.sentence, limit.sentence if limit else "", advice))),
             nodes=tuple(replace(n, warning=warning) if n.is_me else n for n in status.nodes),
@@ -615,6 +618,7 @@ class Node:
             check=self.verify_job.state.status,
             readers=self.readers(),
         )
+        return with_offsite(status, self.offsite.current)
 
     def readers(self) -> Readers:
         """What this machine's configuration says, else what a user has decided for the cluster."""

@@ -101,6 +101,7 @@ def members() -> dict[str, tuple[str, str]]:
         "/usr/lib/tmpfiles.d/ralnode.conf", "/usr/share/man/man1/ralnode.1.gz", "/usr/share/doc/ralnode/copyright",
         "/usr/share/bash-completion/completions/ralnode", "/usr/share/zsh/vendor-completions/_ralnode",
         "/usr/share/fish/vendor_completions.d/ralnode.fish", "/usr/share/doc/ralnode/install.md",
+        "/lib/systemd/system/ralnode-offsite.service", "/lib/systemd/system/ralnode-offsite.timer",
     ],
 )  # fmt: skip
 def test_the_package_has(path: str, members: dict[str, tuple[str, str]]) -> None:

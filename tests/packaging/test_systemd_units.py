@@ -127,3 +127,20 @@ def test_the_relay_is_where_the_nodes_look_and_is_as_closed_as_they_are(tmp_path
         done = verify(name, tree)
         assert (done.returncode, done.stderr) == (0, "")
     test_a_broken_into_node_could_do_little("ralnode-notify@.service")
+
+
+@needs_analyze
+def test_the_offsite_copy_starts_only_by_its_timer_and_has_one_capability(tmp_path: Path) -> None:
+    tree = installed("ralnode-offsite.service", tmp_path)
+    shutil.copy(UNITS / "ralnode-offsite.timer", tree / "etc/systemd/system")
+    for name in ("ralnode-offsite.service", "ralnode-offsite.timer"):
+        done = verify(name, tree)
+        assert (done.returncode, done.stderr) == (0, "")
+    found = settings("ralnode-offsite.service")
+    assert "[Install]" not in found
+    wanted = {
+        "CapabilityBoundingSet=CAP_SYS_ADMIN",
+        "ProtectSystem=strict",
+        f"Environment=RALNODE_SOCKET={SYSTEM_SOCKET}",
+    }
+    assert wanted <= set(found)

@@ -55,7 +55,8 @@ def command(
     """Fetch a file or folder from the pool.
 
     Works on every machine, whichever of them has the file. Everything is checked against its hash. Files and folders
-    get the permissions that they were added with.
+    get the permissions that they were added with. If -o names a folder that exists, it is saved inside that folder, as
+    with cp. A folder is never replaced or updated; for a regular copy, see `ralnode offsite`.
 
     If some files of a folder cannot be read, the others are saved, those are listed with the reason, and the exit code is 69.
     After any other failure nothing is left behind. No file is ever saved in part.

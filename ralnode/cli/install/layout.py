@@ -103,6 +103,8 @@ class Layout:
             "ralnode@.service": self.at("/etc/systemd/system/ralnode@.service"),
             "ralnode-notify.socket": self.at("/etc/systemd/system/ralnode-notify.socket"),
             "ralnode-notify@.service": self.at("/etc/systemd/system/ralnode-notify@.service"),
+            "ralnode-offsite.service": self.at("/etc/systemd/system/ralnode-offsite.service"),
+            "ralnode-offsite.timer": self.at("/etc/systemd/system/ralnode-offsite.timer"),
             "ralnode.tmpfiles": self.at("/etc/tmpfiles.d/ralnode.conf"),
             "ralnode.1": self.at("/usr/local/share/man/man1/ralnode.1"),
             "ralnode.bash": self.at("/usr/local/share/bash-completion/completions/ralnode"),

@@ -30,6 +30,7 @@ def check(layout: Layout) -> None:
 def removing(layout: Layout, *, purge_data: bool) -> list[Step]:
     steps = []
     if layout.is_running_system:
+        steps.append(Step("stop the off-site copy and its timer", never, units.stop_offsite))
         steps.append(Step("stop the nodes, now and at every boot", never, units.stop_for_good))
     steps += [_file(place) for place in (*layout.texts().values(), layout.link)]
     steps += [datafolder.removing(place) for place in datafolder.made(layout)]
@@ -38,6 +39,7 @@ def removing(layout: Layout, *, purge_data: bool) -> list[Step]:
     if purge_data:
         steps += [_revoking(Service(layout, each), folder) for each in layout.configs for folder in read_grants(each)]
         steps += [_folder(folder) for folder in purged_folders(layout)]
+        steps.append(_folder(layout.at("/var/cache/ralnode-offsite")))
     # Last: until here this may be the program that runs.
     return [*steps, _folder(layout.program_dir)]
 

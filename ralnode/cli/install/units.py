@@ -67,6 +67,12 @@ def stop_for_good(unit: str | None = None) -> None:
         systemctl("reset-failed", *sorted(names), may_fail=True)
 
 
+def stop_offsite() -> None:
+    """Stop and disable the off-site copy. An installation of an earlier release lacks its units."""
+    systemctl("disable", "--now", "ralnode-offsite.timer", may_fail=True)
+    systemctl("stop", "ralnode-offsite.service", may_fail=True)
+
+
 def enabled() -> list[str]:
     lines = systemctl("list-unit-files", "--plain", "--no-legend", "--state=enabled", *NODES).splitlines()
     instances = Path("/etc/systemd/system").glob("*.wants/ralnode@*.service")  # no unit files, so not listed

@@ -25,6 +25,7 @@ from ralnode.node.commands import queries as showing
 from ralnode.node.commands.jsonable import to_jsonable
 from ralnode.node.commands.left_out import LeftOutParams, left_out
 from ralnode.node.commands.lookup import find_node
+from ralnode.node.commands.offsite import OffsiteParams, offsite
 from ralnode.node.commands.params import (
     CapacityParams,
     DamagedParams,
@@ -117,6 +118,7 @@ _TABLE: Final = (
     Command("preview", preview, PreviewParams, from_page=True),
     Command("verify", changing.verify, VerifyParams, from_page=True),
     Command("replace", leaving.replace, NodeParams),
+    Command("offsite", offsite, OffsiteParams),
     Command("hint_peer", changing.hint_peer, HintParams),
     # These give out the secret: only for the owners of the machine, and "invite" and "token" for admins of its page.
     Command("invite", changing.invite, from_peer=False, from_page=True),

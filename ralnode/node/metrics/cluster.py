@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from ralnode.api import ClusterStatus, Health, Liveness, Metric, NodeStatus, Usage
+from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.problems import KINDS
 from ralnode.node.blocks.check import VerifyState
 from ralnode.node.metrics.table import NODES_MAX, sample
@@ -31,6 +32,9 @@ def from_status(status: ClusterStatus) -> Iterator[Metric]:
     yield sample("ralnode_missing_bytes", status.deficit_bytes)
     yield sample("ralnode_storable_bytes", status.storable_bytes)
     yield sample("ralnode_plan_agreement", float(status.plan_agreement))
+    copy = status.offsite or OffsiteStatus()
+    yield sample("ralnode_offsite_success_timestamp_seconds", copy.success_unix_ms / 1000)
+    yield sample("ralnode_offsite_overdue", float(copy.is_overdue(status.unix_ms)))
     for liveness in Liveness:
         count = sum(node.liveness is liveness for node in status.nodes)
         yield sample("ralnode_nodes", count, liveness=liveness.value)

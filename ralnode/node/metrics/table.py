@@ -30,6 +30,8 @@ TABLE: Final[Mapping[str, tuple[Spec, ...]]] = {
         Spec("ralnode_missing_bytes", "gauge", "Bytes left to copy until every block has enough copies, including those that no node has room for"),
         Spec("ralnode_storable_bytes", "gauge", "How much more can be stored with the default number of copies, after that"),
         Spec("ralnode_plan_agreement", "gauge", "1 if all nodes of the plan have made the same plan"),
+        Spec("ralnode_offsite_success_timestamp_seconds", "gauge", "When the last complete off-site copy began; 0 if never"),
+        Spec("ralnode_offsite_overdue", "gauge", "1 if an off-site copy is expected and overdue"),
         Spec("ralnode_nodes", "gauge", "Nodes by liveness", ("liveness",)),
     ),
     f"Each node, up to {NODES_MAX}": (

@@ -53,6 +53,7 @@ from ralnode.core.engine_options import EngineOptions
 from ralnode.core.rows import ABSENT, COPY, LINKED
 from ralnode.dag import cid
 from ralnode.dag.profile import Profile
+from ralnode.names.pool_settings import read_settings, write_settings
 from ralnode.names.rows import Content, Kind
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add.ingest import Ingest
@@ -67,6 +68,7 @@ from ralnode.node.control.fd_receiver import FdReceiver
 from ralnode.node.control.server import serve_control
 from ralnode.node.namespace.folders import Folders
 from ralnode.node.node import Node
+from ralnode.node.offsite import OffsiteRecord
 from ralnode.node.settings.building import Named
 from ralnode.node.settings.choose import Chosen
 from ralnode.node.settings.config import Config, UseOptions
@@ -249,6 +251,12 @@ class FakeControl:
     def status(self) -> ClusterStatus:
         return self._node.status()
 
+    async def pool_settings(self, owner: str) -> Mapping[str, str]:
+        return await self._node.namespace.look(partial(read_settings, owner=owner))
+
+    async def change_pool_settings(self, owner: str, changes: Mapping[str, str | None]) -> None:
+        await self._node.namespace.change(partial(write_settings, owner=owner, changes=changes))
+
     def find(self, root: Root) -> Source | None:
         return self._node.engine.files.get(root)
 
@@ -370,6 +378,7 @@ class ControlNode:
         self.data = SimpleNamespace(path=Path("/nowhere"))
         self.puller = Puller(self.writes, [])
         self.api = FakeControl(self)
+        self.offsite = OffsiteRecord()
         self.page = FakePage()
         self.pages = [Named("ui fake", self.page)]
         self.gateways: list[Named[Any]] = []

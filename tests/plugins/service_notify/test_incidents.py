@@ -6,7 +6,16 @@ import pytest
 from page_status import NOW_MS, node, status
 
 from ralnode.api import Health, Liveness
-from ralnode.api.problems import DISK_FILLED, NAMES_STUCK, READ_ONLY, SCANNING, WAITING, WATCH_MISSING, Problem
+from ralnode.api.problems import (
+    DISK_FILLED,
+    NAMES_STUCK,
+    OFFSITE_OVERDUE,
+    READ_ONLY,
+    SCANNING,
+    WAITING,
+    WATCH_MISSING,
+    Problem,
+)
 from ralnode_service_notify.incidents import Incidents
 from ralnode_service_notify.model import NotifyOptions
 
@@ -153,3 +162,11 @@ def test_work_that_should_end_by_itself_is_told_after_an_hour_without_progress(s
     assert wait(50, 9) + wait(50, 8) + wait(50, 8, used_bytes=10**15) == []
     assert wait(200, 8, used_bytes=10**15) == ["ralnode: on desk, 8 watched files wait to be stored"]
     assert story.goes(5) == [WELL]
+
+
+def test_an_overdue_offsite_copy_is_one_cause_whichever_machine_shows_it(story):
+    overdue = {"problems": (Problem(OFFSITE_OVERDUE),)}
+    told = story.goes(11, Health.AT_RISK, stored=Health.HEALTHY, attic=overdue)
+    assert told == ["ralnode: the off-site copy is overdue"]
+    assert story.goes(30, Health.AT_RISK, stored=Health.HEALTHY, cellar=overdue) == []
+    assert story.goes(10) == [WELL]

@@ -1,0 +1,46 @@
+"""Reasons why a snapshot cannot count as a copy of the whole pool, each as a phrase for the status. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ralnode.api import ClusterStatus, Health, NodeStatus
+from ralnode.api.problems import NAMES_DAMAGED, NAMES_MISSING, NAMES_STUCK, NAMES_TOO_LARGE, UNREACHABLE
+from ralnode.cli.text import count
+
+_LACKS_NAMES: Final = (NAMES_DAMAGED, NAMES_MISSING, NAMES_STUCK, NAMES_TOO_LARGE, UNREACHABLE)
+
+
+def reason_not_to_start(status: ClusterStatus) -> str:
+    """A pool that is damaged is still copied: what can be read is worth saving."""
+    if status.stored_health is Health.CHECKING:
+        return "the node is still checking which files the pool has"
+    return "" if any(entry.file_count for entry in status.entries) else "the pool shows no files"
+
+
+def reason_not_to_count(before: ClusterStatus, after: ClusterStatus, size_bytes: int) -> str:
+    """Judge a snapshot whose files have `size_bytes` by the status before and after it was made."""
+    if _me(before).started_unix_ms != _me(after).started_unix_ms:
+        return "the node was restarted meanwhile"
+    if reason := _reason_in(before) or _reason_in(after):
+        return reason
+    if _contents(before) == _contents(after) and size_bytes < (pool_bytes := sum(e.size_bytes for e in after.entries)):
+        return f"the mount showed {size_bytes:,} of the pool's {pool_bytes:,} bytes"
+    return ""
+
+
+def _reason_in(status: ClusterStatus) -> str:
+    for problem in _me(status).problems:
+        if problem.kind in _LACKS_NAMES:
+            return f"the node may not know all files: {problem.summary}"
+    if status.unreadable_count or status.stored_health is Health.UNAVAILABLE:
+        return f"{count(status.unreadable_count, 'file') if status.unreadable_count else 'some files'} cannot be read"
+    return reason_not_to_start(status)
+
+
+def _me(status: ClusterStatus) -> NodeStatus:
+    return next(node for node in status.nodes if node.is_me)
+
+
+def _contents(status: ClusterStatus) -> set[tuple[str, int, int, int]]:
+    return {(each.name, each.size_bytes, each.file_count, each.changed_unix_ms) for each in status.entries}

@@ -1,0 +1,103 @@
+"""The calls of restic. It takes repository and secrets from the environment, and writes its errors to our stderr.
+
+Nothing here forgets or prunes a snapshot, so no run can push history out.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api import ConfigError, LocalError, UnavailableError
+from ralnode.cli import system
+
+_UNREAD_FILES: Final = 3
+"""restic's exit code when the snapshot lacks files."""
+_NEEDED: Final = (
+    ("RESTIC_REPOSITORY", "RESTIC_REPOSITORY_FILE"),
+    ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD", "RESTIC_PASSWORD_COMMAND"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    id: str
+    file_count: int
+    size_bytes: int
+    read_count: int
+    """Files that were new or changed."""
+    added_bytes: int
+
+
+def prepare() -> None:
+    """Open the repository, and remove stale locks, as a power cut leaves them. Raises RalnodeError."""
+    if not shutil.which("restic"):
+        raise UnavailableError("this needs restic. On Debian and Ubuntu: sudo apt install restic rclone fuse3")
+    for names in _NEEDED:
+        if not any(map(os.environ.get, names)):
+            raise ConfigError(f"{names[0]} is not set; the service reads it from /etc/ralnode/offsite.env")
+    _run("unlock")
+
+
+def back_up(folder: Path, *, read_all: bool) -> Snapshot:
+    """Make a snapshot with the tag `incomplete`. Raises LocalError, also when a file could not be read."""
+    # restic skips unchanged files if host and path are those of an earlier snapshot. A mount's inodes are not stable.
+    flags = ["--host=ralnode", "--ignore-inode", "--tag=incomplete", *["--force"] * read_all]
+    told = [each for each in _run("backup", *flags, ".", cwd=folder) if each.get("message_type") == "summary"]
+    if not told or not told[0].get("snapshot_id"):
+        raise LocalError("restic made no snapshot")
+    found = told[0]
+    return Snapshot(
+        found["snapshot_id"],
+        found["total_files_processed"],
+        found["total_bytes_processed"],
+        found["files_new"] + found["files_changed"],
+        found["data_added"],
+    )
+
+
+def mark_complete(snapshot: Snapshot) -> str:
+    """Give it the tag `complete`, and return the id that it has then. Raises LocalError."""
+    _run("tag", "--set=complete", snapshot.id)
+    for each in _run("snapshots", "--tag=complete"):  # `tag` succeeds even if it could not write
+        if each.get("original", "").startswith(snapshot.id):
+            return str(each["short_id"])
+    raise LocalError("restic could not tag the snapshot as complete")
+
+
+def _run(*words: str, cwd: Path | None = None) -> list[dict[str, Any]]:
+    """Return the JSON objects that restic prints, without those on progress. Raises LocalError if it failed."""
+    environ = system.environment()
+    for name in ("RESTIC_REPOSITORY_FILE", "RESTIC_PASSWORD_FILE"):  # `cwd` would change what they mean
+        if environ.get(name):
+            environ[name] = str(Path(environ[name]).absolute())
+    found: list[dict[str, Any]] = []
+    command = ["restic", *words, "--json", "--quiet"]
+    with subprocess.Popen(command, cwd=cwd, env=environ, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        try:
+            for line in process.stdout:
+                found += [each for each in _objects(line) if each.get("message_type") != "status"]
+        except BaseException:
+            process.send_signal(signal.SIGINT)  # it then removes its lock
+            process.communicate()
+            raise
+    if process.returncode == _UNREAD_FILES:
+        raise LocalError("some files could not be read, or went while they were copied")
+    if process.returncode:
+        raise LocalError(f"restic {words[0]} ended with code {process.returncode}")
+    return found
+
+
+def _objects(line: bytes) -> list[dict[str, Any]]:
+    try:
+        value = json.loads(line)
+    except ValueError:
+        return []
+    return [each for each in (value if isinstance(value, list) else [value]) if isinstance(each, dict)]

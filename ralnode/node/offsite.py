@@ -1,0 +1,74 @@
+"""The pool's record of its off-site copy, and what an overdue copy does to the status.
+
+The record is among the pool's settings, so every node judges it alone, also when the machine that makes the copy is
+dead. The problem never enters a node's own record: it belongs to no machine, and older nodes could not end it.
+
+| key | value |
+|---|---|
+| `expect` | the age allowed in seconds, 0 for off, and the time in ms at which that was first said |
+| `success` | the time in ms at which the last complete run began, and its machine |
+| `failure` | why a later run failed |
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from ralnode.api import ClusterStatus, Health, NodeApi, RalnodeError
+from ralnode.api.offsite import OffsiteStatus
+from ralnode.api.problems import OFFSITE_OVERDUE, Problem
+
+OWNER: Final = "offsite"
+POLL_SECONDS: Final = 3.0
+
+
+class OffsiteRecord:
+    def __init__(self) -> None:
+        self.current: OffsiteStatus | None = None
+        """As of the last `load`; None in a pool that never had a copy or expected one."""
+
+    async def load(self, node: NodeApi) -> Mapping[str, str]:
+        """Read the record anew, and return its keys. Raises RalnodeError."""
+        values = await node.pool_settings(OWNER)
+        self.current = _parse(values)
+        return values
+
+    async def follow(self, node: NodeApi) -> None:
+        """Keep `current` fresh until cancelled. While the table of names fails, the last reading stands."""
+        while True:
+            with suppress(RalnodeError):
+                await self.load(node)
+            await asyncio.sleep(POLL_SECONDS)
+
+
+def _parse(values: Mapping[str, str]) -> OffsiteStatus | None:
+    within_seconds, since = _number_and_rest(values.get("expect", ""))
+    success_ms, machine = _number_and_rest(values.get("success", ""))
+    if not within_seconds and not success_ms:
+        return None
+    return OffsiteStatus(within_seconds, _number_and_rest(since)[0], success_ms, machine, values.get("failure", ""))
+
+
+def _number_and_rest(value: str) -> tuple[int, str]:
+    number, _, rest = value.partition(" ")
+    return (int(number), rest) if re.fullmatch("[0-9]{1,15}", number) else (0, "")
+
+
+def with_offsite(status: ClusterStatus, copy: OffsiteStatus | None) -> ClusterStatus:
+    """Add the record, and if the copy is overdue a problem on this node. What is said of local copies stays."""
+    if copy is None or not copy.is_overdue(status.unix_ms):
+        return replace(status, offsite=copy)
+    problem = Problem(OFFSITE_OVERDUE)
+    return replace(
+        status,
+        offsite=copy,
+        health=max(status.health, Health.AT_RISK, key=list(Health).index),
+        health_without_problems=status.stored_health,
+        sentence=f"{status.sentence} The off-site copy is overdue.",
+        nodes=tuple(replace(n, problems=(*n.problems, problem)) if n.is_me else n for n in status.nodes),
+    )
