@@ -130,3 +130,12 @@ def test_what_is_not_known_is_not_called_nothing() -> None:
         for name in ("desk", "lap")
     )
     assert " of " in desk and " of " not in lap
+
+
+def test_the_log_shows_all_changes_of_the_moment_that_its_next_page_leaves_out() -> None:
+    console = Console(width=300, file=io.StringIO(), record=True)
+    lines = tuple(VersionLine(f"docs/{n}.txt", HOUR_MS - n // 35, 0, 0, "added", 1, "attic", "") for n in range(40))
+    console.print(files.log(LogAnswer("docs", lines)))
+    assert console.export_text().count(".txt") == 35
+    console.print(files.log(LogAnswer("docs", lines[:1] * 1000)))
+    assert "may have more changes" in console.export_text()

@@ -22,6 +22,8 @@ from ralnode.node.commands.answers import ListingAnswer
 _SHADES: Final = " ▁▂▃▄▅▅▆▇█"
 """A digit of the map: tenths of a stretch that a node has."""
 _CHANGES_SHOWN: Final = 30
+_CHANGES_ANSWERED: Final = 1000
+"""The most that a node sends."""
 _PADDED_MAX: Final = 60
 _DAMAGED_HINT: Final = "To see which machines the damaged files need: ralnode ls --damaged"
 
@@ -112,7 +114,10 @@ def log(answer: LogAnswer) -> RenderableType:
     if not answer.versions:
         return plain(f"{answer.path} is a folder without files or old versions", "dim")
     made = grid("WHEN", "WHAT", "NAME", "SIZE", "ON", right=("SIZE",))
-    for line in answer.versions[:_CHANGES_SHOWN]:
+    # The next page begins before the latest moment, so all of that one is shown.
+    latest_count = sum(_changed_ms(line) == _changed_ms(answer.versions[0]) for line in answer.versions)
+    shown = answer.versions[: max(_CHANGES_SHOWN, latest_count)]
+    for line in shown:
         is_gone = not line.machine
         what = "permissions" if line.is_mode_change else line.what
         other = f" ({'now' if is_gone else 'was'} {clean(line.other)})" if line.other else ""
@@ -126,7 +131,9 @@ def log(answer: LogAnswer) -> RenderableType:
         # Always further back, also if one moment has more changes than are shown.
         next_ms = min(_changed_ms(answer.versions[_CHANGES_SHOWN]), _changed_ms(answer.versions[0]) - 1)
         hint = f"Earlier changes: ralnode log {name}@{when(next_ms, 'milliseconds').replace(' ', 'T')}\n{hint}"
-    if any(line.is_held for line in answer.versions[:_CHANGES_SHOWN]):
+    if latest_count >= _CHANGES_ANSWERED:
+        hint = f"That moment may have more changes. To see all files: ralnode ls -R {name}\n{hint}"
+    if any(line.is_held for line in shown):
         hint += "\nA held version stays, however old, until a later one has its copies."
     if former := next((line.other for line in answer.versions if line.other and line.machine), ""):
         hint += f"\nVersions from before a renaming are under the old name: ralnode log {argument(former)}"
