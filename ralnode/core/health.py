@@ -185,7 +185,7 @@ class StatusMaker:
         nodes = tuple(self._node(facts, node, addresses[node.info.id]) for node in facts.nodes)
         seconds_left = _seconds_left(facts.copies.missing_bytes, nodes, sum(facts.rates.get(facts.me, ())))
         outlook = self._outlook(facts, away, health, entries, seconds_left)
-        outlook = replace(outlook, unreadable_count=unreadable.file_count)
+        outlook = replace(outlook, unreadable_count=unreadable.file_count, has_trash=self._files.trash_bytes > 0)
         told = sentence(outlook, awaited=awaited, unanswered=unanswered)
         me = next(node.info for node in facts.nodes if node.info.id == facts.me)
         if not facts.checking and (why := doubt(health, me, planned, facts.copies, facts.disagreeing_seconds)):

@@ -44,11 +44,14 @@ class Outlook:
     is_one_host: bool = False
     """The pool has several nodes, all on one machine."""
     is_crowded: bool = False
+    has_trash: bool = False
 
 
 def sentence(outlook: Outlook, awaited: Sequence[str] = (), unanswered: Sequence[str] = ()) -> str:
     """`awaited`: it is not known yet what these machines have; `unanswered`: they have copies, and do not answer at the moment."""
     entries, health = outlook.entries, outlook.health
+    if not entries and outlook.has_trash:
+        return "No files but those in the trash: see `ralnode ls --deleted`."
     if not entries:
         return "No files yet: add one with `ralnode add PATH`."
     concerned = [entry for entry in entries if entry.health is health]
