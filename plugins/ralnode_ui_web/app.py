@@ -27,12 +27,14 @@ from ralnode_ui_web.facts import Facts
 from ralnode_ui_web.files import Files
 from ralnode_ui_web.guard import Guard
 from ralnode_ui_web.hosts import Hosts
+from ralnode_ui_web.linking import Linking
 from ralnode_ui_web.looking import Looking
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import make_templates
 from ralnode_ui_web.replies import NO_STORE, Replies, Trouble, trouble_of
 from ralnode_ui_web.signing import Signing
 from ralnode_ui_web.uploading import Uploading
+from ralnode_ui_web.visiting import Visiting
 from ralnode_ui_web.visitors import Authenticator
 from ralnode_ui_web.watched import WatchedFolders
 
@@ -59,6 +61,8 @@ class Site:
             self._looking,
             Signing(node, auth, self._replies, password_changed),
             Connecting(node, self._replies),
+            Linking(node, self._replies),
+            Visiting(node, self._replies, options.files_shown),
             Uploading(node, self._replies),  # before the pattern /actions/{action}
             Changing(node, self._replies),
             self._contents,

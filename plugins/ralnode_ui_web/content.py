@@ -63,12 +63,12 @@ class Contents:
         """
         found = await self._node.open(request.path_params["path"])
         if found.kind == "file":
-            return await self._file(request, found)
+            return await send_file(request, found)
         if found.kind == "directory" and "readable" in request.query_params:
             part = await readable_part(self._node, request.path_params["path"].strip("/"), found)
-            return await self._tar(part, "" if part is found else " (incomplete)")
+            return await send_tar(part, "" if part is found else " (incomplete)")
         if found.kind == "directory":
-            return await self._tar(found)
+            return await send_tar(found)
         raise UsageError(f"{found.name[:80]!r} is a link to another file; only files and folders can be downloaded")
 
     async def small(self, request: Request) -> Response:
@@ -89,35 +89,37 @@ class Contents:
         headers = {**_ALWAYS, "Cache-Control": "private, max-age=604800"}  # its address changes with the file
         return Response(data, 200, headers, kind)
 
-    async def _file(self, request: Request, found: Reading) -> Response:
-        """With `show` in the address to be looked at, where browsers can."""
-        etag = f'"{cid.to_text(found.cid)}"'
-        shown = type_of(found.name) if "show" in request.query_params else ""
-        how = disposition(found.name, "inline" if shown else "attachment")
-        headers = {**_ALWAYS, "ETag": etag, "Accept-Ranges": "bytes", "Content-Disposition": how}
-        if shown == PDF:
-            headers["Content-Security-Policy"] = _FOR_PDF
-        if status_of(request.headers, etag) == 304:
-            return Response(None, 304, headers)
-        try:
-            spans = wanted_spans(request.headers, found.size_bytes, etag)
-        except UnsatisfiableError:
-            return Response(None, 416, {**headers, "Content-Range": f"bytes */{found.size_bytes}"})
-        is_part = len(spans) == 1  # of several at once the RFC allows to send all
-        start, stop = spans[0] if is_part else (0, found.size_bytes)
-        headers["Content-Length"] = str(stop - start)
-        if is_part:
-            headers["Content-Range"] = spans[0].text(found.size_bytes)
-        status, kind = 206 if is_part else 200, shown or "application/octet-stream"
-        if request.method == "HEAD":
-            return Response(None, status, headers, kind)
-        return StreamingResponse(await _begun(found.read(start, stop - start)), status, headers, kind)
 
-    async def _tar(self, found: Reading, remark: str = "") -> Response:
-        """What is wrong with the folder itself is said; what shows deeper down can only cut the answer off."""
-        headers = {**_ALWAYS, "Content-Disposition": disposition(f"{found.name}{remark}.tar")}
-        pieces = _in_words(write_tar(found, safe_name(found.name)))
-        return StreamingResponse(await _begun(pieces), 200, headers, "application/x-tar")
+async def send_file(request: Request, found: Reading, tag: str = "") -> Response:
+    """With `show` in the address to be looked at, where browsers can. `tag` is its ETag in place of the CID."""
+    etag = f'"{tag or cid.to_text(found.cid)}"'
+    shown = type_of(found.name) if "show" in request.query_params else ""
+    how = disposition(found.name, "inline" if shown else "attachment")
+    headers = {**_ALWAYS, "ETag": etag, "Accept-Ranges": "bytes", "Content-Disposition": how}
+    if shown == PDF:
+        headers["Content-Security-Policy"] = _FOR_PDF
+    if status_of(request.headers, etag) == 304:
+        return Response(None, 304, headers)
+    try:
+        spans = wanted_spans(request.headers, found.size_bytes, etag)
+    except UnsatisfiableError:
+        return Response(None, 416, {**headers, "Content-Range": f"bytes */{found.size_bytes}"})
+    is_part = len(spans) == 1  # of several at once the RFC allows to send all
+    start, stop = spans[0] if is_part else (0, found.size_bytes)
+    headers["Content-Length"] = str(stop - start)
+    if is_part:
+        headers["Content-Range"] = spans[0].text(found.size_bytes)
+    status, kind = 206 if is_part else 200, shown or "application/octet-stream"
+    if request.method == "HEAD":
+        return Response(None, status, headers, kind)
+    return StreamingResponse(await _begun(found.read(start, stop - start)), status, headers, kind)
+
+
+async def send_tar(found: Reading, remark: str = "") -> Response:
+    """What is wrong with the folder itself is said; what shows deeper down can only cut the answer off."""
+    headers = {**_ALWAYS, "Content-Disposition": disposition(f"{found.name}{remark}.tar")}
+    pieces = _in_words(write_tar(found, safe_name(found.name)))
+    return StreamingResponse(await _begun(pieces), 200, headers, "application/x-tar")
 
 
 async def _begun(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:

@@ -34,6 +34,9 @@ HEADERS: Final = {
     "Permissions-Policy": "camera=(), geolocation=(), microphone=()",
 }
 _PUBLIC: Final = frozenset({"/healthz", "/readyz", "/safez", "/sign-in", "/sign-in/link", "/sign-out", "/favicon.ico"})
+SHARED: Final = "/s/"
+"""Anybody may read below this: visiting.py checks the secret that follows, which must reach no log and no other site."""
+_FOR_SHARED: Final = HEADERS | {"Referrer-Policy": "no-referrer", "X-Robots-Tag": "noindex"}
 _UPLOADS: Final = frozenset({"/actions/upload", "/api/v1/upload"})
 _STREAMS: Final = frozenset({"/live"})
 """What must end when its session does."""
@@ -121,7 +124,7 @@ def parse_number(text: str, name: str, least: int, most: int) -> int:
 
 def needed_scope(method: str, path: str) -> str:
     """The right that a request needs; "" for none."""
-    if path in _PUBLIC or path.startswith("/static/"):
+    if path in _PUBLIC or path.startswith("/static/") or (method in _SAFE and path.startswith(SHARED)):
         return ""
     if path == "/metrics":
         return "metrics"
@@ -169,7 +172,8 @@ class Guard:
         try:
             await self._app(request.scope, passage.receive, passage.send)
         except (RalnodeError, OSError) as error:
-            _LOG.warning("the answer to %s was cut off: %s", request.url.path[:200], error)
+            asked = "a shared link" if request.url.path.startswith(SHARED) else request.url.path[:200]
+            _LOG.warning("the answer to %s was cut off: %s", asked, error)
             raise
 
     async def _check(self, request: Request, passage: _Passage) -> Any:
@@ -228,6 +232,7 @@ class _Passage:
         self._receive = receive
         self._send = send
         self._is_stream = scope["path"] in _STREAMS
+        self._headers = _FOR_SHARED if scope["path"].startswith(SHARED) else HEADERS
         self._ended = asyncio.Event()
 
     async def receive(self) -> Message:
@@ -245,7 +250,7 @@ class _Passage:
     async def send(self, message: Message) -> None:
         if message["type"] == "http.response.start":
             headers = MutableHeaders(scope=message)
-            for name, value in HEADERS.items():
+            for name, value in self._headers.items():
                 headers.setdefault(name, value)
         if self._ended.is_set():
             return

@@ -37,6 +37,7 @@ CLI_COMMANDS: Final = (
     CliCommand("set", "Set the copies, history, quota and more of a file or folder.", FILES),
     CliCommand("log", "List the versions of a file, or the latest changes in a folder.", FILES),
     CliCommand("show", "Show a file or folder in detail, and which machines have it.", FILES),
+    CliCommand("link", "Share a file or folder by a link, or list or revoke links.", FILES),
     CliCommand("export", "Export a file or folder, or everything, as a CAR file.", FILES),
     CliCommand("import", "Add the contents of a CAR file, or everything that a Kubo has.", FILES),
     CliCommand("cid", "Print the CID of a local file or folder; no node needed.", FILES),

@@ -52,6 +52,7 @@ from ralnode.names.rows import (
     join,
     joined,
 )
+from ralnode.names.shared_links import LINKS
 from ralnode.names.spool import Spool
 from ralnode.names.table import COLUMNS, Table, within
 from ralnode.names.writing import WriteBatch
@@ -549,7 +550,7 @@ class _WholeMerge(_Merge):
             return
         self.differing_count += 1
         for row in (mine, theirs):
-            if not row.path.startswith(KEYS):
+            if not row.path.startswith((KEYS, LINKS)):
                 self._note(row)
                 rows.insert_copy(rows.next_key(), row)
 

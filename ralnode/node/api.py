@@ -52,6 +52,7 @@ from ralnode.node.blocks.bandwidth import BandwidthLimit
 from ralnode.node.blocks.derived import DerivedCache
 from ralnode.node.blocks.finder import Wanted
 from ralnode.node.blocks.read_groups import find_blocks
+from ralnode.node.commands.links import links_of
 from ralnode.node.commands.registry import COMMANDS, Origin, answer, dispatch
 from ralnode.node.limits import CHANGES_SECONDS_MIN
 from ralnode.node.namespace.sync import is_request
@@ -157,6 +158,9 @@ class Api:
 
     async def open(self, reference: str) -> Reading:
         return await self._node.namespace.reader.open(reference)
+
+    async def open_link(self, secret: str, path: str = "") -> Reading:
+        return await links_of(self._node).open(secret, path)
 
     async def block(self, key: BlockKey, *, local_only: bool = False) -> bytes | None:
         """From the store, else from the live peers in turn: a block by itself does not tell its source."""

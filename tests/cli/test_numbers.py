@@ -90,6 +90,7 @@ def test_a_node_works_with_every_option_at_the_edge_that_is_taken(
 
 NEEDED: dict[str, list[dict[str, Any]]] = {
     "plan_why": [{"path": "film", "index": 0}],
+    "link_add": [{"path": "film"}],
     "preview": [{"action": "capacity"}],
     "token": [{"action": "add", "name": "t"}],
 }

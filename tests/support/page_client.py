@@ -238,6 +238,12 @@ class RecordingNode(ToldNode):
                 return {"path": params["path"], "keep_seconds": [0 if params.get("now") else 86_400]}
             case "token":
                 return {"secret": "abc", "sign_in": []}
+            case "link_add":
+                return {"id": "0" * 12, "path": params["path"], "expires_unix_ms": 1, "url": "/s/a", "warning": ""}
+            case "link_list":
+                return {"links": []}
+            case "link_remove":
+                return {"id": "0" * 12, "path": "film"}
             case "invite":
                 return {"code": "ral1abc", "group": "home"}
             case "source":
@@ -273,6 +279,9 @@ class RecordingNode(ToldNode):
 
     async def resume_offset(self, content: Content) -> int:
         return self.partial.get((content.name, content.size_bytes, content.mtime_ns), 0)
+
+    async def open_link(self, secret: str, path: str = "") -> Any:
+        raise NotFoundError("this link opens nothing")
 
     async def open(self, reference: str) -> Any:
         if reference not in self.things:

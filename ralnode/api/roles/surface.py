@@ -123,6 +123,12 @@ class NodeApi(Protocol):
         """`NAME`, `NAME/path`, `CID`, `CID/path`. Raises NotFoundError or UnavailableError."""
         ...
 
+    async def open_link(self, secret: str, path: str = "") -> Reading:
+        """Open what a shared link opens, or `path` below it. Raises NotFoundError, also for a link that has ended.
+
+        Other errors name paths and machines of the pool: do not show them to the visitor."""
+        ...
+
     async def command(self, name: str, params: Mapping[str, Any], node: str | None = None) -> Mapping[str, Any]:
         """Runs a control command here or on the node named. Raises RalnodeError."""
         ...

@@ -19,11 +19,12 @@ from ralnode.compat.node.metrics import list_metrics
 from ralnode.compat.node.requests import translate_request
 from ralnode.compat.node.sources import SourceParams, list_sources, show_source
 from ralnode.compat.node.status import SourcesPageParams, page_sources
-from ralnode.node.commands import leaving, names, planning
+from ralnode.node.commands import leaving, links, names, planning
 from ralnode.node.commands import mutations as changing
 from ralnode.node.commands import queries as showing
 from ralnode.node.commands.jsonable import to_jsonable
 from ralnode.node.commands.left_out import LeftOutParams, left_out
+from ralnode.node.commands.link_answers import AddLinkParams, RemoveLinkParams
 from ralnode.node.commands.lookup import find_node
 from ralnode.node.commands.offsite import OffsiteParams, offsite
 from ralnode.node.commands.params import (
@@ -115,6 +116,9 @@ _TABLE: Final = (
     Command("stop", changing.stop, StopParams, from_page=True),
     Command("forget", changing.forget, NodeParams, from_page=True),
     Command("share", changing.share, ShareParams, from_page=True),
+    Command("link_add", links.add, AddLinkParams, from_page=True),
+    Command("link_list", links.list_links, from_page=True),
+    Command("link_remove", links.remove, RemoveLinkParams, from_page=True),
     Command("preview", preview, PreviewParams, from_page=True),
     Command("verify", changing.verify, VerifyParams, from_page=True),
     Command("replace", leaving.replace, NodeParams),

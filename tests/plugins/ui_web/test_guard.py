@@ -15,7 +15,7 @@ from ralnode_ui_web.bounds import BODY_BYTES_MAX, FIELDS_MAX
 from ralnode_ui_web.guard import HEADERS, needed_scope
 from ralnode_ui_web.hosts import Hosts
 
-PUBLIC = {"/healthz", "/readyz", "/safez", "/sign-in", "/sign-in/link", "/sign-out"}
+PUBLIC = {"/healthz", "/readyz", "/safez", "/sign-in", "/sign-in/link", "/sign-out", "/s/{path:path}"}
 
 
 @pytest.mark.parametrize(

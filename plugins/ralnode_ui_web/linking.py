@@ -1,0 +1,72 @@
+"""Where admins make, list and revoke shared links. The node keeps them; the page shows a link once and stores none."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from ralnode.api import NodeApi, RalnodeError
+from ralnode.api.quantities import parse_duration
+from ralnode_ui_web.replies import Replies, go_to, status_of
+from ralnode_ui_web.visitors import Visitor
+from ralnode_ui_web.words import sentence
+
+_DURATIONS: Final = {"1h": "an hour", "1d": "a day", "7d": "a week", "30d": "30 days", "365d": "a year"}
+_USUAL: Final = "7d"
+
+
+class Linking:
+    """Routes under /account/links; the guard admits only admins there."""
+
+    def __init__(self, node: NodeApi, replies: Replies) -> None:
+        self._node = node
+        self._replies = replies
+
+    def routes(self) -> list[Route]:
+        return [
+            Route("/account/links", self.show, methods=["GET"]),
+            Route("/account/links", self.add, methods=["POST"]),
+            Route("/account/links/remove", self.remove, methods=["POST"]),
+        ]
+
+    async def show(self, request: Request) -> Response:
+        return await self._page(request, path=request.query_params.get("path", ""))
+
+    async def add(self, request: Request) -> Response:
+        path, who = request.state.form.text("path"), request.state.who
+        try:
+            seconds = parse_duration(request.state.form.text("expires", _USUAL))
+        except ValueError as error:
+            return await self._page(request, 400, path=path, problem=sentence(f"{error}. Nothing was changed"))
+        try:
+            made = await self._node.command("link_add", {"path": path, "expires_seconds": seconds})
+        except RalnodeError as error:
+            return await self._page(request, status_of(error), path=path, problem=sentence(str(error)))
+        self._node.note("info", f"{who.name} created the link {made['id']}")
+        return await self._page(request, made={**made, **_as_reached(request, who, made["url"])})
+
+    async def remove(self, request: Request) -> Response:
+        who = request.state.who
+        removed = await self._node.command("link_remove", {"link": request.state.form.text("link")})
+        self._node.note("info", f"{who.name} revoked the link {removed['id']}")
+        who.tell(f"The link to {removed['path']} was revoked.")
+        return go_to("/account/links")
+
+    async def _page(self, request: Request, status: int = 200, **values: Any) -> Response:
+        links = (await self._node.command("link_list", {}))["links"]
+        return self._replies.page(
+            request, "links.html", status, tab="files", links=links, durations=_DURATIONS, usual=_USUAL,
+            **{"path": "", "problem": "", "made": None, **values},
+        )  # fmt: skip
+
+
+def _as_reached(request: Request, who: Visitor, url: str) -> dict[str, str]:
+    """Prefer the address by which a browser on another device came, which may be that of a proxy. The guard has checked it."""
+    origin = request.headers.get("origin", "")
+    if who.is_local or who.by_token or not origin:
+        return {}
+    return {"url": origin + urlsplit(url).path, "warning": ""}

@@ -1,0 +1,85 @@
+"""`ralnode link`."""
+
+from __future__ import annotations
+
+import time
+from typing import Annotated
+
+import typer
+from rich.console import RenderableType
+
+from ralnode.api import UsageError
+from ralnode.api.quantities import parse_duration
+from ralnode.cli.output import grid, plain
+from ralnode.cli.text import clean
+from ralnode.compat.cli.output import ask_and_show
+from ralnode.node.commands.link_answers import LinksAnswer, NewLinkAnswer, RemovedLinkAnswer
+
+
+def command(
+    ctx: typer.Context,
+    words: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[add PATH | list | remove ID]", help="What to do.", show_default="list"),
+    ] = None,
+    expires: Annotated[
+        str | None, typer.Option(metavar="DURATION", help="With add: how long the link works.", show_default="7d")
+    ] = None,
+) -> None:
+    """Share a file or folder by a link, or list or revoke links.
+
+    Whoever has the link and can reach the status page may read that file or folder, and nothing else. The link is
+    printed only once. It opens what is there now: files that are added, changed or moved later are not shared.
+
+    \b
+    Examples:
+      ralnode link add photos/rome
+      ralnode link add taxes/2026.pdf --expires 2h
+      ralnode link list
+      ralnode link remove 3fa85f6457b1    the ID from the list, or the link itself
+    """
+    match words or ["list"]:
+        case ["add", path]:
+            ask_and_show(ctx, NewLinkAnswer, "link_add", {"path": path, **_expiry(expires)}, _added)
+        case ["list"] | ["remove", _] if expires is not None:
+            raise UsageError("--expires goes only with add. Nothing was changed")
+        case ["list"]:
+            ask_and_show(ctx, LinksAnswer, "link_list", {}, _listed)
+        case ["remove", link]:
+            ask_and_show(ctx, RemovedLinkAnswer, "link_remove", {"link": link}, _removed)
+        case _:
+            raise UsageError("say one of: add PATH, list, remove ID")
+
+
+def _expiry(text: str | None) -> dict[str, float]:
+    try:
+        return {} if text is None else {"expires_seconds": parse_duration(text, may_be_months=True)}
+    except ValueError as error:
+        raise UsageError(f"--expires: {error}. Nothing was changed") from None
+
+
+def _added(answer: NewLinkAnswer) -> RenderableType:
+    """Standard output gets the URL alone, for scripts."""
+    until = _moment(answer.expires_unix_ms)
+    told = f"This link opens {answer.path} as it is now, until {until}. To revoke it: ralnode link remove {answer.id}"
+    for line in filter(None, (told, answer.warning)):
+        typer.echo(clean(line), err=True)
+    return plain(answer.url)
+
+
+def _listed(answer: LinksAnswer) -> RenderableType:
+    if not answer.links:
+        return plain("no links; create one: ralnode link add PATH")
+    table = grid("ID", "EXPIRES", "OPENS")
+    for link in answer.links:
+        opens = link.path if link.is_there else f"nothing: {link.path} was changed, moved or deleted"
+        table.add_row(plain(link.id), plain(_moment(link.expires_unix_ms)), plain(opens))
+    return table
+
+
+def _removed(answer: RemovedLinkAnswer) -> RenderableType:
+    return plain(f"Revoked the link to {answer.path}. A machine that is offline follows when it meets the others.")
+
+
+def _moment(unix_ms: int) -> str:
+    return time.strftime("%Y-%m-%d %H:%M", time.localtime(unix_ms / 1000))

@@ -1,0 +1,48 @@
+"""The parameters and answers of the commands for links. The command line imports this, so it imports nothing."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class AddLinkParams:
+    path: str
+    expires_seconds: float = 7 * 86_400
+
+
+@dataclass(frozen=True, slots=True)
+class RemoveLinkParams:
+    link: str
+    """Its id or URL."""
+
+
+@dataclass(frozen=True, slots=True)
+class LinkLine:
+    id: str
+    path: str
+    created_unix_ms: int
+    expires_unix_ms: int
+    is_there: bool = True
+    """False once its file has changed, or its file or folder was moved or deleted."""
+
+
+@dataclass(frozen=True, slots=True)
+class NewLinkAnswer:
+    id: str
+    path: str
+    expires_unix_ms: int
+    url: str
+    warning: str = ""
+    """Why other devices cannot open the URL, and what to do."""
+
+
+@dataclass(frozen=True, slots=True)
+class LinksAnswer:
+    links: tuple[LinkLine, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RemovedLinkAnswer:
+    id: str
+    path: str
