@@ -31,6 +31,8 @@ CLI_COMMANDS: Final = (
     CliCommand("get", "Fetch a file or folder from the pool.", FILES),
     CliCommand("cat", "Write a file, or part of it, to standard output.", FILES),
     CliCommand("ls", "List the files in the pool, or the contents of a folder.", FILES),
+    CliCommand("find", "Find files and folders by name, at any depth.", FILES),
+    CliCommand("du", "Show which folders take the space, largest first.", FILES),
     CliCommand("rm", "Remove files or folders from the pool.", FILES),
     CliCommand("undelete", "Bring back deleted files and folders, or an older version.", FILES),
     CliCommand("mv", "Rename or move a file or folder. Nothing is copied.", FILES),

@@ -12,12 +12,14 @@ from rich.text import Text
 
 from ralnode.api import ClusterStatus, Health, NotFoundError, PeerError, UnavailableError, UsageError
 from ralnode.api.damaged import DamagedFile, DamagedPage
+from ralnode.api.finding import Search
 from ralnode.api.tree_answers import ListingLine, TrashAnswer
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show, show_json
 from ralnode.cli.render import files
 from ralnode.cli.text import clean
+from ralnode.cli.walking import long_line, show_found
 from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import CidAnswer, EntriesAnswer, ListingAnswer
 from ralnode.node.commands.jsonable import from_jsonable
@@ -29,6 +31,7 @@ def command(
     reference: Annotated[
         str | None, typer.Argument(metavar="[NAME][/PATH][@TIME]", help="A file or folder.", show_default="everything")
     ] = None,
+    recursive: Annotated[bool, typer.Option("--recursive", "-R", help="List everything below, at any depth.")] = False,
     deleted: Annotated[
         bool, typer.Option("--deleted", help="List what was deleted there and can be brought back.")
     ] = False,
@@ -44,15 +47,19 @@ def command(
       ralnode ls
       ralnode ls holiday/pictures
       ralnode ls holiday@yesterday
+      ralnode ls -R holiday
       ralnode ls --deleted
       ralnode ls --damaged holiday
       ralnode ls --damaged --json | jq -r '.files[].path'
     """
     client, path = node_client(ctx), (reference or "").strip("/")
-    given = [flag for flag, is_set in (("--cid", cid), ("--deleted", deleted), ("--damaged", damaged)) if is_set]
+    flags = {"--cid": cid, "--deleted": deleted, "--damaged": damaged, "--recursive": recursive}
+    given = [flag for flag, is_set in flags.items() if is_set]
     if len(given) > 1:
         raise UsageError(f"{given[0]} and {given[1]} do not go together; leave one out")
-    if damaged:
+    if recursive:
+        show_found(ctx, path, Search(), long_line)
+    elif damaged:
         _show_damaged(ctx, _damaged_pages(client, path))
     elif cid:
         show(ctx, client.ask(CidAnswer, "cid", {"path": path}), lambda answer: answer.cid)

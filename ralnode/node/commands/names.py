@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ralnode.api.damaged import DamagedPage
+from ralnode.api.finding import FoundPage, UsagePage
 from ralnode.api.tree_answers import (
     BroughtBackAnswer,
     FileAnswer,
@@ -27,6 +28,8 @@ from ralnode.node.commands.params import (
     RemoveParams,
     SetParams,
     UndeleteParams,
+    UsageParams,
+    WalkParams,
 )
 from ralnode.node.node import Node
 
@@ -55,7 +58,15 @@ async def list_folder(node: Node, params: ListParams) -> FolderAnswer:
 
 
 async def find(node: Node, params: FindParams) -> FolderAnswer:
-    return await node.tree.search(params.path.strip("/"), params.words, params.limit)
+    return await node.tree.search(params.path.strip("/"), params.words, params.limit, params.start)
+
+
+async def walk(node: Node, params: WalkParams) -> FoundPage:
+    return await node.tree.find(params.path, params, params.start)
+
+
+async def usage(node: Node, params: UsageParams) -> UsagePage:
+    return await node.tree.usage(params.path, params.depth, params.start)
 
 
 async def damaged(node: Node, params: DamagedParams) -> DamagedPage:

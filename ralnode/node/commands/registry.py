@@ -49,7 +49,9 @@ from ralnode.node.commands.params import (
     StopParams,
     TokenParams,
     UndeleteParams,
+    UsageParams,
     VerifyParams,
+    WalkParams,
     WhyParams,
 )
 from ralnode.node.commands.preview import preview
@@ -93,6 +95,8 @@ _TABLE: Final = (
     Command("entries", names.entries, from_page=True),
     Command("list", names.list_folder, ListParams, from_page=True),
     Command("find", names.find, FindParams, from_page=True),
+    Command("walk", names.walk, WalkParams, from_page=True),
+    Command("usage", names.usage, UsageParams, from_page=True),
     Command("show", names.show, PathParams, from_page=True),
     Command("copies", names.copies, PathParams, from_page=True),
     Command("cid", names.cid_of, PathParams, from_page=True),

@@ -1,0 +1,71 @@
+"""`ralnode du`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated
+
+import typer
+
+from ralnode.api.finding import FolderSize, UsagePage
+from ralnode.api.quantities import format_size
+from ralnode.cli.context import global_options
+from ralnode.cli.output import show_json
+from ralnode.cli.text import argument, clean
+from ralnode.cli.walking import pages
+
+
+def command(
+    ctx: typer.Context,
+    *,
+    reference: Annotated[
+        str, typer.Argument(metavar="[PATH][@TIME]", help="A folder or file.", show_default="everything")
+    ] = "",
+    depth: Annotated[
+        int,
+        typer.Option("--depth", "-d", min=0, metavar="N", help="Levels of subfolders to list; 0 for the sum alone."),
+    ] = 1,
+) -> None:
+    """Show which folders take the space, largest first.
+
+    A size is the sum of the files at any depth, without their copies on other machines.
+
+    \b
+    Examples:
+      ralnode du
+      ralnode du photos --depth 2
+      ralnode du photos@7d
+    """
+    sizes: dict[str, FolderSize] = {}
+    trash_bytes, page = 0, UsagePage("")
+    for page in pages(ctx, UsagePage, "usage", {"path": reference, "depth": depth}):
+        trash_bytes += page.trash_bytes
+        for part in page.folders:
+            known = sizes.get(part.path, FolderSize(part.path))
+            sizes[part.path] = FolderSize(
+                part.path, known.file_count + part.file_count, known.size_bytes + part.size_bytes
+            )
+    top = sizes.pop(page.path, FolderSize(page.path))
+    folders = sorted(sizes.values(), key=lambda each: (-each.size_bytes, each.path))
+    if global_options(ctx).json:
+        show_json({
+            "path": top.path, "time_unix_ms": page.time_unix_ms, "file_count": top.file_count,
+            "size_bytes": top.size_bytes, "trash_bytes": trash_bytes if page.time_unix_ms is None else None,
+            "folders": folders,
+        })  # fmt: skip
+    else:
+        typer.echo("\n".join(_lines(top, folders, trash_bytes)))
+
+
+def _lines(top: FolderSize, folders: list[FolderSize], trash_bytes: int) -> Iterator[str]:
+    def line(size: FolderSize, name: str) -> str:
+        return f"{format_size(size.size_bytes):>9}  {size.file_count:>9,}  {name}"
+
+    yield f"{'SIZE':>9}  {'FILES':>9}  NAME"
+    yield line(top, f"{clean(top.path)} (in all)".lstrip())
+    yield from (line(each, f"{clean(each.path)}/") for each in folders)
+    if trash_bytes:
+        share = round(100 * trash_bytes / (trash_bytes + top.size_bytes))
+        where = f" {argument(top.path)}" if top.path else ""
+        yield f"\nDeleted files and old versions take another {format_size(trash_bytes)}, {share}% of the whole."
+        yield f"To list the deleted ones: ralnode ls --deleted{where}"

@@ -1,0 +1,87 @@
+"""Asks the node for one page after the other, and prints what a search finds as it comes: for `find`, `du` and `ls -R`."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import asdict
+from itertools import chain
+from typing import Any, TypeVar
+
+import typer
+
+from ralnode.api import NotFoundError, PeerError, UnavailableError
+from ralnode.api.finding import FoundPage, Search, UsagePage
+from ralnode.api.quantities import format_size
+from ralnode.api.tree_answers import ListingLine
+from ralnode.cli.context import global_options, node_client
+from ralnode.cli.render.files import when
+from ralnode.cli.text import argument, clean
+
+Page = TypeVar("Page", FoundPage, UsagePage)
+
+
+def pages(ctx: typer.Context, answer: type[Page], name: str, params: Mapping[str, Any]) -> Iterator[Page]:
+    client, start = node_client(ctx), ""
+    while True:
+        try:
+            page = client.ask(answer, name, {**params, "start": start})
+        except NotFoundError as error:
+            if not str(error).startswith("there is no command"):
+                raise
+            raise UnavailableError("that node runs an older ralnode, which cannot do this. Upgrade it") from None
+        yield page
+        if not page.next:
+            return
+        if page.next == start:
+            raise PeerError("the node's list does not end")
+        start = page.next
+
+
+def show_found(ctx: typer.Context, path: str, search: Search, form: Callable[[ListingLine], str]) -> int:
+    """Print each entry in this form, or with --json one object, without holding more than a page. Return their number."""
+    conditions = {key: value for key, value in asdict(search).items() if value is not None}
+    following = pages(ctx, FoundPage, "walk", {"path": path, **conditions})
+    first, is_json, count, unopened = next(following), global_options(ctx).json, 0, list[str]()
+    if is_json:
+        _write(f'{{"path": {_json(first.path)}, "time_unix_ms": {_json(first.time_unix_ms)}, "entries": [')
+    for page in chain([first], following):
+        if not is_json:
+            _write("".join(map(form, page.entries)))
+        elif page.entries:
+            _write(", " * bool(count) + _json([_fields(line) for line in page.entries])[1:-1])
+        count += len(page.entries)
+        unopened += page.unopened if is_json else ()
+        for folder in page.unopened:
+            typer.echo(
+                f"left out what is in {clean(folder)}, which came by its CID. See: ralnode ls {argument(folder)}",
+                err=True,
+            )
+    if is_json:
+        _write(f'], "count": {count}, "unopened": {_json(unopened)}}}\n')
+    return count
+
+
+def short_line(line: ListingLine) -> str:
+    return f"{clean(line.path)}{'/' * (line.kind == 'directory')}\n"
+
+
+def long_line(line: ListingLine) -> str:
+    """Size, time and path. The columns are fixed, since later pages are not known yet."""
+    size = "" if line.kind == "directory" and not line.size_bytes else format_size(line.size_bytes)
+    return f"{size:>9}  {when(line.mtime_unix_ms):<16}  {short_line(line)}"
+
+
+def _fields(line: ListingLine) -> dict[str, Any]:
+    return {key: getattr(line, key) for key in ("path", "kind", "size_bytes", "mtime_unix_ms", "cid", "target")}
+
+
+def _json(value: Any) -> str:
+    return json.dumps(value, ensure_ascii=False)
+
+
+def _write(text: str) -> None:
+    """Write UTF-8 whatever the locale, so that a path can be given back to ralnode."""
+    sys.stdout.buffer.write(text.encode("utf-8", "backslashreplace"))
+    sys.stdout.buffer.flush()
