@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
@@ -25,7 +24,7 @@ from ralnode_ui_web.connecting import Connecting
 from ralnode_ui_web.content import Contents
 from ralnode_ui_web.facts import Facts
 from ralnode_ui_web.files import Files
-from ralnode_ui_web.guard import Guard
+from ralnode_ui_web.guard import Guard, log_failure
 from ralnode_ui_web.hosts import Hosts
 from ralnode_ui_web.linking import Linking
 from ralnode_ui_web.looking import Looking
@@ -37,8 +36,6 @@ from ralnode_ui_web.uploading import Uploading
 from ralnode_ui_web.visiting import Visiting
 from ralnode_ui_web.visitors import Authenticator
 from ralnode_ui_web.watched import WatchedFolders
-
-_LOG: Final = logging.getLogger("ralnode.ui web")
 
 
 class Site:
@@ -137,6 +134,6 @@ class Site:
         return self._replies.trouble(request, Trouble(error.status_code, text, headers, "NotFoundError", 66))
 
     def _broken(self, request: Request, error: Exception) -> Response:
-        _LOG.error("internal error in the status page", exc_info=error)
+        log_failure(request, error)
         text = f"This is a bug in ralnode ({type(error).__name__}). The log of this machine has the details."
         return self._replies.trouble(request, Trouble(500, text, None, type(error).__name__, 70))

@@ -135,6 +135,16 @@ def needed_scope(method: str, path: str) -> str:
     return "view"
 
 
+def log_failure(request: Request, error: Exception) -> None:
+    """Log what no route has handled. An answer that fails half-way is cut off, so that the client notices; that is no bug."""
+    reason = error.__cause__ if isinstance(error, RuntimeError) else error  # Starlette wraps what comes too late
+    if request.state.has_answer_begun and isinstance(reason, (RalnodeError, OSError)):
+        asked = "a shared link" if request.url.path.startswith(SHARED) else request.url.path[:200]
+        _LOG.warning("the answer to %s was cut off: %s", asked, reason)
+    else:
+        _LOG.error("internal error in the status page", exc_info=error)
+
+
 class Guard:
     """ASGI middleware. Behind it `request.state.who` is the visitor, and `request.state.form` the fields of a change.
 
@@ -162,19 +172,10 @@ class Guard:
         except RalnodeError as error:
             trouble = trouble_of(error)
         if trouble is None:
-            await self._pass_on(request, passage)
+            await self._app(scope, passage.receive, passage.send)
         else:
             answer = self._replies.trouble(request, trouble) if isinstance(trouble, Trouble) else trouble
             await answer(scope, receive, passage.send)
-
-    async def _pass_on(self, request: Request, passage: _Passage) -> None:
-        """If a response fails half-way, the connection is cut, so that the client notices. The log has the reason."""
-        try:
-            await self._app(request.scope, passage.receive, passage.send)
-        except (RalnodeError, OSError) as error:
-            asked = "a shared link" if request.url.path.startswith(SHARED) else request.url.path[:200]
-            _LOG.warning("the answer to %s was cut off: %s", asked, error)
-            raise
 
     async def _check(self, request: Request, passage: _Passage) -> Any:
         """None, or the answer to give instead."""
@@ -229,6 +230,8 @@ class _Passage:
     def __init__(self, auth: Authenticator, scope: Scope, receive: Receive, send: Send) -> None:
         self.who: Visitor | None = None
         self._auth = auth
+        self._state = Request(scope).state
+        self._state.has_answer_begun = False
         self._receive = receive
         self._send = send
         self._is_stream = scope["path"] in _STREAMS
@@ -249,6 +252,7 @@ class _Passage:
 
     async def send(self, message: Message) -> None:
         if message["type"] == "http.response.start":
+            self._state.has_answer_begun = True
             headers = MutableHeaders(scope=message)
             for name, value in self._headers.items():
                 headers.setdefault(name, value)

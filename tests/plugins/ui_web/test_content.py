@@ -109,9 +109,11 @@ async def test_a_folder_that_leads_out_of_its_tar_is_refused_with_the_reason(web
 class LostFile(FakeFile):
     """Its second half is on a node that has gone."""
 
+    error: type[Exception] = UnavailableError
+
     async def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
         yield self.data[: self.size_bytes // 2]
-        raise UnavailableError("no live node has the rest")
+        raise self.error("no live node has the rest")
 
 
 async def test_a_file_that_cannot_be_read_on_is_cut_off_and_never_taken_for_whole(web: Web) -> None:
@@ -120,6 +122,22 @@ async def test_a_file_that_cannot_be_read_on_is_cut_off_and_never_taken_for_whol
         await web.client().get("/content/film")
     assert broken.value.partial == DATA[: len(DATA) // 2]
     assert (await web.client().get("/healthz")).status == 200
+
+
+@pytest.mark.parametrize("error", [UnavailableError, OSError, RuntimeError])
+async def test_a_download_that_fails_is_logged_once_and_only_a_bug_as_one(
+    web: Web, caplog: pytest.LogCaptureFixture, error: type[Exception]
+) -> None:
+    web.node.things["film"] = film = LostFile("film", DATA)
+    film.error = error
+    with pytest.raises(http.client.IncompleteRead):
+        await web.client().get("/content/film")
+    (line,) = [each for each in caplog.records if each.name == "ralnode.ui web"]
+    if error is RuntimeError:
+        assert line.message == "internal error in the status page" and line.exc_info
+    else:
+        assert line.message == "the answer to /content/film was cut off: no live node has the rest"
+        assert not line.exc_info
 
 
 async def test_a_photo_on_a_machine_that_is_offline_has_an_icon_until_it_is_back(web: Web) -> None:
