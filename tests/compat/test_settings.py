@@ -47,6 +47,15 @@ def test_tls_keeps_the_self_signed_certificate(configure, tmp_path):
     assert options.tls_certificate == str(tmp_path / "gateway-ipfs.pem")
 
 
+@pytest.mark.parametrize("has_self_signed", [False, True])
+def test_tls_takes_the_certificate_of_the_node(configure, tmp_path, has_self_signed):
+    if has_self_signed:
+        (tmp_path / "gateway-ipfs.pem").touch()
+    config = configure('[node]\ntls_certificate = "/all.pem"\n[gateway.ipfs]\ntls = true')
+    assert config.provider_options("gateway", "ipfs", IpfsOptions).tls_certificate == "/all.pem"
+    assert "no longer needed" in config.warnings[0]
+
+
 def test_the_table_of_the_retired_planner_is_accepted(configure, tmp_path):
     config = configure("[planner.rarest]\nbatch_percent = 5")
     assert check_tables(plugins.load(Where({"HOME": str(tmp_path)}, ())), config) == []

@@ -51,7 +51,7 @@ def _translate_tls(config: Config) -> Config:
     if not convert(table.pop("tls"), bool, "tls", f"[gateway.ipfs] in {config.path}"):
         table |= {"tls_certificate": "", "tls_key": ""}
         warning = "tls = false keeps TLS off; leaving out tls and tls_certificate does the same"
-    elif table.get("tls_certificate"):
+    elif config.with_certificate(table).get("tls_certificate"):
         warning = "tls = true is no longer needed; tls_certificate turns TLS on"
     elif os.access(self_signed, os.R_OK):
         table["tls_certificate"] = str(self_signed)

@@ -39,10 +39,11 @@ async def printed_urls(node):
         webdav = gateways["webdav"].sign_in("127.0.0.1", key).fields
         urls["webdav"] = webdav.get("With TLS", webdav["Address"])
         urls["s3"] = gateways["s3"].sign_in("127.0.0.1", key).fields["Endpoint"]
+        urls["ipfs"] = f"https://127.0.0.1:{gateways['ipfs'].listening().tls_port}"
         return all(urlsplit(url).port for url in urls.values())
 
     await until(has_ports)
-    return urls | {"ipfs": f"https://127.0.0.1:{node.status().gateways[0].tls_port}"}
+    return urls
 
 
 async def presented(url):
