@@ -256,3 +256,11 @@ async def test_a_link_made_on_one_page_works_and_ends_on_the_other(attic: Node, 
         assert (await stranger(cellar).get(f"{link}/a.txt?download")).body == b"0123456789"
         assert (await admin.post("/account/links/remove", {"link": line["id"]})).status == 303
         await becomes(404)
+
+
+async def test_no_search_or_earlier_state_shows_the_links(attic: Node) -> None:
+    await share(attic, "trips")
+    admin, (line,) = await page_of(attic), await listed(attic)
+    for folder in ("/files", "/files/.ralnode%20links"):
+        for query in ("q=*", "at=now", "at=now&q=*"):
+            assert line["id"] not in (await admin.get(f"{folder}?{query}")).text, (folder, query)
