@@ -14,19 +14,22 @@ from ralnode.compat.cli import output
 from ralnode.node.commands.answers import EntriesAnswer
 
 WAITING = "Waiting for the list of files from attic."
+IN_TRASH = "No files but those in the trash."
 
 
 @pytest.mark.parametrize(
-    ("health", "sentence", "said"),
+    ("health", "trash_bytes", "sentence", "said"),
     [
-        (Health.CHECKING, WAITING, WAITING),
-        (Health.HEALTHY, "No files yet.", "nothing yet; add something with: ralnode add PATH"),
+        (Health.CHECKING, 0, WAITING, WAITING),
+        (Health.HEALTHY, 0, "No files yet.", "nothing yet; add something with: ralnode add PATH"),
+        (Health.HEALTHY, 5, IN_TRASH, IN_TRASH),
     ],
 )
-def test_a_node_that_waits_for_the_names_does_not_call_the_pool_empty(
-    monkeypatch: pytest.MonkeyPatch, health: Health, sentence: str, said: str
+def test_a_node_that_waits_for_the_names_or_has_trash_does_not_call_the_pool_empty(
+    monkeypatch: pytest.MonkeyPatch, health: Health, trash_bytes: int, sentence: str, said: str
 ) -> None:
-    answers = {"entries": EntriesAnswer(()), "status": SimpleNamespace(health=health, sentence=sentence)}
+    status = SimpleNamespace(health=health, trash_bytes=trash_bytes, sentence=sentence)
+    answers = {"entries": EntriesAnswer(()), "status": status}
     client = SimpleNamespace(ask=lambda _kind, name, _params=None: answers[name])
     for module in (ls, output):
         monkeypatch.setattr(module, "node_client", lambda _ctx: client)

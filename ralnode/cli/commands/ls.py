@@ -74,9 +74,11 @@ def command(
 
 
 def _top(client: NodeClient, found: EntriesAnswer) -> RenderableType:
-    """Render the top-level names. A node that has none may still be waiting for them, which its status says."""
-    if not found.entries and (status := client.ask(ClusterStatus, "status")).health is not Health.HEALTHY:
-        return Text(clean(status.sentence))
+    """Render the top-level names. A node that has none may still be waiting for them, or have trash: its status says so."""
+    if not found.entries:
+        status = client.ask(ClusterStatus, "status")
+        if status.health is not Health.HEALTHY or status.trash_bytes:
+            return Text(clean(status.sentence))
     return files.table(sorted(found.entries, key=lambda entry: files.natural(entry.name)))
 
 
