@@ -7,6 +7,8 @@ import os
 import re
 import signal
 import socket
+import stat
+import threading
 import time
 from pathlib import Path
 from types import FrameType
@@ -87,7 +89,10 @@ def command(
         fields = _new_key(client, key, folder, "read" if read_only else "write")
         mount.start(fields["Address"], fields["User name"], fields["Password"], is_for_backup=for_backup)
         notify_ready()
-        typer.echo(f"The pool is at {target}. Press Ctrl-C to unmount it.", err=True)
+        if for_backup:
+            threading.Thread(target=_end_with_input, name="the backup's end", daemon=True).start()
+        else:
+            typer.echo(f"The pool is at {target}. Press Ctrl-C to unmount it.", err=True)
         _run(mount)
     except KeyboardInterrupt:
         pass
@@ -127,6 +132,13 @@ def _run(mount: PoolMount) -> None:
             look()
         return
     raise LocalError("rclone has ended by itself, and the pool is not mounted any more. Run the same command again")
+
+
+def _end_with_input() -> None:
+    """End the mount when the program that holds its input has ended, however that came."""
+    if stat.S_ISFIFO(os.fstat(0).st_mode):
+        os.read(0, 1)
+        os.kill(os.getpid(), signal.SIGTERM)
 
 
 def _new_key(client: NodeClient, name: str, folder: str, scope: str) -> dict[str, str]:

@@ -162,8 +162,9 @@ def test_an_empty_pool_and_files_that_cannot_be_read_are_no_success_and_remove_n
         ('"$REAL" "$@"; fusermount3 -uz "$PWD"', "the mount ended"),
         ('"$REAL" "$@"; exit 3', "some files could not be read"),
         ('"$REAL" "$@" --exclude b', "the mount showed 1 of the pool's 2 bytes"),
+        ('"$REAL" "$@"; echo "Fatal: write a: no space left on device" >&2; exit 1', "is full"),
     ],
-    ids=["dead mount", "read error", "file not shown"],
+    ids=["dead mount", "read error", "file not shown", "full disk"],
 )
 def test_a_snapshot_that_may_lack_files_is_not_tagged_or_counted(tmp_path, mishap, reason):
     owner = Owner(tmp_path)
@@ -179,6 +180,51 @@ def test_a_snapshot_that_may_lack_files_is_not_tagged_or_counted(tmp_path, misha
         assert copy["success_unix_ms"] == 0 and reason in copy["failure"]
         assert owner.tags(nas) == [["incomplete"]]
         assert not os.path.ismount(tmp_path / ".cache/ralnode/offsite/pool")
+
+
+@pytest.mark.slow
+@needs_tools
+@pytest.mark.parametrize("victims", ["$PPID", "0"], ids=["the run alone", "all but rclone"])
+def test_a_killed_run_does_not_block_the_next(tmp_path, victims):
+    owner, place = Owner(tmp_path), tmp_path / ".cache/ralnode/offsite"
+    script = f'#!/bin/sh\n[ "$1" = backup ] && kill -9 {victims}\nexit 0\n'
+    (fake := write_tree(tmp_path, {"bin/restic": script.encode()}) / "bin/restic").chmod(0o755)
+    with Pool() as pool:
+        nas = pool.machine("nas", gateway="webdav").start()
+        nas.add("letter", b"dear Ann", "--copies", "1")
+        pool.settle(1)
+        owner.set_up(nas)
+        try:
+            owner.attempt(nas, "setsid -w ralnode offsite run >/dev/null 2>&1")
+            if victims == "$PPID":
+                wait_for(lambda: not nas.client.command("token")["tokens"], 30)
+            assert os.path.ismount(place / "pool") == (victims == "0")
+            owner.do(nas, f"flock {place}/lock true")
+            fake.unlink()
+            owner.do(nas, "restic init")
+            assert json.loads(owner.do(nas))["file_count"] == 1
+            assert not os.path.ismount(place / "pool") and not nas.client.command("token")["tokens"]
+        finally:
+            subprocess.run(["fusermount3", "-uzq", place / "pool"])
+
+
+@pytest.mark.slow
+@needs_tools
+def test_the_status_says_what_is_wrong_with_the_repository_and_its_path_may_be_relative(tmp_path):
+    owner = Owner(tmp_path)
+    with Pool() as pool:
+        nas = pool.machine("nas", gateway="webdav").start()
+        nas.add("letter", b"dear Ann", "--copies", "1")
+        pool.settle(1)
+        owner.set_up(nas)
+        for setting, said, reason in (
+            ("RESTIC_PASSWORD_FILE=etc/offsite.env", "wrong password", "the password does not open the repository"),
+            ("RESTIC_REPOSITORY=unplugged", "unable to open config", "the repository cannot be found or reached"),
+        ):
+            assert said in owner.attempt(nas, f"{setting} ralnode offsite run").stderr
+            assert nas.status()["offsite"]["failure"] == reason
+        done = owner.attempt(nas, "RESTIC_REPOSITORY=repository ralnode offsite run")
+        assert (done.returncode, done.stderr) == (0, "")
 
 
 @pytest.mark.slow

@@ -10,6 +10,10 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -23,6 +27,17 @@ _NEEDED: Final = (
     ("RESTIC_REPOSITORY", "RESTIC_REPOSITORY_FILE"),
     ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD", "RESTIC_PASSWORD_COMMAND"),
 )
+_PATHS: Final = ("RESTIC_REPOSITORY_FILE", "RESTIC_PASSWORD_FILE", "RESTIC_CACHE_DIR", "RESTIC_CACERT")
+_REASONS: Final = {
+    b"wrong password": "the password does not open the repository",
+    b"no space left on device": "the disk of the repository, or of restic's cache, is full",
+    b"read-only file system": "the disk of the repository is read-only here",
+    b"repository is already locked": "another program has locked the repository",
+    b"unable to open config file": "the repository cannot be found or reached",
+}
+"""restic's words, and ours for the status. Its own may hold an address with a secret."""
+_LAST_WORDS_SECONDS: Final = 5.0
+"""A program that restic started, such as ssh, may keep its stderr open for good."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,12 +89,19 @@ def mark_complete(snapshot: Snapshot) -> str:
 def _run(*words: str, cwd: Path | None = None) -> list[dict[str, Any]]:
     """Return the JSON objects that restic prints, without those on progress. Raises LocalError if it failed."""
     environ = system.environment()
-    for name in ("RESTIC_REPOSITORY_FILE", "RESTIC_PASSWORD_FILE"):  # `cwd` would change what they mean
+    is_local = ":" not in environ.get("RESTIC_REPOSITORY", "")
+    for name in (*_PATHS, *["RESTIC_REPOSITORY"] * is_local):  # `cwd` would change what they mean
         if environ.get(name):
             environ[name] = str(Path(environ[name]).absolute())
     found: list[dict[str, Any]] = []
     command = ["restic", *words, "--json", "--quiet"]
-    with subprocess.Popen(command, cwd=cwd, env=environ, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as process:
+    reasons: list[str] = []
+    with (
+        _overheard(reasons) as stderr,
+        subprocess.Popen(
+            command, cwd=cwd, env=environ, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr
+        ) as process,
+    ):
         assert process.stdout is not None
         try:
             for line in process.stdout:
@@ -91,8 +113,29 @@ def _run(*words: str, cwd: Path | None = None) -> list[dict[str, Any]]:
     if process.returncode == _UNREAD_FILES:
         raise LocalError("some files could not be read, or went while they were copied")
     if process.returncode:
-        raise LocalError(f"restic {words[0]} ended with code {process.returncode}")
+        raise LocalError(reasons[0] if reasons else f"restic {words[0]} ended with code {process.returncode}")
     return found
+
+
+@contextmanager
+def _overheard(reasons: list[str]) -> Iterator[int]:
+    """Yield a descriptor that leads to our stderr, and keep the last known reason that passes through it."""
+    source, sink = os.pipe()
+
+    def pass_on() -> None:
+        with os.fdopen(source, "rb") as lines:
+            for line in lines:
+                reasons[:] = [ours for theirs, ours in _REASONS.items() if theirs in line][:1] or reasons
+                with suppress(OSError):
+                    os.write(sys.stderr.fileno(), line)
+
+    thread = threading.Thread(target=pass_on, name="restic's errors", daemon=True)
+    thread.start()
+    try:
+        yield sink
+    finally:
+        os.close(sink)
+        thread.join(_LAST_WORDS_SECONDS)
 
 
 def _objects(line: bytes) -> list[dict[str, Any]]:

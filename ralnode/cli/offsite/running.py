@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import shutil
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
@@ -14,6 +15,7 @@ from typing import Final
 
 from ralnode.api import ClusterStatus, Health, LocalError, RalnodeError, RefusedError, UnavailableError
 from ralnode.api.offsite import OffsiteStatus
+from ralnode.cli import system
 from ralnode.cli.client import NodeClient
 from ralnode.cli.offsite import restic
 from ralnode.cli.offsite.doubts import reason_not_to_count, reason_not_to_start
@@ -28,7 +30,7 @@ _LOOK_SECONDS: Final = 0.2
 def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> restic.Snapshot:
     """Copy the pool, and record the outcome in it. `ralnode` starts this program for the same node. Raises RalnodeError."""
     place = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "ralnode" / "offsite"
-    with _alone(place):
+    with _alone(place) as lock:
         last = client.ask(OffsiteStatus, "offsite", {"action": "begin"})
         try:
             restic.prepare()
@@ -37,7 +39,7 @@ def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> 
                 raise UnavailableError(reason)
             # A change that keeps a file's size and time is found only by reading it.
             read_all = read_all or _month(last.success_unix_ms) != _month(before.unix_ms)
-            with _mounted(ralnode, place / "pool"):
+            with _mounted(ralnode, place / "pool", lock):
                 snapshot = restic.back_up(place / "pool", read_all=read_all)
             if not snapshot.file_count:
                 raise UnavailableError("the mount showed no files")
@@ -66,7 +68,8 @@ def _settled_status(client: NodeClient) -> ClusterStatus:
 
 
 @contextmanager
-def _alone(place: Path) -> Iterator[None]:
+def _alone(place: Path) -> Iterator[int]:
+    """Yield the descriptor that holds the lock."""
     try:
         place.mkdir(parents=True, exist_ok=True, mode=0o700)
         lock = (place / "lock").open("w")
@@ -77,16 +80,23 @@ def _alone(place: Path) -> Iterator[None]:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise RefusedError("another off-site copy is being made; wait for it") from None
-        yield
+        yield lock.fileno()
 
 
 @contextmanager
-def _mounted(ralnode: Sequence[str], folder: Path) -> Iterator[None]:
-    """Show the pool at `folder`. Raises LocalError if that fails, or has not lasted to the end."""
+def _mounted(ralnode: Sequence[str], folder: Path, lock: int) -> Iterator[None]:
+    """Show the pool at `folder`. Raises LocalError if that fails, or has not lasted to the end.
+
+    If this process is killed, the mount sees its input end, and holds the lock until it has cleaned up.
+    """
+    if os.path.ismount(folder) and (unmount := shutil.which("fusermount3") or shutil.which("fusermount")):
+        system.run([unmount, "-u", "-z", folder])  # rclone has outlived a run that was killed with its mount
     # Settings for restic's own use of rclone, such as filters, must not change what the mount shows.
     environ = {name: value for name, value in os.environ.items() if not name.startswith("RCLONE_")}
     command = [*ralnode, "mount", str(folder), "--read-only", "--for-backup"]
-    with subprocess.Popen(command, env=environ, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as mount:
+    with subprocess.Popen(
+        command, env=environ, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, pass_fds=[lock]
+    ) as mount:
 
         def is_up() -> bool:
             return mount.poll() is None and os.path.ismount(folder)
