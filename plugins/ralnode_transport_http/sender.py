@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import select
 from typing import Final
 
 from ralnode_transport_http import bounds
 from ralnode_transport_http.messages import Pieces
 
 _HELD_BYTES_MAX: Final = 64 * 1024
+_HUNG_UP: Final[int] = getattr(select, "POLLRDHUP", 0)
 
 
 class Sender:
@@ -22,6 +24,10 @@ class Sender:
         self._has_room.set()
         self._is_lost = False
         self._held = bytearray()
+        # After a peer's FIN, TLS drops every write without a pause or a word until its own buffer is sent. That may be never.
+        self._hang_up = select.poll()
+        if _HUNG_UP and (connected := transport.get_extra_info("socket")) is not None and connected.fileno() >= 0:
+            self._hang_up.register(connected.fileno(), _HUNG_UP)
 
     def pause(self) -> None:
         self._has_room.clear()
@@ -45,6 +51,8 @@ class Sender:
                 asyncio.get_running_loop().call_soon(self.flush)
             self._held += b"".join(pieces)
             return
+        if self._hang_up.poll(0):
+            raise ConnectionAbortedError("the peer has hung up")
         self.flush()
         self._transport.writelines(pieces)
         if self._has_room.is_set():
