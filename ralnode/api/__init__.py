@@ -35,7 +35,6 @@ from ralnode.api.model import (
     FileSlice,
     Held,
     Instant,
-    Keys,
     Liveness,
     NodeId,
     NodeInfo,
@@ -66,6 +65,7 @@ from ralnode.compat.api import restore
 
 if TYPE_CHECKING:
     from ralnode.api.hooks import API_VERSION, ENTRY_POINT_GROUP, NodeCommand, NoOptions, Provider, hookimpl, hookspec
+    from ralnode.api.model import Keys
     from ralnode.api.roles import (
         ANY,
         NO_FACTS,
@@ -243,6 +243,8 @@ if not TYPE_CHECKING:  # or type checkers would take any name
     def __getattr__(name: str) -> object:
         if name in _LATER_MODULES:
             return import_module(f"{__name__}.{name}")
+        if name == "Keys":
+            return import_module(f"{__name__}.model").Keys
         if name not in _LATER:
             return _find_former(name)
         modules = (vars(import_module(f"{__name__}.{each}")) for each in _LATER_MODULES)

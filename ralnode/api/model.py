@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from ralnode.api.problems import Problem
@@ -24,7 +25,17 @@ if TYPE_CHECKING:
     """Short keys: the first 8 bytes of each block's digest as a number (`ralnode.dag.cid.short_keys`). Plans, and what nodes ask
     each other about blocks, are made of these. Two blocks with one short key are treated alike, and hardly ever exist."""
 else:
-    Keys = Any  # numpy would take a quarter of the time of a short command
+
+    class _LateModule:
+        """Imports on first use, as by `get_type_hints`: numpy would take a quarter of the time of a short command."""
+
+        def __init__(self, name: str) -> None:
+            self._name = name
+
+        def __getattr__(self, name: str) -> Any:
+            return getattr(import_module(self._name), name)
+
+    np, npt = _LateModule("numpy"), _LateModule("numpy.typing")
 
 Root: TypeAlias = bytes
 """Binary CID of a source's root, in the version (0 or 1) that it was made with."""
@@ -239,7 +250,7 @@ class Blocks:
 
     A block that is in several files is here once, with the largest number of copies and priority that one of them asks for."""
 
-    keys: Keys
+    keys: npt.NDArray[np.uint64]
     sizes: npt.NDArray[np.uint32]
     """Bytes, each at least 1."""
     copies: npt.NDArray[np.uint8]
@@ -269,7 +280,7 @@ class View:
     me: NodeId
     nodes: tuple[PlanNode, ...]
     blocks: Blocks
-    files: tuple[tuple[Source, Keys], ...] = ()
+    files: tuple[tuple[Source, npt.NDArray[np.uint64]], ...] = ()
     """Each content with the ascending keys of its blocks. A node fills it for a planner that sets `needs_files`."""
 
 
@@ -324,3 +335,9 @@ class Usage:
 
 
 restore(__name__)
+
+if not TYPE_CHECKING:  # or type checkers would take any name
+    _find_former = globals()["__getattr__"]
+
+    def __getattr__(name: str) -> object:
+        return npt.NDArray[np.uint64] if name == "Keys" else _find_former(name)
