@@ -295,3 +295,11 @@ def test_repeating_get_saves_into_the_folder_that_it_made_and_never_replaces_one
         nas.add("photos", {"a": b"1"})
         assert [nas.attempt("get", "photos", "-o", "usb", "-f").returncode for _ in range(3)] == [0, 0, 64]
         assert contents(Path(nas.folder, "usb")).keys() == {"a", "photos/a"}
+
+
+def test_a_change_in_one_folder_does_not_excuse_a_snapshot_that_lacks_another():
+    before = replace(status(2), nodes=(node("attic", is_me=True),))
+    kept, changed = before.entries
+    after = replace(before, entries=(kept, replace(changed, size_bytes=1)))
+    assert "the mount showed" in reason_not_to_count(before, after, kept.size_bytes - 1)
+    assert reason_not_to_count(before, after, kept.size_bytes) == ""

@@ -24,7 +24,8 @@ def reason_not_to_count(before: ClusterStatus, after: ClusterStatus, size_bytes:
         return "the node was restarted meanwhile"
     if reason := _reason_in(before) or _reason_in(after):
         return reason
-    if _contents(before) == _contents(after) and size_bytes < (pool_bytes := sum(e.size_bytes for e in after.entries)):
+    pool_bytes = sum(size for _, size, _, _ in _contents(before) & _contents(after))  # of what has not changed
+    if size_bytes < pool_bytes:
         return f"the mount showed {size_bytes:,} of the pool's {pool_bytes:,} bytes"
     return ""
 
