@@ -1,7 +1,7 @@
 """`ralnode`: takes the command line apart, builds just the part of the app that it asks for, turns errors into one line.
 
 The typer app is built for each command line: every word is listed, but only the one that was asked for has its
-module imported (`ralnode.cli.lazy`). Plugins are looked for only when the core lacks the command, or for the help.
+module imported (`ralnode.cli.lazy`). Plugins are looked for only for a word that one may have taken, or for the help.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typer.core import TyperCommand
 
 from ralnode.cli.arguments import Globals, Line, hoist
 from ralnode.cli.lazy import load
-from ralnode.cli.words import BY_NAME, CLI_COMMANDS, FORMER_NAMES, CliCommand
+from ralnode.cli.words import BY_NAME, CLI_COMMANDS, FORMER_NAMES, RESERVED, CliCommand
 from ralnode.cliapi import CommandPlugin
 
 COMPLETION_VARIABLE: Final = "_RALNODE_COMPLETE"
@@ -83,6 +83,9 @@ def build(line: Line) -> typer.Typer:
     )
     app.callback(invoke_without_command=True)(root)
     everything = COMPLETION_VARIABLE in os.environ
+    may_be_taken = not everything and line.word is not None and line.word not in RESERVED
+    if may_be_taken and load(PLUGIN_COMMANDS, "add_in_place_of_built_in")(app, line.word):
+        return app
     targets = {name: _load_core(word) for name, word in BY_NAME.items() if everything or name == line.word}
     listed = [(word.name, word.summary, word.panel) for word in CLI_COMMANDS]
     declared: dict[str, CommandPlugin] = {}
@@ -99,8 +102,10 @@ def build(line: Line) -> typer.Typer:
             targets[name] = target
         elif words[0] in targets or words[0] not in BY_NAME:
             _add_subcommand(targets.get(words[0]), words, command.summary, target)
+    theirs = {each.name for each in offered.registered_commands} | {each.name for each in offered.registered_groups}
     for name, summary, panel in listed:
-        _add(app, name, summary, panel, targets.get(name))
+        if name not in theirs:
+            _add(app, name, summary, panel, targets.get(name))
     for name in FORMER_NAMES.keys() & targets.keys():
         app.command(name, cls=_Command, help=unwrapped(targets[name]), epilog=EVERYWHERE, hidden=True)(targets[name])
     if everything or line.word == "leftovers":
@@ -210,6 +215,6 @@ def entry() -> Any:
     """Run the command line as a process of its own, and end it."""
     gc.set_threshold(YOUNG_OBJECTS_MAX)
     code = main()
-    if hoist(sys.argv[1:]).word in BY_NAME:  # a plugin's command may leave a file for the collector to close
+    if hoist(sys.argv[1:]).word in RESERVED:  # a plugin's command may leave a file for the collector to close
         gc.freeze()  # or Python takes all modules apart, object by object: a seventh of a short command's time
     sys.exit(code)

@@ -1,7 +1,7 @@
 """Finds the commands of plugins: entry points of `ralnode.commands`, and the hook `register_commands`.
 
-Built-in names always win. The plugin host is loaded only if a plugin that is not built in may be installed, since
-that takes as long as all the rest of `ralnode --help`.
+Built-in names win, but for those that are newer than the hook (`RESERVED`). The plugin host is loaded only if a
+plugin that is not built in may be installed, since that takes as long as all the rest of `ralnode --help`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any, Final
 import typer
 
 from ralnode.cli.lazy import load
-from ralnode.cli.words import BY_NAME
+from ralnode.cli.words import BY_NAME, RESERVED
 from ralnode.cliapi import COMMAND_GROUP, PLUGINS, CommandPlugin
 
 OPTION_HANDLERS: Final = frozenset({"import.from-kubo"})
@@ -41,6 +41,19 @@ def find_commands(word: str | None) -> tuple[dict[str, CommandPlugin], typer.Typ
     if may_have_strangers(os.environ):
         found |= _third_party(offered, {*BY_NAME, *builtin})
     return found, offered
+
+
+def add_in_place_of_built_in(app: typer.Typer, word: str) -> bool:
+    """Add a plugin's command that has the word of a built-in one, and tell whether there is such a command."""
+    if not may_have_strangers(os.environ) or (word not in BY_NAME and word not in builtin_commands()):
+        return False
+    offered = typer.Typer()
+    _ask_plugins(offered)
+    commands = [each for each in offered.registered_commands if each.name == word]
+    groups = [each for each in offered.registered_groups if each.name == word]
+    app.registered_commands += commands
+    app.registered_groups += groups
+    return bool(commands or groups)
 
 
 def load_target(name: str, command: CommandPlugin | None = None) -> Any:
@@ -71,17 +84,31 @@ def _third_party(offered: typer.Typer, taken: Collection[str]) -> dict[str, Comm
             warn(f"ignored a plugin's command {name!r}: there is a built-in one")
         return name not in taken
 
-    where = load("ralnode.node.settings.plugin_find", "Where")(os.environ)
-    plugins = load("ralnode.node.settings.plugins", "load")(where, builtin=False)
-    plugins.register_commands(offered)
-    offered.registered_commands = [each for each in offered.registered_commands if is_free(_command_name(each))]
-    offered.registered_groups = [each for each in offered.registered_groups if is_free(str(each.name))]
+    def may_keep(name: str) -> bool:
+        if name in taken and name not in RESERVED:
+            warn(f"a plugin's command {name!r} hides the built-in one. To run that: RALNODE_PLUGINS= ralnode {name}")
+            return True
+        return is_free(name)
+
+    plugins = _ask_plugins(offered)
+    offered.registered_commands = [each for each in offered.registered_commands if may_keep(str(each.name))]
+    offered.registered_groups = [each for each in offered.registered_groups if may_keep(str(each.name))]
     registered: list[Any] = [*offered.registered_commands, *offered.registered_groups]
     for each in registered:
         each.rich_help_panel = PLUGINS
     for each in plugins.refused:
         warn(f"plugin {each.name} ({each.origin}) adds no commands: {each.reason}")
     return {name: command for name, (_, command) in plugins.cli_commands.items() if is_free(name)}
+
+
+def _ask_plugins(offered: typer.Typer) -> Any:
+    """Let the plugins that are not built in add their commands, each with its name filled in. Return the `PluginSet`."""
+    where = load("ralnode.node.settings.plugin_find", "Where")(os.environ)
+    plugins = load("ralnode.node.settings.plugins", "load")(where, builtin=False)
+    plugins.register_commands(offered)
+    for each in offered.registered_commands:
+        each.name = _command_name(each)
+    return plugins
 
 
 def may_have_strangers(environ: Mapping[str, str]) -> bool:
@@ -97,7 +124,7 @@ def may_have_strangers(environ: Mapping[str, str]) -> bool:
 
 def _command_name(command: Any) -> str:
     """As typer makes it from the function when none was given."""
-    return str(command.name or command.callback.__name__.replace("_", "-"))
+    return str(command.name or command.callback.__name__.lower().replace("_", "-"))
 
 
 def warn(text: str) -> None:

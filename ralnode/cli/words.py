@@ -76,5 +76,13 @@ CLI_COMMANDS: Final = (
 FORMER_NAMES: Final = {"token": "key"}
 """Words that scripts rely on, and the command that each runs. The help does not list them."""
 
+RESERVED: Final = frozenset({
+    "add", "backup", "capacity", "cat", "cid", "demo", "doctor", "drain", "export", "forget", "get", "import", "install",
+    "invite", "join", "log", "login-link", "ls", "mount", "mv", "nodes", "password", "plan", "plugins", "rebuild-index",
+    "replace", "restore", "rm", "rotate", "run", "share", "show", "sources", "status", "stop", "token", "undelete",
+    "uninstall", "verify", "version",
+})  # fmt: skip
+"""The words of release 636bb0d. Any other was free for `register_commands`, so a plugin that took it keeps it."""
+
 BY_NAME: Final = {word.name: word for word in CLI_COMMANDS}
 BY_NAME.update({former: BY_NAME[name] for former, name in FORMER_NAMES.items()})
