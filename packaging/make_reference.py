@@ -61,7 +61,8 @@ A node reads one file: `--config`, else `RALNODE_CONFIG`, else the first of `~/.
 `/etc/ralnode/ralnode.toml`. Root tries the second one first. Variables override the file, and flags override both:
 `RALNODE_CAPACITY` sets `[node] capacity`, and `RALNODE_USE_PLANNER` sets `[use] planner`.
 
-Restart the node after a change. `ralnode doctor` shows where each setting comes from. [Everyday jobs](everyday.md#writing-sizes-times-and-addresses) says how to
+Restart the node after a change. `ralnode doctor` shows the values of `[node]` and `[use]`, and where each comes from.
+[Everyday jobs](everyday.md#writing-sizes-times-and-addresses) says how to
 write sizes and times; copies, history and quotas are [set for each folder](folders.md)."""
 
 API_INTRO = """\
