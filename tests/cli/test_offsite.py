@@ -120,7 +120,6 @@ def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(t
 
     with Pool() as pool:
         new = pool.machine("new")
-        new.config.write_text(new.config.read_text().replace("[node]", "[node]\ncopies = 1"))
         owner.do(new.start(), *recipe("offsite restore"), *recipe("offsite earlier"), ID=first["id"])
         (back := tmp_path / "back").mkdir()
         for name in new.names():
