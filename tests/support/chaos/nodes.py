@@ -36,7 +36,7 @@ class Node(Machine):
     """Its ports follow from its place in the layout, so it needs a network of its own."""
 
     def __init__(self, folder, layout, code, library):
-        super().__init__(folder, code, None, "")
+        super().__init__(folder, code, None, "", set())
         self.host, self.disk, self.shim = self.name[0], DataFolder(self.data), Shim(folder / "shim")
         self.program = release(FORMAT_2) if self.name in layout.old else CURRENT
         transport, gossip, page, s3, webdav = _ports(layout.names.index(self.name))
