@@ -44,7 +44,7 @@ class Tagging:
         return found
 
     async def set_of_file(self, call: Call) -> Response:
-        """Also DELETE. A version never changes, so the file gets a new one with the same content, ETag and date."""
+        """Also DELETE. A version never changes, so the file gets a new one with the same content, ETag and mtime."""
         path = call.path(writes=True)
         tags = await _wanted(call, FILE_TAGS_MAX)
         await self._buckets.check(call)

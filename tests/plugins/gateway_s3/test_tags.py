@@ -22,10 +22,13 @@ async def tags(s3: Any, key: str = "k") -> dict[str, str]:
     return {each["Key"]: each["Value"] for each in (await s3.get_object_tagging(Bucket="b", Key=key))["TagSet"]}
 
 
-async def test_tags_change_and_the_file_stays(s3) -> None:
+async def test_tags_change_and_the_file_stays(s3, node) -> None:
+    now = 1_700_000_000
+    node.tree._clock = lambda: now
     await s3.put_object(**FILE, Body=b"1", Tagging="a=b+c&%C3%BC", Metadata={"mtime": "1500000000", "x": "y"})
     before = await s3.head_object(**FILE, ChecksumMode="ENABLED")
     assert (await tags(s3), before["TagCount"]) == ({"a": "b c", "ü": ""}, 2)
+    now += 60
     await s3.put_object_tagging(**FILE, **tagging(("New", "1")))
     assert await tags(s3) == {"New": "1"}
     with pytest.raises(ClientError, match="NotImplemented"):
@@ -33,7 +36,9 @@ async def test_tags_change_and_the_file_stays(s3) -> None:
     await s3.delete_object_tagging(**FILE)
     after = await s3.head_object(**FILE, ChecksumMode="ENABLED")
     assert (await tags(s3), "TagCount" in after) == ({}, False)
-    assert all(after[name] == before[name] for name in ("ETag", "LastModified", "Metadata", "ChecksumCRC32"))
+    for name in ("ETag", "Metadata", "ChecksumCRC32"):
+        assert after[name] == before[name]
+    assert after["LastModified"].timestamp() == now, "new tags are a new version, and versions are told by their time"
 
 
 async def test_tags_come_with_parts_folders_and_copies(s3) -> None:
