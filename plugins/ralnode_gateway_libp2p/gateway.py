@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Coroutine, Sequence
 from functools import partial
 from typing import Final
 
@@ -30,6 +30,7 @@ from ralnode_gateway_libp2p.limits import (
     MESSAGE_BYTES_MAX,
     NEWS_SECONDS,
     QUICK_BYTES,
+    RECONNECT_SECONDS,
 )
 from ralnode_gateway_libp2p.message import PROTOCOL as BITSWAP
 from ralnode_gateway_libp2p.message import decode
@@ -69,7 +70,8 @@ class Libp2pGateway:
         self._own: list[Place] = []
         """Where this node listens, as it was looked up last."""
         self._looked_at = 0.0
-        self._searches: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[None]] = set()
+        """Those that find peers for clients."""
 
     # --- the role
 
@@ -105,7 +107,7 @@ class Libp2pGateway:
                 task.cancel()
 
     async def stop(self) -> None:
-        for task in self._searches:
+        for task in self._tasks:
             task.cancel()
         await asyncio.gather(self._neighbours.close(), self._host.close())
         self._is_open = self._is_looking = False
@@ -257,21 +259,35 @@ class Libp2pGateway:
     def client(self, root: bytes, places: Sequence[str]) -> BitswapClient:
         """`BlockSource`. `places`: addresses of peers; none: whoever is on this network."""
         self._client_count += 1
-        return BitswapClient(self.fetching, lambda: self._connect(root, places), self._client_done)
+        reconnects: list[asyncio.Task[None]] = []
 
-    async def _connect(self, root: bytes, places: Sequence[str]) -> None:
-        """To all that were named, or to whoever is on this network. Raises UnavailableError when none of those named can be reached."""
-        if not places:
-            if not self._is_looking:
-                await self._look()
-            if self._public is not None:
-                self._searches.add(task := asyncio.create_task(self._search(self._public, root), name="libp2p search"))
-                task.add_done_callback(self._searches.discard)
-            return
-        outcomes = await asyncio.gather(*map(self._connect_to, places), return_exceptions=True)
-        failures = [outcome for outcome in outcomes if isinstance(outcome, BaseException)]
-        if len(failures) == len(places):
-            raise failures[0]
+        async def begin() -> None:
+            if not places:
+                await self._look_for(root)
+                return
+            connections = await self._connect(places)
+            for text, connection in zip(places, connections, strict=True):
+                reconnects.append(self._spawn(self._stay_connected(text, connection), "libp2p reconnect"))
+
+        def end() -> None:
+            for task in reconnects:
+                task.cancel()
+            self._client_count -= 1
+            self._idle_since = now()
+
+        return BitswapClient(self.fetching, begin, end)
+
+    def _spawn(self, work: Coroutine[None, None, None], name: str) -> asyncio.Task[None]:
+        self._tasks.add(task := asyncio.create_task(work, name=name))
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    async def _look_for(self, root: bytes) -> None:
+        """Begin to connect to whoever is on this network, and to the providers in the public DHT."""
+        if not self._is_looking:
+            await self._look()
+        if self._public is not None:
+            self._spawn(self._search(self._public, root), "libp2p search")
 
     async def _search(self, dht: PublicDht, root: bytes) -> None:
         """Who is found is asked as soon as it is connected."""
@@ -281,13 +297,27 @@ class Libp2pGateway:
         except UnavailableError as error:
             self._log.info("%s", error)
 
-    async def _connect_to(self, text: str) -> None:
+    async def _connect(self, places: Sequence[str]) -> list[Connection | None]:
+        """Dial each address; None stands for one that failed. Raises UnavailableError when all do."""
+        outcomes = await asyncio.gather(*map(self._connect_to, places), return_exceptions=True)
+        failures = [outcome for outcome in outcomes if isinstance(outcome, BaseException)]
+        if len(failures) == len(places):
+            raise failures[0]
+        return [None if isinstance(outcome, BaseException) else outcome for outcome in outcomes]
+
+    async def _stay_connected(self, text: str, connection: Connection | None) -> None:
+        """Dial a named peer again whenever its connection is gone, until cancelled."""
+        while True:
+            if connection is not None:
+                await asyncio.shield(connection.closed)
+            await asyncio.sleep(RECONNECT_SECONDS)
+            with contextlib.suppress(UnavailableError):  # the fetch tells when its own patience ends
+                connection = await self._connect_to(text)
+
+    async def _connect_to(self, text: str) -> Connection:
         try:
             connection = await self._host.dial(multiaddr.parse(text))
         except ValueError as error:
             raise UnavailableError(f"cannot connect: {error}") from None
         await connection.get_identified()
-
-    def _client_done(self) -> None:
-        self._client_count -= 1
-        self._idle_since = now()
+        return connection

@@ -16,7 +16,7 @@ from libp2p_lab import Lab, Running, identity, until
 from ralnode.api import StorageError, UnavailableError
 from ralnode.dag import cid as cids
 from ralnode_gateway_libp2p import connection as connections
-from ralnode_gateway_libp2p import fetching, message, multistream, noise, serving, tcp
+from ralnode_gateway_libp2p import fetching, gateway, message, multistream, noise, serving, tcp
 from ralnode_gateway_libp2p.connection import Connection
 from ralnode_gateway_libp2p.fields import WireError, put_head, put_number, put_part, with_length
 from ralnode_gateway_libp2p.host import Host
@@ -257,7 +257,10 @@ async def test_nobody_makes_us_knock_at_machines_that_it_names(lab: Lab) -> None
     assert [place.host for place in known.places] == ["127.0.0.1"]
 
 
-async def test_a_disk_that_fails_for_a_moment_makes_nobody_wait_for_ever(lab: Lab) -> None:
+async def test_a_disk_that_fails_for_a_moment_makes_nobody_wait_for_ever(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gateway, "RECONNECT_SECONDS", 0.05)
     victim, reader = await lab.start("victim"), await lab.start("reader", "members")
     (key,) = victim.node.put(b"hello")
     held, failures = victim.node.held, list[Sequence[bytes]]()
@@ -269,11 +272,8 @@ async def test_a_disk_that_fails_for_a_moment_makes_nobody_wait_for_ever(lab: La
         return await held(keys)
 
     victim.node.held = fail_once  # type: ignore[method-assign]
-    first = asyncio.create_task(reader.fetch(key, victim.place))
-    await until(lambda: failures)
-    async with asyncio.timeout(60):  # a want that is lost with the connection is repeated after 10 to 25 s
-        assert await reader.fetch(key, victim.place) == b"hello"
-        assert await first == b"hello"
+    assert await reader.fetch(key, victim.place) == b"hello"
+    assert len(failures) > 1
 
 
 def test_millions_of_fields_are_not_read_however_deep_they_are_nested() -> None:

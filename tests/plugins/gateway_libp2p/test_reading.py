@@ -12,7 +12,7 @@ from libp2p_lab import Lab, until
 
 from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import fetching, multistream, services, serving
+from ralnode_gateway_libp2p import fetching, gateway, multistream, services, serving
 from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.options import Libp2pOptions
 
@@ -170,6 +170,39 @@ async def test_a_block_that_comes_later_is_sent_without_another_question(lab: La
     attic.node.news.set()
     async with asyncio.timeout(5):
         assert await reading == b"late"
+
+
+@pytest.mark.parametrize("with_id", [True, False])
+async def test_a_named_peer_is_dialled_again_until_the_fetch_ends(
+    lab: Lab, with_id: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gateway, "RECONNECT_SECONDS", 0.02)
+    attic, reader = await lab.start("attic"), await lab.start("reader", "members")
+    first, *others = attic.node.put(b"1", b"2", b"3")
+    client = reader.client(first, [str(attic.place) if with_id else f"/ip4/127.0.0.1/tcp/{attic.place.port}"])
+    assert await client.block(first) == b"1"
+    for key in others:
+        attic.host.drop(attic.host.connections, "the cable was pulled")
+        assert await client.block(key) == attic.node.blocks_here[key]
+    await client.close()
+    attic.host.drop(attic.host.connections, "the cable was pulled")
+    await until(lambda: not reader.host.connections)
+    await asyncio.sleep(0.2)
+    assert not reader.host.connections
+
+
+async def test_a_named_peer_that_is_off_at_first_is_asked_when_it_is_back(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gateway, "RECONNECT_SECONDS", 0.02)
+    attic, cellar, reader = await lab.start("attic"), await lab.start("cellar"), await lab.start("reader", "members")
+    (here,), (there,) = attic.node.put(b"here"), cellar.node.put(b"there")
+    cellar.host._may_connect = lambda _host: False
+    client = reader.client(here, [str(attic.place), str(cellar.place)])
+    assert await client.block(here) == b"here"
+    cellar.host._may_connect = lambda _host: True
+    assert await client.block(there) == b"there"
+    await client.close()
 
 
 async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
