@@ -5,6 +5,7 @@ from __future__ import annotations
 import http.client
 import json
 import re
+import ssl
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -151,22 +152,19 @@ class Kubo:
 
     def _ask(self, command: str, **params: str) -> dict[str, Any]:
         """The JSON of its answer. Raises UnavailableError; RefusedError with what Kubo says."""
-        connection = self._connection
+        target = f"{self._address.path}/api/v0/{command}?{urlencode(params)}"
         try:
-            connection.request(
-                "POST", f"{self._address.path}/api/v0/{command}?{urlencode(params)}", headers=self._headers
-            )
-            answer = connection.getresponse()
-            data = answer.read(ANSWER_BYTES_MAX + 1)
+            try:
+                status, data = self._post(target)
+            except (ConnectionError, ssl.SSLEOFError, http.client.IncompleteRead):  # no question changes anything
+                status, data = self._post(target)
         except TimeoutError:
-            connection.close()
             raise UnavailableError(
                 f"Kubo did not answer within {ANSWER_SECONDS:.0f} s ({command}). Run the same command again"
             ) from None
         except (OSError, http.client.HTTPException) as error:
-            connection.close()
             raise UnavailableError(_not_running(self.url)) from error
-        if answer.status in DENIED:
+        if status in DENIED:
             raise access_denied(self.url, command)
         if len(data) > ANSWER_BYTES_MAX:
             raise RefusedError(f"{self.url} lists more than can be imported at once ({command}). Nothing was imported")
@@ -174,14 +172,27 @@ class Kubo:
             found = json.loads(data)
         except (ValueError, RecursionError):
             raise RefusedError(
-                f"{self.url} does not answer like the RPC of a Kubo (status {answer.status}). Its address is in the file `api` of the repository; "
+                f"{self.url} does not answer like the RPC of a Kubo (status {status}). Its address is in the file `api` of the repository; "
                 "port 8080 is the gateway"
             ) from None
         if not isinstance(found, dict):
             raise OddAnswerError(f"Kubo answers {command} with something else than a table")
-        if answer.status != 200:
+        if status != 200:
             raise RefusedError(f"Kubo refuses {command}: {str(found.get('Message'))[:300]}")
         return found
+
+    def _post(self, target: str) -> tuple[int, bytes]:
+        """(status, body). After a failure the next call makes a new connection."""
+        try:
+            self._connection.request("POST", target, headers=self._headers)
+            answer = self._connection.getresponse()
+            data = answer.read(ANSWER_BYTES_MAX + 1)
+            if answer.length and len(data) <= ANSWER_BYTES_MAX:
+                raise http.client.IncompleteRead(data, answer.length)
+        except (OSError, http.client.HTTPException):
+            self._connection.close()
+            raise
+        return answer.status, data
 
 
 def _listed(what: str, look: Callable[[], Iterable[Item]]) -> list[Item]:

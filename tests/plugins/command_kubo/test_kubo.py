@@ -30,6 +30,8 @@ class FakeKubo:
             self.blocks |= made.blocks if isinstance(made, Made) else {}
         self.asked: list[str] = []
         """CIDs of blocks."""
+        self.cuts: dict[str, int] = {}
+        """Command -> bytes of its next answer, head included, after which the connection ends."""
 
     def answer(self, command: str, asked: dict[str, str]) -> Any:
         """Bytes of a block, or a table. Raises KeyError for a block that is not here."""
@@ -83,6 +85,11 @@ def serve() -> Iterator[Any]:
                 if self.headers["Authorization"] != authorization:
                     found, status = b"Kubo RPC Access Denied", 403
                 data = found if isinstance(found, bytes) else json.dumps(found).encode()
+                cut = kubo.cuts.pop(parts.path.removeprefix("/api/v0/"), None)
+                if cut is not None:
+                    self.wfile.write((b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(data) + data)[:cut])
+                    self.close_connection = True
+                    return
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(data)))
                 self.end_headers()
@@ -191,6 +198,13 @@ def test_an_odd_answer_costs_what_it_is_about(
 def test_what_cannot_be_is_told_in_a_line(node: Any, arguments: list[str], code: int, words: str) -> None:
     result = node.cli("import", *arguments)
     assert (result.code, words in " ".join(result.err.split())) == (code, True), result
+
+
+def test_a_connection_that_drops_once_costs_nothing(node: Any, serve: Any) -> None:
+    kubo = FakeKubo({"a card": file_of(b"dear Bob")}, {})
+    kubo.cuts = {"ls": 0, "pin/ls": -1, "block/get": -1}
+    assert "added 1 file or folder" in node.cli.ok("import", "--from-kubo", serve(kubo), "--to", "dropped").out
+    assert (node.cli.ok("cat", "dropped/a card").out, kubo.cuts) == ("dear Bob", {})
 
 
 def test_a_repository_names_the_address_of_its_kubo(node: Any, serve: Any, tmp_path: Path) -> None:

@@ -40,6 +40,7 @@ PACE_SECONDS: Final = 120.0
 PACE_BYTES_MIN: Final = 64 * KIB
 """Of a stream within PACE_SECONDS: who trickles holds a connection for years."""
 TRIES_MAX: Final = 4
+RECONNECT_SECONDS: Final = 0.2
 RETRY_SECONDS: Final = 1.0
 RETRY_SECONDS_MAX: Final = 30.0
 PIECE_BYTES: Final = 256 * KIB
@@ -96,6 +97,11 @@ class BlockingClient:
                 if attempt == TRIES_MAX - 1:
                     raise UnavailableError(str(error)) from None
                 self._sleep(error.seconds * (2**attempt))
+                continue
+            except _BrokeOffError:
+                if attempt == TRIES_MAX - 1:
+                    raise
+                self._sleep(RECONNECT_SECONDS * (2**attempt))
                 continue
             if not cids.verify(key, data):
                 raise BadBlockError(f"{self._address} sent bytes for {text} that do not hash to it")
@@ -156,9 +162,9 @@ class BlockingClient:
         try:
             piece = response.read1(PIECE_BYTES)
         except (OSError, http.client.HTTPException, ValueError) as error:
-            raise PeerError(f"{self._address} broke off: {_reason(error)}") from None
+            raise _BrokeOffError(f"{self._address} broke off: {_reason(error)}") from None
         if not piece and response.length:
-            raise PeerError(f"{self._address} broke off: {response.length:,} bytes are missing")
+            raise _BrokeOffError(f"{self._address} broke off: {response.length:,} bytes are missing")
         return piece
 
     @contextmanager
@@ -209,10 +215,11 @@ class BlockingClient:
                 "one that its owner has signed himself: --insecure"
             ) from None
         except (OSError, http.client.HTTPException) as error:
+            self._close_idle()  # they are probably dead as well, and each would cost a try
             hint = self._dialect.refused if isinstance(error, ConnectionRefusedError) else ""
             if connection.sock is None and not hint and not isinstance(error, socket.gaierror | ssl.SSLError):
                 hint = connect_hint(self._dialled or address.host, os.environ)
-            raise _LaterError(f"{address} does not answer: {_reason(error)}{hint}", 0.2) from None
+            raise _LaterError(f"{address} does not answer: {_reason(error)}{hint}", RECONNECT_SECONDS) from None
 
     def _dial(self, address: GatewayAddress) -> socket.socket:
         """By itself, since http.client would look the name up again."""
@@ -236,6 +243,12 @@ class BlockingClient:
             self._used.add(found)
         return found
 
+    def _close_idle(self) -> None:
+        with self._lock:
+            idle, self._idle = self._idle, []
+        for connection in idle:
+            connection.close()
+
     def _put_back(self, connection: http.client.HTTPConnection, address: GatewayAddress, *, is_reusable: bool) -> None:
         is_home = (address.host, address.port) == (self._address.host, self._address.port)
         with self._lock:
@@ -257,6 +270,10 @@ def _tls(*, insecure: bool) -> ssl.SSLContext:
 
 class NoCarError(Exception):
     """The gateway makes no CAR of this; single blocks may be had."""
+
+
+class _BrokeOffError(PeerError):
+    """The connection ended in the middle of an answer."""
 
 
 class _LaterError(Exception):

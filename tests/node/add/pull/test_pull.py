@@ -4,6 +4,8 @@ import asyncio
 import random
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 from certificates import make_certificate
@@ -18,6 +20,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.api.httpaddress import GatewayAddress
 from ralnode.api.limits import BLOCK_BYTES_MAX
 from ralnode.dag import car, pb
 from ralnode.dag import cid as cids
@@ -26,6 +29,7 @@ from ralnode.dag.profile import choose
 from ralnode.dag.unixfs import Kind
 from ralnode.names.adding import Place
 from ralnode.node.add.model import DIRECTORY
+from ralnode.node.add.pull.client import TRIES_MAX, BlockingClient
 from ralnode.node.blocks.index import untrusted_bounds
 
 
@@ -326,6 +330,44 @@ class TestTrouble:
         with pytest.raises(UnavailableError, match="does not answer"):
             await store.pull("http://127.0.0.1:1", film.root)
         assert len(store.slept) < 20
+
+    @pytest.mark.parametrize("break_count", [1, 100])
+    async def test_a_block_that_breaks_off_is_asked_for_again_but_not_for_ever(
+        self, origin, store, tools, break_count
+    ) -> None:
+        made = origin.serve(tools.file(b"small"))
+
+        def before(handler, _path) -> bool:
+            if len(origin.headers) > break_count:
+                return False
+            handler.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nsm")
+            handler.close_connection = True
+            return True
+
+        origin.before = before
+        if break_count < TRIES_MAX:
+            await store.pull(origin.url, made.root)
+            assert await store.holds(made)
+        else:
+            with pytest.raises(PeerError, match="broke off: 3 bytes are missing"):
+                await store.pull(origin.url, made.root)
+            assert len(origin.headers) == TRIES_MAX
+
+    def test_kept_connections_that_the_gateway_has_closed_do_not_use_up_the_tries(self, origin, tools) -> None:
+        made, count = origin.serve(tools.file(b"small")), TRIES_MAX + 1
+        together = threading.Barrier(count)
+
+        def before(handler, _path) -> bool:
+            handler.close_connection = True
+            if len(origin.headers) <= count:
+                together.wait(60)
+            return False
+
+        origin.before = before
+        with closing(BlockingClient(GatewayAddress.parse(origin.url), sleep=lambda _seconds: None)) as client:
+            with ThreadPoolExecutor(count) as threads:
+                assert list(threads.map(client.block, [made.root] * count)) == [b"small"] * count
+            assert client.block(made.root) == b"small"
 
     async def test_what_is_no_gateway_is_told(self, origin, store, film) -> None:
         origin.before = lambda handler, _path: handler.answer(403, b"") is None
