@@ -99,7 +99,7 @@ class MdnsDiscovery:
     def _unusable(self, error: Exception) -> LocalError:
         where = self._listen_host or "any interface"
         return LocalError(
-            f"cannot use mDNS on {where}: {error or type(error).__name__}; peers on this LAN are not found by themselves. "
+            f"cannot use mDNS on {where}: {str(error) or type(error).__name__}; peers on this LAN are not found by themselves. "
             "Name some in [node] known_peers, or check that this machine has a network that carries multicast."
         )
 

@@ -80,7 +80,7 @@ def verify(message: bytes, signature: bytes, signed: bytes) -> None:
         else:
             raise WireError(f"a key of kind {kind}")
     except (InvalidSignature, UnsupportedAlgorithm, ValueError) as error:
-        raise WireError(f"the peer does not prove its key: {error or 'a wrong signature'}") from None
+        raise WireError(f"the peer does not prove its key: {str(error) or 'a wrong signature'}") from None
 
 
 def _verify_der(kind: int, key: object, signature: bytes, signed: bytes) -> None:

@@ -170,7 +170,7 @@ class Connection(asyncio.Protocol):
             self._transport.close()
             self._expect_within(self._house.stall_seconds)
         except OSError as error:  # TimeoutError is one: the peer reads nothing
-            self._house.log.info("gave up answering %s: %s", self._seen_at, error or type(error).__name__)
+            self._house.log.info("gave up answering %s: %s", self._seen_at, str(error) or type(error).__name__)
             self._transport.abort()
         except Exception:
             self._house.log.exception("cannot answer %s %s", request.method, request.target)

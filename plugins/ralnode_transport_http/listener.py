@@ -85,7 +85,7 @@ class Listener:
                 ssl_shutdown_timeout=bounds.LINGER_SECONDS,
             )
         except OSError as error:  # ssl.SSLError and timeouts are OSErrors
-            self._log.info("no handshake with %s: %s", host, error or type(error).__name__)
+            self._log.info("no handshake with %s: %s", host, str(error) or type(error).__name__)
         finally:
             self._handshakes.leave(host)
 

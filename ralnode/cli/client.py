@@ -229,7 +229,7 @@ def _json(data: bytes) -> Any:
 def _gone(error: Exception) -> RalnodeError:
     if isinstance(error, TimeoutError):
         return UnavailableError(f"the node did not answer within {COMMAND_SECONDS_MAX:.0f} s; see its log")
-    return UnavailableError(f"lost the connection to the node ({error or type(error).__name__}); see its log")
+    return UnavailableError(f"lost the connection to the node ({str(error) or type(error).__name__}); see its log")
 
 
 class Upload:
