@@ -90,11 +90,13 @@ class Connection:
     async def get_identified(self) -> None:
         """Returns when the peer has said what it speaks. Raises UnavailableError if it closes the connection instead, or says nothing."""
         identified = asyncio.ensure_future(self.identified.wait())
-        await asyncio.wait(
-            (identified, self.closed), timeout=NEGOTIATE_SECONDS_MAX, return_when=asyncio.FIRST_COMPLETED
-        )
-        if not identified.done():
+        try:
+            await asyncio.wait(
+                (identified, self.closed), timeout=NEGOTIATE_SECONDS_MAX, return_when=asyncio.FIRST_COMPLETED
+            )
+        finally:
             identified.cancel()
+        if not self.identified.is_set():
             reason = self.closed.result() if self.closed.done() else "it does not say who it is"
             raise UnavailableError(f"cannot talk to {self.place}: {reason}")
 

@@ -259,18 +259,20 @@ class Libp2pGateway:
     def client(self, root: bytes, places: Sequence[str]) -> BitswapClient:
         """`BlockSource`. `places`: addresses of peers; none: whoever is on this network."""
         self._client_count += 1
-        reconnects: list[asyncio.Task[None]] = []
+        tasks: list[asyncio.Task[None]] = []
 
         async def begin() -> None:
-            if not places:
-                await self._look_for(root)
+            if places:
+                for text, connection in zip(places, await self._connect(places), strict=True):
+                    tasks.append(self._spawn(self._stay_connected(text, connection), "libp2p reconnect"))
                 return
-            connections = await self._connect(places)
-            for text, connection in zip(places, connections, strict=True):
-                reconnects.append(self._spawn(self._stay_connected(text, connection), "libp2p reconnect"))
+            if not self._is_looking:
+                await self._look()
+            if self._public is not None:
+                tasks.append(self._spawn(self._search(self._public, root), "libp2p search"))
 
         def end() -> None:
-            for task in reconnects:
+            for task in tasks:
                 task.cancel()
             self._client_count -= 1
             self._idle_since = now()
@@ -282,20 +284,21 @@ class Libp2pGateway:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def _look_for(self, root: bytes) -> None:
-        """Begin to connect to whoever is on this network, and to the providers in the public DHT."""
-        if not self._is_looking:
-            await self._look()
-        if self._public is not None:
-            self._spawn(self._search(self._public, root), "libp2p search")
-
     async def _search(self, dht: PublicDht, root: bytes) -> None:
-        """Who is found is asked as soon as it is connected."""
+        """Connect to the providers, until cancelled. Each is asked as soon as it is connected."""
         try:
             places = [place for peer in await dht.find(cids.multihash(root)) for place in dht.places_of(peer)]
-            await asyncio.gather(*map(self._host.dial, places), return_exceptions=True)
         except UnavailableError as error:
             self._log.info("%s", error)
+        else:
+            await asyncio.gather(*map(self._keep_provider, places))
+
+    async def _keep_provider(self, place: Place) -> None:
+        """A stranger has named this address: it is dialled again only if the provider was really there."""
+        with contextlib.suppress(UnavailableError):
+            connection = await self._host.dial(place)
+            if (connection.place.host, connection.place.port) == (place.host, place.port):
+                await self._stay_connected(str(place), connection)
 
     async def _connect(self, places: Sequence[str]) -> list[Connection | None]:
         """Dial each address; None stands for one that failed. Raises UnavailableError when all do."""
@@ -306,7 +309,7 @@ class Libp2pGateway:
         return [None if isinstance(outcome, BaseException) else outcome for outcome in outcomes]
 
     async def _stay_connected(self, text: str, connection: Connection | None) -> None:
-        """Dial a named peer again whenever its connection is gone, until cancelled."""
+        """Dial a peer again whenever its connection is gone, until cancelled."""
         while True:
             if connection is not None:
                 await asyncio.shield(connection.closed)

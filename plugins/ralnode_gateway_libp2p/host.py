@@ -135,8 +135,14 @@ class Host:
         task = self._dials.get(place)
         if task is None:
             task = self._dials[place] = asyncio.create_task(self._dial(place), name=f"libp2p dial {place}")
-            task.add_done_callback(lambda _task: self._dials.pop(place))
-        return await asyncio.shield(task)
+            task.add_done_callback(lambda _task: self._forget_dial(place))
+        await asyncio.wait([task])  # it goes on if we are cancelled; `shield` would log its failure then
+        return task.result()
+
+    def _forget_dial(self, place: Place) -> None:
+        task = self._dials.pop(place)
+        if not task.cancelled():
+            task.exception()  # nobody may be waiting for it any more
 
     async def _dial(self, place: Place) -> Connection:
         connection = await self.dial_apart(place)
@@ -157,7 +163,7 @@ class Host:
             reached = wire.transport.get_extra_info("peername")  # `place` may have a name
             return await self._shake_hands(wire, place._replace(host=reached[0]), is_dialer=True)
         except (OSError, TimeoutError, EndedError, WireError) as error:
-            raise UnavailableError(f"cannot connect to {place}: {error or 'no answer in time'}") from None
+            raise UnavailableError(f"cannot connect to {place}: {str(error) or 'no answer in time'}") from None
 
     # --- both
 

@@ -99,7 +99,7 @@ BLOCKS_AT_ONCE: Final = 32
 LOOKING_SECONDS_MAX: Final = 30.0
 """For the first peer that has a block; then there is none."""
 RECONNECT_SECONDS: Final = 5.0
-"""Before a peer that was named for a fetch is dialled again. Kubo lets one address in no more often."""
+"""Before a peer that was named or found for a fetch is dialled again. Kubo lets one address in no more often."""
 SILENT_SECONDS_MAX: Final = 10.0
 """Then another peer is asked as well."""
 LATE_SECONDS_MAX: Final = 30.0

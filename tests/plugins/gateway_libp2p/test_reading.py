@@ -12,7 +12,7 @@ from libp2p_lab import Lab, until
 
 from ralnode.api import UnavailableError
 from ralnode.dag import cid as cids
-from ralnode_gateway_libp2p import fetching, gateway, multistream, services, serving
+from ralnode_gateway_libp2p import fetching, gateway, host, multistream, services, serving
 from ralnode_gateway_libp2p.fields import with_length
 from ralnode_gateway_libp2p.options import Libp2pOptions
 
@@ -113,6 +113,7 @@ async def test_a_block_that_got_lost_is_asked_for_again(lab: Lab, monkeypatch: p
     async def send_but_once(client: serving._Client, found: Any) -> None:
         if lost:
             await send(client, found)
+        monkeypatch.setattr(fetching, "SILENT_SECONDS_MAX", 60)  # for the second answer, which is not lost
         lost.append(found)
 
     monkeypatch.setattr(serving._Client, "_send_found", send_but_once)
@@ -205,17 +206,52 @@ async def test_a_named_peer_that_is_off_at_first_is_asked_when_it_is_back(
     await client.close()
 
 
+async def test_a_dial_that_fails_after_its_fetch_has_ended_leaves_no_traceback(
+    lab: Lab, caplog: pytest.LogCaptureFixture
+) -> None:
+    reader, knocks = await lab.start("reader", "members"), list[asyncio.StreamWriter]()
+    async with await asyncio.start_server(lambda _, writer: knocks.append(writer), "127.0.0.1", 0) as silent:
+        place = reader.place._replace(port=silent.sockets[0].getsockname()[1])
+        reading = asyncio.create_task(reader.fetch(b"", place))
+        await until(lambda: knocks)
+        (dial,) = reader.host._dials.values()
+        reading.cancel()
+        await until(lambda: len(dial._callbacks) == 1)  # nobody waits for it
+        knocks[0].close()
+        await until(lambda: not reader.host._dials)
+    assert not dial._log_traceback, "asyncio would log it when the task is collected"
+    assert not [record.message for record in caplog.records if record.name == "asyncio"]
+
+
+async def test_who_stops_waiting_for_a_peer_to_say_who_it_is_leaves_no_task(lab: Lab) -> None:
+    attic, reader = await lab.start("attic"), await lab.start("reader", "members")
+    connection = await reader.host.dial_apart(attic.place)
+    waiting = asyncio.create_task(connection.get_identified())
+    await until(lambda: connection.identified._waiters)
+    waiting.cancel()
+    await until(lambda: not connection.identified._waiters, 5)
+    connection.close("done")
+
+
+async def test_a_peer_that_does_not_answer_is_said_to(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    attic, reader = await lab.start("attic"), await lab.start("reader", "members")
+    monkeypatch.setattr(host, "DIAL_SECONDS_MAX", 0)
+    with pytest.raises(UnavailableError, match="no answer in time"):
+        await reader.fetch(b"", attic.place)
+
+
 async def test_nobody_reads_from_a_node_that_shares_with_members_alone(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Not even over a connection that it has made itself."""
-    monkeypatch.setattr(fetching, "LOOKING_SECONDS_MAX", 0.5)
     stranger, private = await lab.start("stranger"), await lab.start("private", "members")
     (key,) = private.node.put(b"secret")
     (other,) = stranger.node.put(b"open")
     client = private.client(other, [str(stranger.place)])
     assert await client.block(other) == b"open"
     assert private.host.port == 0
+    await until(lambda: stranger.fetching.peers)
+    monkeypatch.setattr(fetching, "LOOKING_SECONDS_MAX", 0.5)
     with pytest.raises(UnavailableError):
         await stranger.fetch(key)
     await client.close()
@@ -225,10 +261,12 @@ async def test_sharing_ends_within_a_second_whatever_is_under_way(lab: Lab) -> N
     attic, reader = await lab.start("attic"), await lab.start("reader", "members")
     (key,) = attic.node.put(b"hello")
     assert await reader.fetch(key, attic.place) == b"hello"
+    await until(lambda: attic._neighbours._ask_at)  # it has announced itself, which takes more than a second
     place, attic.node.shares_with = attic.place, "members"
     async with asyncio.timeout(3):
         while attic.host.connections or attic.host.port:
             await asyncio.sleep(0.01)
+    await until(lambda: not reader.host.connections)
     with pytest.raises(UnavailableError):
         await reader.fetch(key, place)
 
