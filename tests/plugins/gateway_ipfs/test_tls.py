@@ -83,7 +83,8 @@ async def test_trouble_with_tls_leaves_the_plain_port_alone_is_told_once_and_end
     await made.start()
     running = asyncio.create_task(made.wait())
     try:
-        await asyncio.sleep(0.1)
+        await until(lambda: caplog.records)
+        await asyncio.sleep(0.1)  # in which it would be told again
         assert (made.listening().port > 0, made.listening().tls_port) == (True, 0)
         assert [record.message[:33] for record in caplog.records] == ["the ipfs gateway does without TLS"]
         await gateway.stop()

@@ -66,8 +66,10 @@ async def test_who_falls_silent_in_the_handshake_is_closed(
         writer.write(BEGINNINGS[beginning])
     async with asyncio.timeout(5):
         for reader, writer in silent:
-            await reader.read()
+            with contextlib.suppress(ConnectionError):  # it was closed before all was read
+                await reader.read()
             writer.close()
+    monkeypatch.undo()  # a friend has the usual time
     await assert_serves(victim, lab)
 
 
@@ -311,8 +313,9 @@ async def test_a_cancelled_block_leaves_no_half_sent_stream(lab: Lab) -> None:
         await until(lambda: not any(s.number % 2 == 0 for s in victim.host.connections[0]._mux.streams.values()))
 
 
-async def test_what_a_peer_says_without_asking_counts_too() -> None:
+async def test_what_a_peer_says_without_asking_counts_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """A message of 20,000 fields that mean nothing takes as long to read as one of wants."""
+    monkeypatch.setattr("ralnode_gateway_libp2p.pace.now", lambda: 0.0)
     pace = Pace()
     async with asyncio.timeout(2):
         await pace.wait(b"kubo", 100)

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from home_nodes import until
 
 from ralnode.api import Block, FileSlice, Held, StorageError
 from ralnode.dag import cid
@@ -287,10 +288,7 @@ async def test_links_of_files_changed_while_the_node_was_down_are_dropped_at_the
     (tmp_path / "0").unlink()
     os.utime(tmp_path / "1", ns=(1, 1))
     again = await open_store(lost=lost)
-    for _ in range(400):
-        if len(lost) == 6:
-            break
-        await asyncio.sleep(0.005)
+    await until(lambda: len(lost) >= 6)
     assert sorted(lost) == sorted(keys_of(files[0] + files[1]))
     assert await again.held(keys_of(files[2])) == [Held.LINKED] * 3
 

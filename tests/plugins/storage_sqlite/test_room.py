@@ -13,6 +13,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+from home_nodes import until
 
 from ralnode.api import Block, Held, StorageFullError
 from ralnode.dag import cid
@@ -78,12 +79,7 @@ def check_quota(store: Any, on_disk_bytes: int, capacity_bytes: int) -> None:
 
 async def settled(store: Any) -> None:
     """Until no segment is worth rewriting."""
-    reclaimer = store._opened.reclaimer
-    for _ in range(2000):
-        if not reclaimer._rewritable():
-            return
-        await asyncio.sleep(0.005)
-    raise AssertionError("space is not given back")
+    await until(lambda: not store._opened.reclaimer._rewritable())
 
 
 @pytest.mark.parametrize("can_punch", [True, False])
@@ -175,11 +171,7 @@ async def test_dead_bytes_left_by_a_crash_are_given_back_at_the_next_start(
         await store.delete(keys_of(blocks[:5]))
     await store.close()
     again = await open_store()
-    for _ in range(400):
-        if before - disk_usage_bytes(tmp_path / "store") > 5 * 280_000:
-            break
-        await asyncio.sleep(0.005)
-    assert before - disk_usage_bytes(tmp_path / "store") > 5 * 280_000
+    await until(lambda: before - disk_usage_bytes(tmp_path / "store") > 5 * 280_000)
     assert await again.held(keys_of(blocks)) == [Held.NO] * 5 + [Held.COPY] * 5
 
 

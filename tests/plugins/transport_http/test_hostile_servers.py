@@ -15,7 +15,7 @@ from ralnode.dag import car
 from ralnode.dag import cid as cids
 from ralnode.node.identity.identity import open_identity
 from ralnode.testing.store_under_test import make_block
-from ralnode.testing.transport_under_test import Node, TransportUnderTest, collect
+from ralnode.testing.transport_under_test import Node, TransportUnderTest, collect, until
 from ralnode_transport_http import HttpOptions, HttpTransport, bounds
 
 BLOCK = make_block(1, 1000)
@@ -69,7 +69,7 @@ WRONG_STREAMS: dict[str, bytes] = {
 
 
 class TestHostileServers(TransportUnderTest):
-    options = HttpOptions(stall_timeout_seconds=2.0)
+    options = HttpOptions()
     answer = b""
     """What `peer` sends when it has read something."""
 
@@ -189,27 +189,38 @@ class TestSilentServers(TransportUnderTest):
         identity = self.identity(tmp_path / "silent", bytes(range(32)))
         await self._never(identity.server_tls(), CHUNKED + chunk(CAR), us, "fetch")
 
+
+class TestEndlessServers(TransportUnderTest):
+    def build(self, context: Context) -> Transport:
+        transport = HttpTransport(context, HttpOptions())
+        transport._stall_seconds = 0.6  # alone, so that no timeout of a socket can come first
+        return transport
+
+    def identity(self, folder: Path, secret: bytes) -> Identity:
+        return open_identity(folder, secret)
+
     async def test_a_stream_of_blocks_that_bring_nothing_is_given_up(self, us: Node, tmp_path: Path) -> None:
         """Blocks inside their own CIDs are passed over, so they could come for ever."""
         identity = self.identity(tmp_path / "endless", bytes(range(32)))
         empty = chunk(car.encode_section(bytes.fromhex("01550000"), b"") * 1000)
-        ended = asyncio.Event()
+        streams = set[asyncio.StreamWriter]()
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            await reader.read(1000)
-            writer.write(CHUNKED + chunk(CAR))
-            with contextlib.suppress(OSError):
+            streams.add(writer)
+            with contextlib.suppress(OSError), contextlib.closing(writer):
+                await reader.read(1000)
+                writer.write(CHUNKED + chunk(CAR))
                 while True:
                     writer.write(empty)
                     await writer.drain()
-            ended.set()
+            streams.remove(writer)
 
         server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=identity.server_tls())
         peer = Peer(identity.id, (Address("127.0.0.1", server.sockets[0].getsockname()[1]),))
         async with asyncio.timeout(30), server:
             with pytest.raises(UnavailableError, match="no whole block"):
                 await collect(us.transport.fetch_blocks(peer, KEYS))
-            await ended.wait()
+            await until(lambda: not streams)
 
     async def test_a_dripping_answer_does_not_hold_a_request_for_ever(self, us: Node, tmp_path: Path) -> None:
         identity = self.identity(tmp_path / "dripping", bytes(range(32)))

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from ralnode.api import Context, Identity, Transport, UnavailableError, limits
+from ralnode.api.buckets import Buckets
 from ralnode.dag.profile import V1_2025
 from ralnode.node.identity import certificate
 from ralnode.node.identity.identity import open_identity
@@ -256,7 +257,7 @@ class TestBadRequests(HttpNodes):
 class TestSlowPeers(HttpNodes):
     @pytest.fixture(autouse=True)
     def _short_deadlines(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        for name in ("HANDSHAKE_SECONDS", "HEAD_SECONDS", "BODY_SECONDS", "IDLE_SECONDS", "LINGER_SECONDS"):
+        for name in ("HEAD_SECONDS", "BODY_SECONDS", "IDLE_SECONDS", "LINGER_SECONDS"):
             monkeypatch.setattr(bounds, name, 0.3)
 
     @pytest.mark.parametrize(
@@ -282,15 +283,19 @@ class TestSlowPeers(HttpNodes):
                 await asyncio.sleep(0.05)
 
         dripping = asyncio.create_task(drip())
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(ConnectionError, ssl.SSLError):  # a TimeoutError is an OSError too
             assert await asyncio.wait_for(reader.read(), 5) == b""
         dripping.cancel()
         writer.transport.abort()
 
-    async def test_handshakes_that_never_end_do_not_keep_members_out(self, us: Node, them: Node) -> None:
+    async def test_handshakes_that_never_end_do_not_keep_members_out(
+        self, us: Node, them: Node, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        monkeypatch.setattr(bounds, "HANDSHAKE_SECONDS", 0.3)
         silent = [await dial(them, None) for _ in range(bounds.HANDSHAKES_PER_ADDRESS_MAX + 4)]
         cut_off = [asyncio.create_task(reader.read()) for reader, _ in silent]
         await asyncio.wait_for(asyncio.gather(*cut_off, return_exceptions=True), 5)
+        monkeypatch.undo()  # a member has the usual time
         assert (await us.transport.sync(them.peer, b"x"))[2] == b"x"
         for _, writer in silent:
             writer.transport.abort()
@@ -359,6 +364,11 @@ class TestConnectionLimits(HttpNodes):
 
 class TestConnectionRate(HttpNodes):
     options = HttpOptions(accepts_per_second=0.5)
+
+    @pytest.fixture(autouse=True)
+    def _no_time_passes(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        take = Buckets.take
+        monkeypatch.setattr(Buckets, "take", lambda buckets, key, _now: take(buckets, key, 0.0))
 
     async def test_an_address_that_connects_too_often_is_turned_away(self, us: Node, them: Node) -> None:
         answers = [await talk(them, member_tls(us), SYNC) for _ in range(4)]

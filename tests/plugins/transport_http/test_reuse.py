@@ -71,8 +71,16 @@ class TestReuse(HttpNodes):
     async def test_what_the_server_has_closed_is_not_used_again(
         self, us: Node, them: Node, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(bounds, "IDLE_SECONDS", 0.2)
+        answer = them.service.answer_sync
+
+        async def answer_and_close_soon(*asked: object) -> bytes:
+            """Not before: the same time is allowed for the first request."""
+            monkeypatch.setattr(bounds, "IDLE_SECONDS", 0.2)
+            return await answer(*asked)  # type: ignore[arg-type]
+
+        them.service.answer_sync = answer_and_close_soon  # type: ignore[method-assign]
         for _ in range(3):
+            monkeypatch.undo()
             await us.transport.sync(them.peer, b"x")
             (idle,) = us.transport._dialer._idle  # type: ignore[attr-defined]
             await until(lambda link=idle: not link.is_alive)  # type: ignore[misc]

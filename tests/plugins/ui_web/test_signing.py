@@ -127,6 +127,7 @@ async def test_strangers_who_guess_do_not_lock_out_an_address_that_has_signed_in
     right = {"role": "admin", "password": PASSWORD}
     assert (await owner.post("/sign-in", right)).status == 303
     signing = next(r.endpoint.__self__ for r in web.ui._site.app._app.routes if r.path == "/sign-in/link")
+    signing._all_tries.per_second = 0  # however long the next steps take
     while signing._all_tries.take("", time.monotonic()):  # as many guesses from elsewhere
         pass
     assert (await owner.post("/sign-in", right)).status == 303
