@@ -97,9 +97,7 @@ class App:
             response = refuse(S3Error("InternalError", "This is a bug of ralnode; the log of the node has more"), "")
         response.headers.update(for_browser)
         try:
-            if not await body.discard():
-                response.headers["connection"] = "close"
-            await response(scope, receive, send)
+            await body.answer(response, scope, send)
         except BrokenOffError:
             pass
         except RalnodeError as error:

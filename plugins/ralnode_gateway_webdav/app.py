@@ -73,14 +73,9 @@ class WebdavApp:
         headers = Headers(scope=scope)
         body = Body(receive, headers)
         try:
-            answer = await self._answer(scope, headers, body)
-            if not await body.discard():
-                answer.headers["connection"] = "close"
+            await body.answer(await self._answer(scope, headers, body), scope, send)
         except BrokenOffError as gone:
             self._log.info("%s %s: %s. Nothing was changed", scope["method"], scope["path"][:200], gone)
-            return
-        try:
-            await answer(scope, receive, send)
         except RalnodeError as failed:  # returning before the end closes the connection, so that the client notices
             self._log.warning("%s %s was cut off: %s", scope["method"], scope["path"][:200], failed)
 

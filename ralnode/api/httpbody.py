@@ -11,7 +11,8 @@ from contextlib import suppress
 from typing import Final
 
 from starlette.datastructures import Headers
-from starlette.types import Receive
+from starlette.responses import Response
+from starlette.types import Message, Receive, Scope, Send
 
 PIECE_SECONDS_MAX: Final = 60.0
 """A client that sends nothing for so long has gone."""
@@ -64,11 +65,34 @@ class Body:
         """Before an answer that does without it. False: not all of it has come, so the answer must say `connection: close`; else the
         server takes the rest for the next request. Raises BrokenOffError."""
         if not self.is_read and not self._waits_for_us and (self.size_bytes or 0) <= DISCARDED_BYTES_MAX:
-            left = DISCARDED_BYTES_MAX
-            with suppress(TimeoutError):
-                async with asyncio.timeout(DISCARDING_SECONDS_MAX):
-                    async for piece in self.pieces():
-                        left -= len(piece)
-                        if left < 0:
-                            break
+            await self._drop_rest()
         return self.is_read
+
+    async def answer(self, response: Response, scope: Scope, send: Send) -> None:
+        """Discard what is left of the body, and send the response. Raises BrokenOffError.
+
+        A client that waits for `100 Continue` may tire of it and send anyway. Closing at once would fail its sending, and
+        hide the answer. So the connection stays until that client has closed it, or has sent everything.
+        """
+        if not await self.discard():
+            response.headers["connection"] = "close"
+        if self.is_read or not self._waits_for_us or "content-length" not in response.headers:
+            await response(scope, self._receive, send)
+            return
+
+        async def send_unended(message: Message) -> None:
+            await send({**message, "more_body": True} if message["type"] == "http.response.body" else message)
+
+        await response(scope, self._receive, send_unended)
+        with suppress(BrokenOffError):
+            await self._drop_rest()
+        await send({"type": "http.response.body"})
+
+    async def _drop_rest(self) -> None:
+        left = DISCARDED_BYTES_MAX
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DISCARDING_SECONDS_MAX):
+                async for piece in self.pieces():
+                    left -= len(piece)
+                    if left < 0:
+                        break

@@ -71,6 +71,17 @@ async def test_who_waits_for_us_is_refused_without_its_content(wire) -> None:
     assert await wire(request) == (412, "PreconditionFailed")
 
 
+async def test_who_has_tired_of_waiting_for_us_can_send_its_content_and_is_refused(gateway, wire) -> None:
+    """boto3 waits for a second. Over TLS it reads no answer once its sending has failed."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", gateway.ports.port)
+    with contextlib.closing(writer):
+        writer.write(head("PUT", "/b/k", content_length=str(LARGE), expect="100-continue", if_none_match="*"))
+        assert (await reader.readuntil(b"</Error>")).startswith(b"HTTP/1.1 412")
+        writer.write(bytes(LARGE))
+        await writer.drain()
+        assert await reader.read() == b""
+
+
 async def test_an_upload_that_breaks_off_changes_nothing(gateway, node, wire) -> None:
     count = len(await node.tree.versions("b/k"))
     for request in (head("PUT", "/b/k", content_length="5"), head("PUT", "/b/k", transfer_encoding="chunked")):

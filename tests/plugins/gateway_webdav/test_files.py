@@ -115,6 +115,17 @@ async def put_slowly(drive: Drive, meanwhile: Callable[[], Awaitable[object]], h
     return status
 
 
+async def test_who_has_tired_of_waiting_for_us_can_send_its_content_and_is_refused(drive: Drive) -> None:
+    content = bytes(20_000_000)
+    reader, writer = await asyncio.open_connection("127.0.0.1", drive.port)
+    writer.write(b"PUT /a HTTP/1.1\r\nhost: x\r\ncontent-length: %d\r\nexpect: 100-continue\r\n\r\n" % len(content))
+    assert (await reader.readuntil(b"wrong.\n")).startswith(b"HTTP/1.1 401")
+    writer.write(content)
+    await writer.drain()
+    assert await reader.read() == b""
+    writer.close()
+
+
 async def test_what_others_write_during_an_upload_is_not_overwritten(drive: Drive) -> None:
     await drive.ask("PUT", "/a", b"old")
     old = hashlib.md5(b"old").hexdigest()
