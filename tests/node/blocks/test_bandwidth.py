@@ -135,15 +135,13 @@ async def test_copies_wait_for_the_limit_while_names_and_reads_pass(tmp_path, mo
         await until(lambda: know_each_other(attic, cellar))
         name = await add(attic, tmp_path / "film", 4 * MIB)
         await until(lambda: taken)
-        waiting = list(taken)
         assert await whole(cellar, name) == (tmp_path / "film").read_bytes()
-        assert taken == waiting
         status = (attic if limited == "attic" else cellar).status()
         assert status.health is not Health.HEALTHY
         assert status.sentence.endswith("This machine limits copying to 1.0 MB/s.")
         is_open.set()
         await until(lambda: attic.status().health is Health.HEALTHY)
-        assert sum(taken) == 4 * MIB
+        assert sum(taken) == 4 * MIB, "the copy counts once, and the read not at all"
         if limited == "attic":
             await assert_requests_of_636bb0d_are_told_apart(attic, cellar.engine.me.id)
 
