@@ -155,7 +155,8 @@ async def test_cache_gives_way_to_names(home: Home) -> None:
             await a.storage.put([block])
         await a.storage.release([block.key for block in blocks])
         await fill_with_long_names(a, "many", 5000)
-        assert a.storage.usage().used_bytes > 20_000_000
+        usage = a.storage.usage()  # some of the cache may have gone already
+        assert usage.used_bytes - usage.cache_bytes + 13_000_000 > 20_000_000
         await until(lambda: a.storage.usage().used_bytes <= 20_000_000)
         assert NAMES_TOO_LARGE not in problems(a)
 
