@@ -5,6 +5,7 @@ import os
 import shlex
 import shutil
 import subprocess
+import time
 import urllib.request
 from dataclasses import replace
 from pathlib import Path
@@ -83,6 +84,10 @@ def write_dated(folder, files, seconds):
         os.utime(folder / name, (seconds + number, seconds + number))
 
 
+def month_of_copy(machine):
+    return time.gmtime(machine.status()["offsite"]["success_unix_ms"] // 1000).tm_mon
+
+
 def contents(folder):
     files = [path for path in folder.rglob("*") if path.is_file() and not path.is_symlink()]
     return {str(path.relative_to(folder)): (path.read_bytes(), int(path.stat().st_mtime)) for path in files}
@@ -101,13 +106,15 @@ def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(t
         pool.settle(2)
         owner.set_up(nas)
         first, earlier = json.loads(owner.do(nas)), contents(source)
+        first_month = month_of_copy(nas)
         write_dated(source, {"home/plan.txt": b"later", "home/new.txt": b"new"}, 1_600_000_000)
         (source / "home/gone.txt").unlink()
         attic.run("add", source / "home", "--mirror", "--hidden", "--wait")
         wait_for(lambda: nas.client.command("show", {"path": "home/new.txt"}))
         pool.settle(2)
         second = json.loads(owner.do(nas))
-        assert (first["read_count"], second["read_count"]) == (len(UNTIDY), 2)
+        read_again = 2 if month_of_copy(nas) == first_month else len(UNTIDY)  # a month's first run reads everything
+        assert (first["read_count"], second["read_count"]) == (len(UNTIDY), read_again)
         assert second["added_bytes"] < 100_000 < first["added_bytes"]
         copy = nas.status()["offsite"]
         wait_for(lambda: attic.status()["offsite"] == copy)

@@ -58,7 +58,7 @@ def read_tree(folder: Path) -> dict[str, bytes]:
 def moment() -> datetime:
     """Return a whole second after all that has happened, and before all that will."""
     second = int(time.time()) + 1
-    time.sleep(second + 0.05 - time.time())
+    time.sleep(max(0, second + 0.05 - time.time()))
     return datetime.fromtimestamp(second, UTC)
 
 

@@ -247,6 +247,11 @@ async def test_it_is_said_when_what_comes_back_is_nowhere(
         await run(attic, "undelete", "film")
 
 
+def between(one_ms: int, other_ms: int) -> str:
+    """Always with a fraction: a whole second would mean its end."""
+    return datetime.fromtimestamp((one_ms + other_ms) / 2000).isoformat(timespec="microseconds")
+
+
 async def test_the_log_leaves_out_changes_after_a_time_before_it_counts(attic: Node, tmp_path: Path) -> None:
     plan = tmp_path / "plan@home.txt"
     for text in (b"first", b"second"):
@@ -256,7 +261,7 @@ async def test_the_log_leaves_out_changes_after_a_time_before_it_counts(attic: N
     await run(attic, "rm", plan.name)
     deleted, changed, added = (await attic.tree.history(plan.name)).versions
     assert deleted.what == "deleted"
-    when = datetime.fromtimestamp((added.born_unix_ms + changed.born_unix_ms) / 2000).isoformat()
+    when = between(added.born_unix_ms, changed.born_unix_ms)
     until = await attic.tree.history(f"{plan.name}@{when}", limit=1)
     assert (until.path, until.versions) == (plan.name, (added,))
     assert added.born_unix_ms <= until.until_unix_ms < changed.born_unix_ms
@@ -271,7 +276,7 @@ async def test_an_old_version_is_read_and_brought_back_by_its_time(attic: Node, 
         await publish(attic, plan)
         await asyncio.sleep(0.05)
     versions = (await run(attic, "log", "plan@home.txt"))["versions"]
-    when = datetime.fromtimestamp((versions[0]["born_unix_ms"] + versions[1]["born_unix_ms"]) / 2000).isoformat()
+    when = between(versions[0]["born_unix_ms"], versions[1]["born_unix_ms"])
     assert await whole(attic, "plan@home.txt") == b"second"
     assert await whole(attic, f"plan@home.txt@{when}") == b"first"
     await run(attic, "undelete", f"plan@home.txt@{when}")
