@@ -18,11 +18,12 @@ from pairs import Figure, sized
 from ralnode.api import ClusterStatus, RalnodeError
 from ralnode.cliapi.node import NodeClient
 from ralnode.cliapi.process import program
-from ralnode_command_demo.processes import free_ports
+from ralnode_command_demo.processes import Ports, free_ports
 
 FILE_BYTES = 64
 FILES_PER_FOLDER = 500
 CAPACITY_BYTES = sized(30 << 30, 500 << 20)
+_CLAIMED_PORTS: set[int] = set()
 
 NODE_CONFIG = """\
 [node]
@@ -73,11 +74,20 @@ class Cost(NamedTuple):
         ]
 
 
+def _unclaimed_ports() -> Ports:
+    """Return ports that no other `Node` has: those of one that does not run look free."""
+    while True:
+        (ports,) = free_ports(1)
+        if _CLAIMED_PORTS.isdisjoint(numbers := (ports.transport, ports.gossip, ports.page)):
+            _CLAIMED_PORTS.update(numbers)
+            return ports
+
+
 class Node:
     """A node's folder and configuration, which outlast its processes."""
 
     def __init__(self, home: Path, code: str, setting: str, capacity_bytes: int = CAPACITY_BYTES) -> None:
-        self.home, self.code, self.ports = home, code, free_ports(1)[0]
+        self.home, self.code, self.ports = home, code, _unclaimed_ports()
         self.config, self._socket = home / "ralnode.toml", home / "node.sock"
         self.client = NodeClient([self._socket])
         self.program = [*program(), "--config", str(self.config), "--socket", str(self._socket)]
