@@ -12,6 +12,7 @@ from typing import Final
 from ralnode.api import VerifyProgress
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.index import Place
+from ralnode_storage_sqlite.losses import Losses
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.reader import Reader, within_bytes
 from ralnode_storage_sqlite.threads import Threads
@@ -27,9 +28,12 @@ _WAITS_MAX: Final = 50
 
 
 async def scrub(
-    parts: Parts, reader: Reader, bytes_per_second: int | None, after: bytes
+    parts: Parts, reader: Reader, losses: Losses, bytes_per_second: int | None, after: bytes
 ) -> AsyncIterator[VerifyProgress]:
-    """Bad blocks are quarantined and reported as they are found. The last report says that all was checked."""
+    """Bad blocks are quarantined and reported as they are found. The last report says that all was checked.
+
+    What a read-only or full store could not quarantine is bad in every check.
+    """
     last, checked_count, checked_bytes = _position(after)
     limit_bytes = _GENTLE_BATCH_BYTES if bytes_per_second else _BATCH_BYTES
     while batch := within_bytes(await parts.index.after(last, _ROWS), limit_bytes):
@@ -37,13 +41,14 @@ async def scrub(
             await _give_way(parts.threads)
         start = time.monotonic()
         _, lost = await reader.read_at(dict(batch), from_platter=True, gives_way=bytes_per_second is not None)
+        bad = (*losses.without_banned(lost), *(key for key, _ in batch if losses.is_banned(key)))
         last = batch[-1][1]
         batch_bytes = sum(place.length for _, place in batch)
         checked_count += len(batch)
         checked_bytes += batch_bytes
         total_count = max(checked_count, parts.ledger.usage().block_count)
         position = b"%d %d %d %d" % (last.file, last.offset, checked_count, checked_bytes)
-        yield VerifyProgress(checked_count, total_count, checked_bytes, tuple(lost), position)
+        yield VerifyProgress(checked_count, total_count, checked_bytes, bad, position)
         if bytes_per_second:
             await asyncio.sleep(max(0.0, batch_bytes / bytes_per_second - (time.monotonic() - start)))
     yield VerifyProgress(checked_count, checked_count, checked_bytes)

@@ -253,7 +253,7 @@ class SqliteStorage:
     async def verify(self, *, bytes_per_second: int | None = None, after: bytes = b"") -> AsyncIterator[VerifyProgress]:
         opened = self._open
         try:
-            async for report in scrub(opened.parts, opened.reader, bytes_per_second, after):
+            async for report in scrub(opened.parts, opened.reader, opened.losses, bytes_per_second, after):
                 yield report
         except InconsistentError:
             opened.writer.fail(DAMAGED, REBUILD)

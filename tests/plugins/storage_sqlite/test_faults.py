@@ -171,6 +171,30 @@ async def test_a_read_only_store_never_serves_what_it_found_bad(
     assert sorted(lost) == sorted([bad.key, linked.key])
 
 
+@pytest.mark.parametrize("was_read", [False, True])
+async def test_every_check_of_a_read_only_store_names_the_blocks_that_are_still_bad(
+    open_store: Open, faulty_disk: Faulty, tmp_path: Path, was_read: bool
+) -> None:
+    lost: list[bytes] = []
+    store = await open_store(disk=faulty_disk, lost=lost, verified_seconds=0)
+    good, bad, linked = make_blocks(3, 20_000)
+    await store.put([good, bad])
+    path = tmp_path / "file"
+    await store.link(path, write_file(path, [linked]))
+    faulty_disk.fail("sync", errno.EIO)
+    with pytest.raises(StorageError):
+        await store.put([make_block(9)])
+    segment = next((tmp_path / "store/segments").glob("*.car"))
+    segment.write_bytes(segment.read_bytes().replace(bad.data, bytes(len(bad.data))))
+    path.write_bytes(b"")
+    if was_read:
+        await store.get_many(keys_of([bad, linked]))
+    for _ in range(2):
+        found = [key async for report in store.verify() for key in report.bad]
+        assert sorted(found) == sorted([bad.key, linked.key])
+    assert sorted(lost) == sorted([bad.key, linked.key])
+
+
 @pytest.mark.parametrize("is_linked", [False, True])
 async def test_a_block_that_was_found_bad_while_the_disk_was_full_can_be_stored_again(
     open_store: Open, faulty_disk: Faulty, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, is_linked: bool
