@@ -51,6 +51,8 @@ class Wanted:
     keys: Sequence[BlockKey]
     is_local_only: bool = False
     """Nobody else is asked."""
+    path: str = ""
+    """Of the file that is read, for errors. The name of `source` may be that of another file with the same content."""
 
 
 @dataclass(slots=True, eq=False)
@@ -115,13 +117,13 @@ class BlockFinder:
             raise UnavailableError(self._out_of_reach(wanted, missing))
         return [data for key in wanted.keys if (data := found[key]) is not None]
 
-    async def get_file(self, key: BlockKey) -> bytes:
+    async def get_file(self, key: BlockKey, path: str = "") -> bytes:
         """As `get`, for a file of one raw block. Readers that come together share the look into the store, and requests to peers."""
         data = await self._stored_together.ask(key)
         if data is None:
             data = await self._fetched_together.ask(key)
         if data is None:
-            raise UnavailableError(self._out_of_reach(Wanted(self._engine.files.get(key), [key]), [key]))
+            raise UnavailableError(self._out_of_reach(Wanted(self._engine.files.get(key), [key], path=path), [key]))
         return data
 
     async def stored(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
@@ -204,11 +206,13 @@ class BlockFinder:
         return found
 
     async def _look_everywhere(self, keys: Sequence[BlockKey]) -> Mapping[BlockKey, Sequence[Peer]]:
+        """Return who may have each block. `have` tells only of leaves, so all who answer are named for what may be an interior node."""
         short = np.unique(cids.short_keys(keys))
         there = await self.who_has(short)
         peers = {node: self._engine.peer(node) for node in there}
         at = {key: int(np.searchsorted(short, cids.short_key(key))) for key in keys}
-        return {key: [peers[node] for node, answer in there.items() if answer.there[at[key]]] for key in keys}
+        found = {key: [peers[node] for node, answer in there.items() if answer.there[at[key]]] for key in keys}
+        return {key: found[key] or ([] if cids.codec_of(key) == cids.RAW else list(peers.values())) for key in keys}
 
     async def _search(self, search: _Search) -> Mapping[BlockKey, bytes]:
         """One request per holder for all that it is asked for; what it lacks, or has not sent when it falls silent, is asked of the
@@ -283,7 +287,7 @@ class BlockFinder:
 
     def _out_of_reach(self, wanted: Wanted, missing: Sequence[BlockKey]) -> str:
         source, block = wanted.source, f"block {cids.to_text(missing[0])}"
-        what = f"cannot read {source.name if source else block}"
+        what = f"cannot read {wanted.path or (source.name if source else block)}"
         if wanted.is_local_only:
             return f"{what}: {block} is not on this node, and no other was to be asked"
         if names := self._engine.names_of_absent(cids.short_keys(missing)):
@@ -294,7 +298,7 @@ class BlockFinder:
             names = [node.name for node in self._engine.nodes() if node.id in skipped]
             return f"{what}: part of it may be on a machine that does not answer: {listed(names, 'or')}"
         nobody = f"no machine that is online has {block}"
-        if source is None:
+        if source is None and not wanted.path:
             return f"{nobody}. If you gave a CID, look for a typing mistake. `ralnode status` names the machines that are offline"
         return f"{what}: {nobody}. `ralnode status` names those that are offline"
 

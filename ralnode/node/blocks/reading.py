@@ -152,7 +152,7 @@ class Reader:
             data = self._recent.get(root)
             if data is None:
                 async with self.fallbacks.advising(path, root):
-                    data = await self._finder.get_file(root)
+                    data = await self._finder.get_file(root, path)
                 self._recent.put(root, data)
             yield data[start : start + size_bytes]
             return
@@ -163,7 +163,7 @@ class Reader:
 
     async def _get(self, path: str, root: Root, source: Source | None, keys: Sequence[bytes]) -> list[bytes]:
         async with self.fallbacks.advising(path, root):
-            return await self._finder.get(Wanted(source, keys))
+            return await self._finder.get(Wanted(source, keys, path=path))
 
     async def dag(self, root: Root, rest: str, reference: str, *, file: str = "") -> DagReading:
         """Open the path `rest` in a DAG. `file` is the path of the file that has this root, if any."""

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 import numpy as np
 import pytest
@@ -30,13 +31,14 @@ from ralnode.core.questions import Answer, decode_question, encode_answer
 from ralnode.dag import cid as cids
 from ralnode.dag.profile import Profile
 from ralnode.names.rows import Content, Kind
+from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks import finder as finding
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.blocks.index import DagIndex
 from ralnode.node.blocks.patience import SKIPPED_SECONDS, bulk_read
 from ralnode.node.blocks.reading import Reader
 from ralnode.node.namespace.folders import Folders
-from ralnode.testing.content import build_tree, content
+from ralnode.testing.content import build_file, build_tree, content
 from ralnode.testing.memory_storage import MemoryStorage
 
 ME, ANN, BOB = b"m" * 32, b"a" * 32, b"b" * 32
@@ -59,12 +61,13 @@ class FakeTransport:
         self.question_count = 0
 
     async def sync(self, peer: Peer, body: bytes) -> tuple[NodeId, Address, bytes]:
-        """Only questions about blocks come this way here."""
+        """Only questions about blocks come this way here. As a real node, it tells only of leaves."""
         assert peer.id
         self.question_count += 1
         if peer.id in self.down:
             raise UnavailableError("it does not answer")
-        has = np.isin(decode_question(body).keys, cids.short_keys(self.held[peer.id]))
+        leaves = [key for key in self.held[peer.id] if cids.codec_of(key) == cids.RAW]
+        has = np.isin(decode_question(body).keys, cids.short_keys(leaves))
         return peer.id, peer.addresses[0], encode_answer(Answer(has, has))
 
     async def fetch_blocks(self, peer: Peer, keys: Keys) -> AsyncIterator[Sequence[Block]]:
@@ -279,6 +282,40 @@ async def test_what_the_planned_owner_lacks_comes_from_the_next_one_then_the_aut
         transport.held = {ANN: {}, BOB: {}, holder: everything}
         assert await cluster.read("stuff/film.bin") == FILM
         assert bool(transport.question_count) == has_to_ask
+
+
+@pytest.mark.parametrize("author", [None, BOB])
+async def test_an_interior_node_that_is_lost_here_comes_from_any_peer(cluster: Cluster, author: NodeId | None) -> None:
+    """The plan names nobody for it, and `have` does not tell of it."""
+    interior = {key: data for key, data in cluster.blocks.items() if await cluster.storage.get(key) is not None}
+    await cluster.storage.delete(list(interior))
+    cluster.transport.held[ANN] |= interior
+    cluster.engine.author = author
+    assert await cluster.read("stuff/film.bin") == FILM
+
+
+async def test_a_leaf_that_nobody_has_is_asked_only_of_its_planned_owner(cluster: Cluster) -> None:
+    key = cluster.leaves[0]
+    del cluster.transport.held[ANN][key]
+    with pytest.raises(UnavailableError):
+        await cluster.read(cids.to_text(key))
+    assert cluster.transport.asked == {ANN: 1, BOB: 0}
+
+
+@pytest.mark.parametrize("size_bytes", [100, 5000])
+async def test_an_error_names_the_file_that_was_read_and_no_other_with_its_content(
+    cluster: Cluster, attic: Machine, size_bytes: int
+) -> None:
+    """The reader may have a key for one folder only."""
+    blocks: dict[BlockKey, bytes] = {}
+    root = build_file(blocks, content("twin", size_bytes), SMALL).cid
+    twin = Content(Kind.FILE, root, size_bytes, 0, -(-size_bytes // 1024), size_bytes, int(len(blocks) > 1))
+    paths = ("private/diary", "backups/pack")
+    for path in paths:
+        await attic.keeper.change(partial(WriteBatch.put, path=path, content=twin))
+    for path in paths:
+        with pytest.raises(UnavailableError, match=f"^cannot read {path}: "):
+            await anext(cluster.reader.content(root, 0, size_bytes, path))
 
 
 async def test_a_read_ends_when_the_only_holder_is_declared_dead(cluster: Cluster) -> None:
