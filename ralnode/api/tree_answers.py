@@ -132,7 +132,10 @@ class BroughtBackAnswer:
     may_be_incomplete: bool = False
     """The time is further back than versions are kept."""
     notes: tuple[str, ...] = ()
-    """The same in sentences."""
+    """All of this in sentences."""
+    taken_count: int = 0
+    """Names that did not come back, since a file is where a folder was, or the reverse."""
+    taken_paths: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

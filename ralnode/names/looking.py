@@ -7,14 +7,14 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from heapq import merge
-from itertools import islice
+from itertools import islice, zip_longest
 
 from ralnode.core.files import HIDDEN
 from ralnode.names.deleted import TOGETHER_MS, Deleted, list_deleted, trash_bytes
 from ralnode.names.folders import IMPLIED, is_implied
 from ralnode.names.links import LinkMoves
 from ralnode.names.rows import NEVER, Kind, Row, decode_facts, entry_of, folders_above, is_within, joined, shown, split
-from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table
+from ralnode.names.table import BELOW, COLUMNS, EVERYWHERE, Table, within
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,12 +178,13 @@ class ReadTransaction:
     def deleted_last(self, path: str) -> list[Row]:
         """What was deleted last at and below a path, and is not there now. File managers delete a folder file by file: whatever went within a
         minute of the next counts as one."""
-        parent, name = split(path)
-        where = f"(r.parent = :parent AND r.name = :name) OR {BELOW}"
-        rows = list(self._gone(where, parent=parent, name=name, path=path))
-        return sorted(_together(rows), key=lambda row: row.path) if rows else []
+        return next(self.deletions(path), [])
 
-    def _gone(self, where: str, **values: str) -> Iterator[Row]:
+    def deletions(self, path: str, *, with_displaced: bool = False) -> Iterator[list[Row]]:
+        """Yield `deleted_last`, and then each deletion before it. `with_displaced`: also files whose name a folder has now."""
+        return _together(list(self._gone(path, with_displaced=with_displaced)))
+
+    def _gone(self, path: str, *, with_displaced: bool) -> Iterator[Row]:
         """Rows that have ended, of paths where nothing is now, the latest first; not of what was moved away: there the old name has ended and the
         new one begun in one change."""
 
@@ -192,13 +193,17 @@ class ReadTransaction:
             query = "SELECT 1 FROM rows WHERE root = ? AND root != x'' AND born = ?"
             return self.table.db.execute(query, (root, ended)).fetchone() is not None
 
-        is_out, links = dict[str, bool](), LinkMoves(self.table)
+        def is_replaced(row: Row) -> bool:
+            there = self.stat(row.path)
+            return there is not None and not (with_displaced and there.is_folder and row.content.kind is not Kind.DAG)
+
+        is_out, links, (where, values) = dict[str, bool](), LinkMoves(self.table), within(path)
         ended = f"r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND ({where}) ORDER BY r.ended DESC, r.born DESC"
         for row in self.table.rows(ended, **values):
             if row.path not in is_out:
                 is_link = row.content.kind is Kind.LINK
                 is_moved = bool(links.moved_to(row)) if is_link else was_moved(row.content.root, row.ended)
-                is_out[row.path] = is_moved or self.stat(row.path) is not None
+                is_out[row.path] = is_moved or is_replaced(row)
             if not is_out[row.path]:
                 yield row
 
@@ -281,13 +286,13 @@ def _comes_before(path: str, folder: str) -> bool:
     return path.startswith(folder) and path[len(folder) : len(folder) + 1] < "/"
 
 
-def _together(rows: Sequence[Row]) -> list[Row]:
-    """Of rows that have ended, the latest first: those that went last, within a minute of the next; of each path the newest."""
-    found: dict[str, Row] = {}
-    last = rows[0].ended
-    for row in rows:
-        if row.ended < last - TOGETHER_MS:
-            break
-        last = row.ended
-        found.setdefault(row.path, row)
-    return list(found.values())
+def _together(rows: Sequence[Row]) -> Iterator[list[Row]]:
+    """Group rows that have ended, the latest first, where each went within a minute of the next; of each path the newest."""
+    seen, group = set[str](), list[Row]()
+    for row, earlier in zip_longest(rows, rows[1:]):
+        if row.path not in seen:
+            seen.add(row.path)
+            group.append(row)
+        if group and (earlier is None or earlier.ended < row.ended - TOGETHER_MS):
+            yield sorted(group, key=lambda row: row.path)
+            group = []

@@ -1,6 +1,7 @@
 """Restores a path from the trash, or to its state at a past time, within one transaction.
 
 A file that came later goes to the trash only on request, and never if it may be all that is left of a file of that time.
+Where a file has taken the name of a folder, or the reverse, it stays, the name is reported, and all else comes back.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from ralnode.api import OccupiedError, RefusedError
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.modes import mode_of
 from ralnode.names.rows import DAY_MS, NEVER, Kind, Row, folders_above, is_within, split
-from ralnode.names.table import within
+from ralnode.names.table import BELOW, Table, within
 from ralnode.names.writing import WriteBatch
 
 
@@ -27,11 +28,18 @@ class Restored:
     """Files whose version of that time is known to be gone."""
     may_be_incomplete: bool = False
     """Versions of that time may have expired, which leaves no trace."""
+    taken: Sequence[str] = ()
+    """Names that did not come back, since a file is where a folder was, or the reverse."""
 
 
 def restore_deleted(batch: WriteBatch, path: str) -> Restored:
-    """Bring back what was last deleted at and below a path."""
-    rows = ReadTransaction(batch.table).deleted_last(path)
+    """Bring back what was last deleted at and below a path. A deletion of which nothing can come back is passed over."""
+    rows, taken = list[Row](), set[str]()
+    for deletion in ReadTransaction(batch.table).deletions(path, with_displaced=True):
+        rows, names = _without_clashes(batch.table, deletion)
+        taken |= names
+        if rows:
+            break
     _bring_back(batch, rows)
     where, values = within(path)
     times = {row.ended for row in rows}
@@ -42,11 +50,34 @@ def restore_deleted(batch: WriteBatch, path: str) -> Restored:
         if folder.ended in times and not batch.table.exists(folder.path):
             with suppress(OccupiedError):  # a file has taken the name of a folder above
                 batch.bring_back([(folder.path, folder)])
-    return Restored(rows)
+    return Restored(rows, taken=sorted(taken))
+
+
+def _without_clashes(table: Table, deleted: Sequence[Row]) -> tuple[list[Row], set[str]]:
+    """Return the rows that can come back, and the names that keep the others out. Among them, what went later wins."""
+    files, folders, taken = dict[str, Row](), set[str](), set[str]()
+    for row in sorted(deleted, key=lambda row: (row.ended, row.path), reverse=True):
+        above = [each for each in folders_above(row.path) if each not in folders]
+        if file := next(
+            (each for each in above if each in files or table.kind_at(each) not in (None, Kind.FOLDER)), ""
+        ):
+            taken.add(file)
+        elif row.path not in folders and not table.exists(row.path):
+            files[row.path] = row
+            folders.update(above)
+        elif not _was_expanded(table, row):
+            taken.add(row.path)
+    return [files[each] for each in sorted(files)], taken
+
+
+def _was_expanded(table: Table, row: Row) -> bool:
+    """Tell whether this is a folder that came by its CID, and ended by becoming rows."""
+    where = f"{BELOW} AND r.born = :time LIMIT 1"
+    return row.content.kind is Kind.DAG and bool(list(table.rows(where, path=row.path, time=row.ended)))
 
 
 def restore_as_of(batch: WriteBatch, path: str, time_ms: int, *, trash_later: bool) -> Restored:
-    """Make the versions of a time current; change nothing if there are none. Raises OccupiedError and RefusedError."""
+    """Make the versions of a time current; change nothing if none can be. Raises OccupiedError and RefusedError."""
     looking = ReadTransaction(batch.table)
     wanted = {row.path: row for row in looking.at(path, time_ms)}
     if not wanted:
@@ -55,7 +86,7 @@ def restore_as_of(batch: WriteBatch, path: str, time_ms: int, *, trash_later: bo
     remnants = past.remnants()
     folders = {above for each in wanted for above in folders_above(each)}
     folders |= {each for each, row in wanted.items() if row.content.kind is Kind.FOLDER}
-    trashed: list[str] = []
+    trashed, taken = list[str](), set[str]()
     for place in sorted(each for each in folders | wanted.keys() if is_within(each, path)):
         if not _has_other_kind(batch, place, is_folder=place in folders):
             continue
@@ -63,10 +94,15 @@ def restore_as_of(batch: WriteBatch, path: str, time_ms: int, *, trash_later: bo
         if place in wanted and wanted[place].content.kind is Kind.DAG:  # it was expanded, and can only come back whole
             files = {name: row for name, row in files.items() if past.lives[row.path][0].born > wanted[place].ended}
         elif files and (not trash_later or any(row.path in remnants for row in files.values())):
-            raise _in_the_way(place, was_folder=place in folders, trash_later=trash_later)
+            taken.add(place)
+            continue
         _check_trash_keeps(batch, files)
         batch.delete(place)
         trashed += files
+    if taken:
+        wanted = {name: row for name, row in wanted.items() if taken.isdisjoint((name, *folders_above(name)))}
+    if not wanted:
+        return Restored((), taken=sorted(taken))
     _bring_back(batch, list(wanted.values()))
     later = {name: row for name, row in _files(looking, path).items() if name not in wanted}
     if trash_later:
@@ -79,7 +115,7 @@ def restore_as_of(batch: WriteBatch, path: str, time_ms: int, *, trash_later: bo
         _delete_empty_folders(batch, path, folders)
     staying = sorted(later.keys() - set(trashed))
     may_be_incomplete = any(past.may_have_expired(each, time_ms) for each in (path, *batch.policies.within(path)))
-    return Restored(list(wanted.values()), staying, sorted(trashed), past.lost, may_be_incomplete)
+    return Restored(list(wanted.values()), staying, sorted(trashed), past.lost, may_be_incomplete, sorted(taken))
 
 
 class _Past:
@@ -148,16 +184,6 @@ def _has_other_kind(batch: WriteBatch, path: str, *, is_folder: bool) -> bool:
     if kind is None:
         return not is_folder and batch.table.has_below(path)
     return is_folder != (kind is Kind.FOLDER)
-
-
-def _in_the_way(path: str, *, was_folder: bool, trash_later: bool) -> OccupiedError:
-    then, now = ("folder", "file") if was_folder else ("file", "folder")
-    advice = (
-        "Rename it first: it may hold all that is left of another file"
-        if trash_later
-        else "Rename it first, or have later files moved to the trash (--trash-later)"
-    )
-    return OccupiedError(f"{path} was a {then} then and is a {now} now. Nothing was changed. {advice}")
 
 
 def _check_trash_keeps(batch: WriteBatch, files: dict[str, Row]) -> None:

@@ -50,7 +50,7 @@ def command(
 
 
 def _format(done: BroughtBackAnswer, reference: str, *, trash_later: bool) -> Text:
-    how = "partly back" if done.lost_count else "back"
+    how = "partly back" if done.lost_count or done.taken_count else "back"
     lines = [f"{done.path} is {how} ({count(done.file_count, 'file')}, {format_size(done.size_bytes)})", *done.notes]
     if done.later_count and not trash_later:
         lines.append(f"To move later files to the trash: ralnode undelete --trash-later {argument(reference)}")

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from ralnode.api import Instant, NotFoundError, RefusedError, UsageError
+from ralnode.api import Instant, NotFoundError, OccupiedError, RefusedError, UsageError
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
 from ralnode.dag import cid
@@ -22,6 +22,7 @@ from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
 
 _NAMED_MAX: Final = 5
 """Paths that the answer of a restore gives as examples of each count."""
+_TAKEN: Final = "{} {} not restored, since a file is where a folder was, or the reverse"
 
 
 class History:
@@ -96,7 +97,9 @@ class History:
                 "to move later files to the trash, give a time, as in photos@yesterday. Nothing was changed"
             )
         if not await self._namespace.look(
-            lambda looking: bool(looking.deleted_last(path) if time_ms is None else looking.at(path, time_ms))
+            lambda names: any(
+                names.deletions(path, with_displaced=True) if time_ms is None else names.at(path, time_ms)
+            )
         ):
             raise await self._nothing_to_restore(path, time_ms)
         await self._namespace.prepare(path)
@@ -105,10 +108,15 @@ class History:
             if time_ms is None
             else partial(restore_as_of, path=path, time_ms=time_ms, trash_later=trash_later)
         )
+        advice = "Rename what is there now, and restore that name"
+        if time_ms is not None and not trash_later:
+            advice += ", or have later files moved to the trash (--trash-later)"
+        if done.taken and not done.rows:
+            raise OccupiedError(f"{_counted(done.taken, 'name', _TAKEN)}. Nothing was changed. {advice}")
         if not done.rows:
             raise await self._nothing_to_restore(path, time_ms)
         await self._namespace.copies.confirm([row.content.root for row in done.rows if row.content.root])
-        return _restore_answer(path, done, trash_later=trash_later)
+        return _restore_answer(path, done, advice, trash_later=trash_later)
 
     async def _split_time(self, reference: str) -> tuple[str, int | None]:
         """Split `PATH@TIME`, unless the whole is the name of something."""
@@ -149,7 +157,7 @@ class History:
         return await self._namespace.remove(work)
 
 
-def _restore_answer(path: str, done: Restored, *, trash_later: bool) -> BroughtBackAnswer:
+def _restore_answer(path: str, done: Restored, advice: str, *, trash_later: bool) -> BroughtBackAnswer:
     files = [row for row in done.rows if row.content.kind is not Kind.FOLDER]
     reason = ", as possibly all that is left of older ones" if trash_later else ""
     groups = (
@@ -157,13 +165,9 @@ def _restore_answer(path: str, done: Restored, *, trash_later: bool) -> BroughtB
         (done.later, "{} later {} left in place" + reason),
         (done.lost, "{} {} not restored, since the version of that time is no longer kept"),
     )
-    notes = [
-        f"{words.format(f'{len(paths):,}', 'file' if len(paths) == 1 else 'files')}: "
-        + ", ".join(paths[:_NAMED_MAX])
-        + (f" and {len(paths) - _NAMED_MAX:,} more" if len(paths) > _NAMED_MAX else "")
-        for paths, words in groups
-        if paths
-    ]
+    notes = [_counted(paths, "file", words) for paths, words in groups if paths]
+    if done.taken:
+        notes.append(f"{_counted(done.taken, 'name', _TAKEN)}. {advice}")
     if done.may_be_incomplete:
         notes.append("That time is further back than versions are kept: files changed or deleted since may be missing")
     return BroughtBackAnswer(
@@ -178,7 +182,15 @@ def _restore_answer(path: str, done: Restored, *, trash_later: bool) -> BroughtB
         lost_paths=tuple(done.lost[:_NAMED_MAX]),
         may_be_incomplete=done.may_be_incomplete,
         notes=tuple(notes),
+        taken_count=len(done.taken),
+        taken_paths=tuple(done.taken[:_NAMED_MAX]),
     )
+
+
+def _counted(paths: Sequence[str], noun: str, words: str) -> str:
+    """Put a count and its noun into `words`, and add the first few paths."""
+    more = f" and {len(paths) - _NAMED_MAX:,} more" if len(paths) > _NAMED_MAX else ""
+    return f"{words.format(f'{len(paths):,}', noun + 's' * (len(paths) != 1))}: {', '.join(paths[:_NAMED_MAX])}{more}"
 
 
 def _check_given(path: str) -> None:
