@@ -337,11 +337,11 @@ class Objects:
                         _deletable(conditions, each.item)  # a version never changes
                 return {each.item.version: each for each in await self._tree.withdraw(path, set(versions))}
             elif not _has_conditions(conditions):
-                return {"": await self._tree.add_deletion(path)}
+                return _as_new(await self._tree.add_deletion(path))
             elif marker := await self._tree.deletion(path):
                 _deletable(conditions, marker.item)
             elif not (item := await self._tree.stat(path)).is_folder:
-                return {"": await self._tree.add_deletion(path, _deletable(conditions, item))}
+                return _as_new(await self._tree.add_deletion(path, _deletable(conditions, item)))
         return {}
 
     async def _delete_folder(self, path: str, conditions: Mapping[str, str]) -> None:
@@ -351,6 +351,10 @@ class Objects:
                 await self._tree.delete(path, _deletable(conditions, item), with_content=False)
         except NotEmptyError:
             await self._tree.mark_folder(path, is_marked=False)
+
+
+def _as_new(marker: FileVersion | None) -> dict[str, FileVersion]:
+    return {"": marker} if marker else {}
 
 
 def _grouped(wanted: Sequence[tuple[str, str, Mapping[str, str]]]) -> list[tuple[str, list[str], Mapping[str, str]]]:

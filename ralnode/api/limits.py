@@ -35,6 +35,9 @@ NAME_ROWS_MAX: Final = 5_000_000
 """Files, old versions and former names in a pool; about 2 GB of `names.db` on every node. Beyond it a node refuses writes of
 its own, but still removes files and takes in what others have written."""
 
+BLANK_DELETIONS_MAX: Final = 10_000
+"""Deletions of files that were not there, beyond which a node records no more; no quota counts their rows. About 4 MB."""
+
 POOL_BLOCKS_MAX: Final = 40_000_000
 """Distinct blocks in a pool, 40 TB of the usual ones; 800 MiB of memory on every node. Beyond it a node begins no write."""
 

@@ -10,12 +10,16 @@ from typing import Final
 from ralnode.api import RefusedError, Usage, limits
 from ralnode.api.quantities import format_size
 from ralnode.core.room import SWAP_BYTES_MIN
+from ralnode.names.marks import DELETION
+from ralnode.names.rows import NEVER
 from ralnode.names.table import Table
 
 _STORE_BYTES: Final = 3_500_000
 """What an empty block store takes of the capacity."""
 _FULL_PARTS: Final = 20
 """A node with less than one part in so many free counts as full, as in the status."""
+_RECOUNT_MS: Final = 3_600_000
+"""Counting blank deletions reads the whole trash, which a client must not cause with every request."""
 PEAK_PER_NEWS_BYTE: Final = 7
 """A row that is sent as 140 bytes takes 420 in the table, and as much in the WAL until it is committed."""
 
@@ -71,6 +75,20 @@ def has_more_rows_than(table: Table, limit: int) -> bool:
         return False
     table.counted = (table.db.execute("SELECT count(*) FROM rows").fetchone()[0], numbers)
     return table.counted[0] > limit
+
+
+def admit_blank_deletion(table: Table, now_ms: int) -> bool:
+    """Count one more deletion of a file that is not there, unless `BLANK_DELETIONS_MAX` are kept.
+
+    Those of other nodes are noticed only by a new count, so each node may add that many.
+    """
+    count, counted_ms = table.blank_deletions or (NEVER, -_RECOUNT_MS)
+    if count >= limits.BLANK_DELETIONS_MAX and abs(now_ms - counted_ms) >= _RECOUNT_MS:
+        query = f"SELECT count(*) FROM rows WHERE until < {NEVER} AND root = x'' AND facts = ?"
+        count, counted_ms = table.db.execute(query, (DELETION,)).fetchone()[0], now_ms
+    has_room = count < limits.BLANK_DELETIONS_MAX
+    table.blank_deletions = (count + has_room, counted_ms)
+    return has_room
 
 
 def too_many_rows() -> RefusedError:

@@ -109,6 +109,8 @@ class Table:
         """For folders with a quota: what they use at most, so that few writes have to add up their rows."""
         self.counted: tuple[int, float] = (0, 0)
         """For room.py: the rows when they were last counted, and the sum of `seen` then."""
+        self.blank_deletions: tuple[int, int] | None = None
+        """For room.py: their last count plus those admitted since, and the time of that count."""
 
     def _prepare(self, path: Path, report: Callable[[str], None], *, defers_check: bool) -> None:
         self.db.execute("PRAGMA journal_mode = WAL")

@@ -8,20 +8,26 @@ from ralnode.names.clashing import resolve_one
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.marks import BOTH, DELETION, END, VERSION, hidden_parts, mark_path, original_of, with_original
 from ralnode.names.modes import keep_private
+from ralnode.names.room import admit_blank_deletion
 from ralnode.names.rows import NEVER, Content, Id, Kind, Row
 from ralnode.names.timeline import Step, deletion, timeline
 from ralnode.names.writing import WriteBatch
 
 
-def add_deletion(batch: WriteBatch, path: str) -> Step:
-    """Delete the file at a path if there is one, and return the new deletion. Raises BadNameError."""
+def add_deletion(batch: WriteBatch, path: str) -> Step | None:
+    """Delete the file at a path if there is one, and return the new deletion. Raises BadNameError.
+
+    None: no file is there, and too many such deletions are kept. They end no row, so no other node misses one.
+    """
     batch.check_name(path)
     if (row := batch.table.shown_at(path)) and row.content.kind is Kind.FILE:
         batch.delete(path)
         if found := deletion(batch.table, path):  # none if it stood beside another file, whose name it has
             return found
-    else:
+    elif admit_blank_deletion(batch.table, batch.clock):
         batch.has_added = True
+    else:
+        return None
     times = batch.clock, batch.clock, batch.kept_until(path), 0
     batch.rows.insert(batch.rows.next_key(), path, Content(Kind.FILE), DELETION, times, None)
     found = deletion(batch.table, path)

@@ -380,7 +380,7 @@ class VersionedTreeContract(TreeContract):
         first, second = await write(tree, "home/a", b"1"), await write(tree, "home/a", b"22")
         with pytest.raises(ChangedError):
             await tree.add_deletion("home/a", Condition(is_absent=True))
-        deletions = [await tree.add_deletion("home/a") for _ in range(2)]
+        deletions = [each for _ in range(2) if (each := await tree.add_deletion("home/a"))]
         assert (await tree.timeline("home/a"))[:2] == deletions[::-1]
         assert await tree.deletion("home/a") == deletions[1]
         chosen = {second.version, *(each.item.version for each in deletions)}

@@ -6,7 +6,7 @@ from contextlib import closing, suppress
 import pytest
 from name_tables import Tables, content
 
-from ralnode.api import Facts, OccupiedError
+from ralnode.api import Facts, OccupiedError, limits
 from ralnode.names import retention
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.marks import MARKS, original_of
@@ -186,3 +186,22 @@ def test_a_program_cannot_move_a_shorter_keep_over_one_that_is_set(pool):
     node.move("b/scratch", "b/d", may_shorten=False)
     assert node.policy(PATH).keep_seconds == 30 * 86_400
     assert all(row.ended == NEVER or row.path.startswith("b/scratch") for row in node.rows().values())
+
+
+def test_deletions_of_missing_files_are_bounded_until_some_expire(pool, monkeypatch):
+    monkeypatch.setattr(limits, "BLANK_DELETIONS_MAX", 3)
+    node, other = pool.nodes[:2]
+
+    def delete_missing(on):
+        return [bool(on.change(lambda batch, path=f"b/{n % 2}": add_deletion(batch, path))) for n in range(5)]
+
+    put(other, 1)
+    assert (delete_missing(node), len(list(node.table.rows("1")))) == ([True] * 3 + [False] * 2, 3)
+    assert node.change(lambda batch: add_deletion(batch, PATH)) is None
+    pool.meet()
+    assert current(node) == content(1).root  # a write that had not arrived stays, as it does with a marker
+    assert (delete(node)[1], current(node)) == (True, b"")
+    assert not any(delete_missing(other))
+    pool.now += 31 * DAY_MS
+    node.expire(pool.now)
+    assert sum(delete_missing(node)) == 3

@@ -37,8 +37,11 @@ class VersionedTree(Tree, Protocol):
         """Return the first of a timeline if it is a deletion. Cheaper than `timeline` for a file with many versions."""
         ...
 
-    async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion:
-        """Delete the file at a path, never a folder. The timeline gets a deletion even if no file is there."""
+    async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion | None:
+        """Delete the file at a path, never a folder, and return the new deletion.
+
+        The timeline gets one even if no file is there, unless `limits.BLANK_DELETIONS_MAX` of those are kept: then None.
+        """
         ...
 
     async def withdraw(self, path: str, versions: Collection[str]) -> Sequence[FileVersion]:

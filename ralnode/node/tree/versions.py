@@ -38,11 +38,12 @@ class FileVersions:
         step = await self._namespace.look(lambda names: deletion(names.table, path))
         return _version(path, step) if step else None
 
-    async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion:
-        def work(writing: WriteBatch) -> FileVersion:
+    async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion | None:
+        def work(writing: WriteBatch) -> FileVersion | None:
             if only_if != ANY:
                 check_condition(item_at(ReadTransaction(writing.table), path), path, only_if)
-            return _version(path, withdrawing.add_deletion(writing, path))
+            step = withdrawing.add_deletion(writing, path)
+            return _version(path, step) if step else None
 
         await self._namespace.prepare(path)
         return await self._namespace.remove(work)

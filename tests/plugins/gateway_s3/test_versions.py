@@ -11,6 +11,8 @@ import pytest
 from botocore.exceptions import ClientError
 from home_nodes import Home
 
+from ralnode.api import limits
+
 FILE = {"Bucket": "b", "Key": "d/k"}
 
 
@@ -131,3 +133,17 @@ async def test_an_empty_folder_is_among_the_versions_though_it_has_deleted_files
     assert [each["Key"] for each in found] == ["d/made/", *["d/made/implied/k"] * 2, *["d/made/k"] * 2]
     await s3.delete_objects(Bucket="b", Delete={"Objects": found})
     assert "Contents" not in await s3.list_objects_v2(Bucket="b", Prefix="d/made")
+
+
+@pytest.mark.parametrize("s3", [pytest.param("node", marks=pytest.mark.slow)], indirect=True)
+async def test_past_the_limit_a_missing_key_is_deleted_without_a_marker(s3, monkeypatch) -> None:
+    monkeypatch.setattr(limits, "BLANK_DELETIONS_MAX", 1)
+    await s3.put_object(**FILE, Body=b"1")
+    assert (await s3.delete_object(Bucket="b", Key="first"))["DeleteMarker"]
+    done = await s3.delete_object(Bucket="b", Key="second")
+    assert (done["ResponseMetadata"]["HTTPStatusCode"], list(done)) == (204, ["ResponseMetadata"])
+    assert (await s3.delete_objects(Bucket="b", Delete={"Objects": [{"Key": "third"}]}))["Deleted"] == [
+        {"Key": "third"}
+    ]
+    assert (await s3.delete_object(**FILE))["DeleteMarker"]
+    assert [each["Key"] for each in (await s3.list_object_versions(Bucket="b"))["DeleteMarkers"]] == ["d/k", "first"]
