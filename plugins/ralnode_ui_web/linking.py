@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -11,6 +12,7 @@ from starlette.routing import Route
 
 from ralnode.api import NodeApi, RalnodeError
 from ralnode.api.quantities import parse_duration
+from ralnode_ui_web.hosts import is_ip
 from ralnode_ui_web.replies import Replies, go_to, status_of
 from ralnode_ui_web.visitors import Visitor
 from ralnode_ui_web.words import sentence
@@ -47,7 +49,7 @@ class Linking:
         except RalnodeError as error:
             return await self._page(request, status_of(error), path=path, problem=sentence(str(error)))
         self._node.note("info", f"{who.name} created the link {made['id']}")
-        return await self._page(request, made={**made, **_as_reached(request, who, made["url"])})
+        return await self._page(request, made={**made, **_as_reached(request, who, made)})
 
     async def remove(self, request: Request) -> Response:
         who = request.state.who
@@ -64,9 +66,15 @@ class Linking:
         )  # fmt: skip
 
 
-def _as_reached(request: Request, who: Visitor, url: str) -> dict[str, str]:
-    """Prefer the address by which a browser on another device came, which may be that of a proxy. The guard has checked it."""
-    origin = request.headers.get("origin", "")
+def _as_reached(request: Request, who: Visitor, made: Mapping[str, Any]) -> dict[str, str]:
+    """Prefer the address by which a browser on another device came, which may be that of a proxy. The guard has checked it.
+
+    An IP address does not replace the certificate's name.
+    """
+    origin, own = request.headers.get("origin", ""), urlsplit(made["url"])
     if who.is_local or who.by_token or not origin:
         return {}
-    return {"url": origin + urlsplit(url).path, "warning": ""}
+    is_certified = own.scheme == "https" and not made["warning"] and not is_ip(own.hostname or "")
+    if is_certified and is_ip(urlsplit(origin).hostname or ""):
+        return {}
+    return {"url": origin + own.path, "warning": ""}

@@ -15,7 +15,7 @@ from ralnode.api.serve import AsgiServer, BoundedBodyProtocol, Limits, bind_port
 from ralnode_ui_web.accounts import ROLES, Accounts
 from ralnode_ui_web.app import Site
 from ralnode_ui_web.bounds import CLOSE_SECONDS, CONNECTIONS_MAX, LINK_SECONDS, TOKEN_DAYS
-from ralnode_ui_web.hosts import Hosts
+from ralnode_ui_web.hosts import Hosts, is_ip
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.visitors import Authenticator
 
@@ -70,10 +70,12 @@ class WebUi:
         self._options = options
         self._accounts = Accounts(context.settings.data_dir, pool=context.node)
         self._auth = Authenticator(self._accounts, options, lambda: self._listener.port)
-        hosts = Hosts(options.hosts, socket.gethostname())
-        self._site = Site(context.node, options, self._auth, hosts, self._password_changed)
+        self._hosts = Hosts(
+            options.hosts, socket.gethostname(), lambda: self._certificate.names if self._certificate else ()
+        )
+        self._site = Site(context.node, options, self._auth, self._hosts, self._password_changed)
         self._listener = Listener(self._site.app)
-        self._certificate = (
+        self._certificate: Certificate | None = (
             Certificate(options.tls_certificate, options.tls_key, "the status page", context.log)
             if options.tls_certificate
             else None
@@ -89,6 +91,8 @@ class WebUi:
     def url(self) -> str:
         scheme = "https" if self._options.tls_certificate else "http"
         host = self._shown_host()
+        if not _is_loopback(self._listener.host or self._wanted_host()):  # no name of this machine need lead there
+            host = self._hosts.for_links(host, self._port)
         return f"{scheme}://{f'[{host}]' if ':' in host else host}:{self._port}/"
 
     async def start(self) -> None:
@@ -209,6 +213,10 @@ class WebUi:
                 await self._listener.move(self._wanted_host())
         except RalnodeError as error:
             self._context.node.note("error", f"the status page still listens at its old address: {error}")
+
+
+def _is_loopback(host: str) -> bool:
+    return ipaddress.ip_address(host).is_loopback if is_ip(host) else host == "localhost"
 
 
 def _is_any(host: str) -> bool:

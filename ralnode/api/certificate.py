@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import ssl
 from pathlib import Path
 from typing import Any, Final
+
+from cryptography import x509
 
 from ralnode.api.serve import load_tls
 
 LOOK_SECONDS: Final = 1.0
 """Between two looks at the files."""
+_HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_.-]{1,253}")
 
 
 class Certificate:
@@ -19,6 +23,8 @@ class Certificate:
 
     def __init__(self, certificate: str | Path, key: str | Path | None, listener: str, log: logging.Logger) -> None:
         """`key`: empty if it is in the certificate's file. `listener` names it in the log, as in `the s3 gateway`."""
+        self.names: tuple[str, ...] = ()
+        """The host names, such as `nas.lan` or `*.lan`, and IP addresses that the one read last is for."""
         self._paths = [Path(path) for path in (certificate, key) if path]
         self._listener = listener
         self._log = log
@@ -51,6 +57,7 @@ class Certificate:
     async def _read(self) -> ssl.SSLContext:
         stamp = self._read_stamp()
         self._latest = await asyncio.to_thread(load_tls, *self._paths)
+        self.names = await asyncio.to_thread(_names_in, self._paths[0])
         self._stamp, self._trouble = stamp, ""
         return self._latest
 
@@ -62,3 +69,20 @@ class Certificate:
 
     def _present_latest(self, connection: Any, _host: str | None, _context: Any) -> None:
         connection.context = self._latest
+
+
+def _names_in(path: Path) -> tuple[str, ...]:
+    """Return the alternative names, the only ones that browsers read. OpenSSL also serves files that cannot be parsed here."""
+    try:
+        extensions = x509.load_pem_x509_certificate(path.read_bytes()).extensions
+        found = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (
+        ValueError,
+        x509.InvalidVersion,
+        x509.ExtensionNotFound,
+        x509.DuplicateExtension,
+        x509.UnsupportedGeneralNameType,
+    ):
+        return ()
+    hosts = filter(_HOST_NAME.fullmatch, map(str.lower, found.get_values_for_type(x509.DNSName)))
+    return (*hosts, *map(str, found.get_values_for_type(x509.IPAddress)))

@@ -11,13 +11,13 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 
 
-def make_certificate(folder: Path) -> tuple[Path, Path]:
-    """(certificate, key), PEM, in a folder that is made if need be. Each call makes another one."""
+def make_certificate(folder: Path, *names: str) -> tuple[Path, Path]:
+    """(certificate, key), PEM, in a folder that is made if need be. Each call makes another one, for 127.0.0.1 and `names`."""
     folder.mkdir(exist_ok=True)
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "nas")])
     builder = x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
-    here = x509.SubjectAlternativeName([x509.IPAddress(IPv4Address("127.0.0.1"))])
+    here = x509.SubjectAlternativeName([x509.IPAddress(IPv4Address("127.0.0.1")), *map(x509.DNSName, names)])
     builder = builder.add_extension(here, critical=False)
     made = (
         builder.not_valid_before(now - timedelta(days=1)).not_valid_after(now + timedelta(days=2)).sign(key, SHA256())

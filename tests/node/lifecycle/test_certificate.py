@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import socket
 import ssl
+from contextlib import closing
+from http.client import HTTPSConnection
 from urllib.parse import urlsplit
 
 import pytest
@@ -12,15 +15,15 @@ from certificates import make_certificate
 from home_nodes import Home, until
 
 from ralnode.api import ConfigError
-from ralnode.node.commands.registry import Origin, dispatch
+from ralnode.node.commands.registry import Origin, dispatch, run
 
 TABLES = {"ipfs": "tls_port = 0", "s3": "tls_port = 0", "webdav": "tls_port = 0", "pinning": ""}
 
 
-def start(folder, certificate, key, page="", **more):
+def start(folder, certificate, key, page="", node="", **more):
     tables = "".join(f"[gateway.{name}]\nport = 0\n{text}\n{more.get(name, '')}\n" for name, text in TABLES.items())
     (folder / "c.toml").write_text(
-        f'[node]\ntls_certificate = "{certificate}"\ntls_key = "{key}"\n{tables}[ui.web]\n{page}'
+        f'[node]\ntls_certificate = "{certificate}"\ntls_key = "{key}"\n{node}\n{tables}[ui.web]\n{page}'
     )
     return Home(folder, config=folder / "c.toml").node("attic", **{"use.gateway": ",".join(TABLES)})
 
@@ -88,3 +91,36 @@ async def test_files_that_cannot_be_used_are_refused(tmp_path, certificate, key,
     with pytest.raises(ConfigError, match=says):
         async with start(tmp_path, certificate and tmp_path / certificate, tmp_path / key):
             pass
+
+
+@pytest.mark.parametrize(
+    ("names", "hosts", "listen_host", "shown"),
+    [
+        (["files.example"], [], "0.0.0.0", "files.example"),
+        (["other.example", "nas.example"], [], "0.0.0.0", "nas.example"),
+        (["*.example"], ["*.example", "a.b.example", "proxy.example:1", "files.example"], "0.0.0.0", "files.example"),
+        (["*.example"], [], "0.0.0.0", "192.0.2.7"),
+        (["one.example", "two.example"], [], "0.0.0.0", "192.0.2.7"),
+        ([], ["files.example"], "0.0.0.0", "192.0.2.7"),
+        (["files.example"], [], "127.0.0.1", "127.0.0.1"),
+    ],
+)
+async def test_links_have_a_name_that_the_certificate_covers(tmp_path, monkeypatch, names, hosts, listen_host, shown):
+    monkeypatch.setattr(socket, "gethostname", lambda: "nas")
+    files = make_certificate(tmp_path / "all", *names)
+    async with start(
+        tmp_path, *files, page=f'listen_host = "{listen_host}"\nhosts = {hosts}', node='announce = ["192.0.2.7:1"]'
+    ) as node:
+        page = node.pages[0].service
+        await node.api.tree.make_folder("trips")
+        link = urlsplit((await run(node, "link_add", {"path": "trips"}))["url"])
+        assert link.hostname == urlsplit((await page.administer("link", {}))["link"]).hostname == shown
+        trusting = ssl.create_default_context(cafile=files[0])
+        trusting.verify_flags &= ~ssl.VERIFY_X509_STRICT
+
+        def status_for(host):
+            with closing(HTTPSConnection("127.0.0.1", link.port, context=trusting, timeout=60)) as connection:
+                connection.request("GET", link.path, headers={"Host": host})
+                return connection.getresponse().status
+
+        assert [await asyncio.to_thread(status_for, host) for host in (link.netloc, "stranger.example")] == [200, 421]

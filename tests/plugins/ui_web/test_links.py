@@ -10,12 +10,14 @@ import re
 import tarfile
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
 from page_client import Answer, Client
 from page_nodes import SECONDS_MAX, page_of, running
+from starlette.requests import Request
 
 from ralnode.api import Facts, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
 from ralnode.dag import cid
@@ -27,7 +29,7 @@ from ralnode.node.commands.mutations import join_code
 from ralnode.node.commands.registry import run
 from ralnode.node.node import Node
 from ralnode.node.tree.shared_links import SharedLinks
-from ralnode_ui_web import visiting
+from ralnode_ui_web import linking, visiting
 
 FILES = {
     "trips/rome/a.txt": b"0123456789",
@@ -264,3 +266,19 @@ async def test_no_search_or_earlier_state_shows_the_links(attic: Node) -> None:
     for folder in ("/files", "/files/.ralnode%20links"):
         for query in ("q=*", "at=now", "at=now&q=*"):
             assert line["id"] not in (await admin.get(f"{folder}?{query}")).text, (folder, query)
+
+
+@pytest.mark.parametrize(
+    ("origin", "own", "warning", "shown"),
+    [
+        ("https://192.0.2.7:9080", "https://nas.example:9080", "", "https://nas.example:9080"),
+        ("https://proxy.example", "https://nas.example:9080", "", "https://proxy.example"),
+        ("https://192.0.2.7:9080", "https://192.0.2.8:9080", "", "https://192.0.2.7:9080"),
+        ("https://192.0.2.7", "https://localhost:9080", "only here", "https://192.0.2.7"),
+    ],
+)
+def test_the_page_prefers_the_certificates_name_to_the_browsers_ip_address(origin, own, warning, shown) -> None:
+    request = Request({"type": "http", "headers": [(b"origin", origin.encode())]})
+    made = {"url": f"{own}/s/secret", "warning": warning}
+    who = SimpleNamespace(is_local=False, by_token=False)
+    assert made | linking._as_reached(request, who, made) == {"url": f"{shown}/s/secret", "warning": ""}
