@@ -303,3 +303,14 @@ def test_completion_is_offered(cli: Cli, shell: str) -> None:
     cli.env |= {"COMP_WORDS": "ralnode sta", "COMP_CWORD": "1", "_TYPER_COMPLETE_ARGS": "ralnode sta",
                 "_TYPER_COMPLETE_FISH_ACTION": "get-args"}  # fmt: skip
     assert "status" in cli("sta").out
+
+
+def test_doctor_names_settings_as_the_manual_does(cli: Cli) -> None:
+    config(cli, f'[node]\ndata_dir = "{cli.home}/d"\ncapacity = "5 GB"\nrepair_grace_last_copy = "90s"\n')
+    text = " ".join(cli("doctor").out.split())
+    for row in ("capacity 5 GB", "disk_floor 1 GiB", "repair_grace 10min", "repair_grace_last_copy 90s"):
+        assert f"[node] {row} " in text
+    assert " pool: this node has never run" in text
+    report = cli("doctor", "--json").json
+    assert {row["key"]: row["value"] for row in report["config"]}["node.capacity_bytes"] == "5000000000"
+    assert "membership" in {each["about"] for each in report["findings"]}

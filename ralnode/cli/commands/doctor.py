@@ -14,7 +14,7 @@ from rich.text import Text
 from ralnode.api import ClusterStatus, ConfigError, PluginError, RalnodeError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import load_config, node_client
-from ralnode.cli.doctor import announcements, clock, disk, peers, ports, problems, service, software
+from ralnode.cli.doctor import announcements, clock, disk, peers, ports, problems, service, software, wording
 from ralnode.cli.doctor.finding import Diagnosis, Finding, Level, Target, bad, ok, warning
 from ralnode.cli.output import grid, show
 from ralnode.cli.text import clean, count
@@ -111,15 +111,14 @@ def _configuration(config: Config, *, is_running: bool) -> list[Finding]:
 def _format(diagnosis: Diagnosis) -> RenderableType:
     parts: list[RenderableType] = []
     if diagnosis.config:
-        made = grid("OPTION", "VALUE", "FROM")
+        made = grid("SETTING", "VALUE", "FROM")
         for row in diagnosis.config:
-            made.add_row(
-                row.key, clean(row.value), clean(row.origin), style="dim" if row.origin.startswith("default") else ""
-            )
+            name, value = wording.setting(row)
+            made.add_row(name, clean(value), clean(row.origin), style="dim" if row.origin.startswith("default") else "")
         parts += [made, Text()]
     for each in diagnosis.findings:
         sign, style = _LOOKS[each.level]
-        parts.append(Text.assemble((sign, style), f" {each.about}: {clean(each.found)}"))
+        parts.append(Text.assemble((sign, style), f" {wording.topic(each.about)}: {clean(each.found)}"))
         if each.remedy:
             parts.append(Text(f"  → {clean(each.remedy)}", style="dim"))
     return Group(*parts, Text(), _summary(diagnosis))
