@@ -8,7 +8,8 @@ from collections.abc import Callable, Collection
 from typing import Any, Final, TypeVar
 
 import typer
-from rich.console import Console, RenderableType
+from rich.cells import cell_len
+from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 from rich.table import Table
 from rich.text import Text
 
@@ -20,6 +21,8 @@ T = TypeVar("T")
 
 UNWATCHED_COLUMNS: Final = 2000
 """Wider than any line, so that nothing is folded where no terminal is."""
+_PADDED_MAX: Final = 60
+"""Where nothing is folded, a cell may widen its column up to this, or to twice the column's median."""
 
 
 class TextConsole(Console):
@@ -28,6 +31,34 @@ class TextConsole(Console):
     def render_str(self, text: str, **options: Any) -> Text:
         literal = {**options, "markup": False, "emoji": False, "highlight": False}
         return super().render_str("\n".join(map(clean, text.split("\n"))), **literal)
+
+
+class _Grid(Table):
+    """A table in which, where no terminal is, a very long cell lengthens only its own line."""
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        columns = [[each.header, *each.cells] for each in self.columns]
+        if console.soft_wrap and all(isinstance(cell, (str, Text)) for cells in columns for cell in cells):
+            lengths = [[cell_len(str(cell)) for cell in cells] for cells in columns]
+            widths = list(map(_usual_width, lengths))
+            if widths != list(map(max, lengths)):
+                for row in zip(*columns, strict=True):
+                    cells = zip(map(str, row), widths, self.columns, strict=True)
+                    yield "  ".join(_padded(text, width, each.justify) for text, width, each in cells).rstrip()
+                return
+        yield from super().__rich_console__(console, options)
+
+
+def _usual_width(lengths: list[int]) -> int:
+    """Return the width of a column without its very long cells. The first length is the heading's."""
+    body = sorted(lengths[1:]) or [0]
+    limit = max(_PADDED_MAX, lengths[0], 2 * body[(len(body) - 1) // 2])
+    return max(length for length in lengths if length <= limit)
+
+
+def _padded(text: str, width: int, justify: str) -> str:
+    room = " " * (width - cell_len(text))
+    return room + text if justify == "right" else text + room
 
 
 def show(ctx: typer.Context, answer: T, human: Callable[[T], RenderableType]) -> None:
@@ -51,7 +82,7 @@ def console() -> Console:
 
 def grid(*columns: str, right: Collection[str] = ()) -> Table:
     """An empty table, the same for all commands. What stands in `right` is written to that side, as numbers are."""
-    made = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="dim")
+    made = _Grid(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="dim")
     for column in columns:
         made.add_column(column, justify="right" if column in right else "left", overflow="fold")
     return made

@@ -12,6 +12,7 @@ from rich.console import Console
 from ralnode.api import CheckStatus, ClusterStatus, EntryStatus, Health, Liveness, NodeStatus
 from ralnode.api.tree_answers import LogAnswer, VersionLine
 from ralnode.cli.commands.add import format_added
+from ralnode.cli.output import console as standard_output
 from ralnode.cli.render import files, status
 from ralnode.node.commands.answers import AddedAnswer
 from ralnode.node.namespace.times import parse_time
@@ -139,3 +140,15 @@ def test_the_log_shows_all_changes_of_the_moment_that_its_next_page_leaves_out()
     assert console.export_text().count(".txt") == 35
     console.print(files.log(LogAnswer("docs", lines[:1] * 1000)))
     assert "may have more changes" in console.export_text()
+
+
+def test_in_a_pipe_one_long_name_does_not_pad_the_other_lines(capsys: pytest.CaptureFixture[str]) -> None:
+    def printed(*names: str) -> list[str]:
+        lines = tuple(VersionLine(f"docs/{name}", HOUR_MS, 0, 0, "added", 1, "attic", "") for name in names)
+        standard_output().print(files.log(LogAnswer("docs", lines)))
+        return [line.rstrip() for line in capsys.readouterr().out.splitlines()]
+
+    long = "[red]" + "n" * 200
+    found = printed("a", "写真", long)
+    assert found.pop(3).split()[2:] == ["added", f"docs/{long}", "1", "B", "attic"]
+    assert found == printed("a", "写真")
