@@ -14,6 +14,7 @@ from ralnode.api import ClusterStatus, EntryStatus, EventLine, NodeApi, UsageErr
 from ralnode.api.limits import EVENT_LOG_MAX
 from ralnode_ui_web.bounds import FOLDER_PAGE, QUERY_CHARS_MAX, STATUS_ENTRIES, STATUS_ENTRIES_MAX
 from ralnode_ui_web.compat import OldStatus
+from ralnode_ui_web.files import with_sizes
 from ralnode_ui_web.guard import parse_number
 from ralnode_ui_web.replies import NO_STORE, as_json
 
@@ -80,7 +81,10 @@ class Facts:
         limit = parse_number(query.get("limit", str(FOLDER_PAGE)), "limit", 1, STATUS_ENTRIES_MAX)
         path = path.strip("/")
         found = await self._node.tree.browse(path, query.get("start", ""), limit)
-        return as_json(dataclasses.asdict(found if found.is_folder else await self._node.tree.describe(path)))
+        if not found.is_folder:
+            return as_json(dataclasses.asdict(await self._node.tree.describe(path)))
+        entries = tuple(await with_sizes(self._node, found.path, found.entries))
+        return as_json(dataclasses.asdict(dataclasses.replace(found, entries=entries)))
 
     async def versions(self, request: Request) -> Response:
         """Return the versions of a file, or the latest changes in a folder, as `LogAnswer`."""

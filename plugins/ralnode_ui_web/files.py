@@ -62,7 +62,7 @@ class Files:
             return await self._file(request, path)
         tops = {} if path else {entry.name: entry for entry in self._node.status().entries}
         lines = found.entries[:FOUND_MAX] if query.text else found.entries
-        sized = await self._with_sizes(path, lines, known=tops)
+        sized = await with_sizes(self._node, path, lines, known=tops)
         rows = (row_of(path, line, tops.get(line.path)) for line in sized if is_listed(line))
         return self._looking.tab(
             request, "folder.html", View("files", path.partition("/")[0]), path=path, above=above(path),
@@ -88,7 +88,7 @@ class Files:
         suffix = version("", past.time_unix_ms)
         if any(not line.path for line in past.lines):  # it was a file
             return go_to(address("content", past.path + suffix))
-        lines = await self._with_sizes(past.path, past.lines, past.time_unix_ms)
+        lines = await with_sizes(self._node, past.path, past.lines, past.time_unix_ms)
         rows = (row_of(past.path, line, None) for line in lines if is_listed(line))
         return show(
             past=past, listed=page_of(rows, query, self._files_shown), suffix=suffix,
@@ -96,20 +96,6 @@ class Files:
             fixed={joined(past.path, line.path) for line in lines if line.cid}, may_write=request.state.who.may_change,
             later_count=await self._node.tree.count_later(past.path, past.time_unix_ms) if path else 0,
         )  # fmt: skip
-
-    async def _with_sizes(
-        self, folder: str, lines: Sequence[ListingLine], time_ms: int | None = None, known: Container[str] = ()
-    ) -> Sequence[ListingLine]:
-        """Count the files in the subfolders, but for the `known` ones and those that came by a CID."""
-        names = (line.path for line in lines if line.kind == "directory" and not line.cid and line.path not in known)
-        if not (paths := [joined(folder, name) for name in names]):
-            return lines
-        sizes = await self._node.tree.folder_sizes(paths, time_ms)
-        pairs = ((line, sizes.get(joined(folder, line.path))) for line in lines)
-        return [
-            replace(line, file_count=size.file_count, total_bytes=size.size_bytes) if size else line
-            for line, size in pairs
-        ]
 
     async def change(self, request: Request) -> Response:
         """In a folder: makes one, or deletes or moves what was ticked. Nothing is asked first, so nothing is deleted that has no trash."""
@@ -217,6 +203,20 @@ class Files:
         return self._replies.page(
             request, "why.html", code, tab="files", answer=answer, problem=problem, path=path, index=index
         )
+
+
+async def with_sizes(
+    node: NodeApi, folder: str, lines: Sequence[ListingLine], time_ms: int | None = None, known: Container[str] = ()
+) -> Sequence[ListingLine]:
+    """Count the files in the subfolders, but for the `known` ones and those that came by a CID."""
+    names = (line.path for line in lines if line.kind == "directory" and not line.cid and line.path not in known)
+    if not (paths := [joined(folder, name) for name in names]):
+        return lines
+    sizes = await node.tree.folder_sizes(paths, time_ms)
+    pairs = ((line, sizes.get(joined(folder, line.path))) for line in lines)
+    return [
+        replace(line, file_count=size.file_count, total_bytes=size.size_bytes) if size else line for line, size in pairs
+    ]
 
 
 def joined(folder: str, name: str) -> str:

@@ -217,6 +217,20 @@ async def test_earlier_versions_say_how_long_they_stay_and_empty_ones_are_not_of
         assert page.count("Bring back") == 1 and f"kept until {day(old['kept_until_unix_ms'])}" in page
 
 
+async def test_the_api_gives_the_sizes_of_folders(tmp_path: Path) -> None:
+    async with running(tmp_path, "attic") as attic:
+        client = await page_of(attic)
+        for folder, data in (("K\u00f6ln", b"1"), ("K\u00f6ln/a", b"22"), ("K\u00f6ln/a/b", b"4444")):
+            assert (await send(client, urlencode({"folder": folder, "name": "x"}), data)).status == 201
+
+        async def sizes(path: str) -> dict[str, tuple[int | None, int | None]]:
+            entries = (await client.get(f"/api/v1/files{path}")).json["entries"]
+            return {each["path"]: (each["file_count"], each["total_bytes"]) for each in entries}
+
+        assert await sizes("") == {"K\u00f6ln": (3, 7)}
+        assert await sizes("/K%C3%B6ln") == await sizes("/Ko%CC%88ln") == {"a": (2, 6), "x": (None, None)}
+
+
 async def test_a_folder_comes_in_pages(tmp_path: Path) -> None:
     async with running(tmp_path, "attic") as attic:
         client = await page_of(attic)
