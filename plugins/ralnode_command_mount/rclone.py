@@ -39,6 +39,13 @@ _FLAGS: Final = (
     "--vfs-cache-poll-interval=10s",
     "--dir-cache-time=10s",  # so late does it show what other machines have changed
 )
+_BACKUP_FLAGS: Final = (
+    "--low-level-retries=2",  # else each unreadable file takes minutes
+    "--dir-cache-time=1m",  # counted from the start of a listing: a slower one would be repeated for every file
+    # rclone reads up to the size that it has listed, and would cut a file that was replaced since by a longer one.
+    "--vfs-read-chunk-size=1P",
+    "--header=X-Ralnode-To-End: 1",
+)
 _CONFIG: Final = """\
 [ralnode]
 type = webdav
@@ -104,7 +111,7 @@ class PoolMount:
         command = [self._rclone, "mount2" if is_for_backup else "mount", "ralnode:", str(self._folder), *_FLAGS]
         command += [f"--cache-dir={self._cache}", f"--config={config}"]
         command += ["--read-only"] if self._is_read_only else []
-        command += ["--low-level-retries=2"] if is_for_backup else []  # else each unreadable file takes minutes
+        command += _BACKUP_FLAGS if is_for_backup else ()
         if os.geteuid() == 0:  # for services, which have users of their own: the modes decide who gets in
             command += ["--allow-other", "--default-permissions"]
         # WebDAV carries no modes, so a private file looks like any other. A user's own RCLONE_UMASK wins.

@@ -28,6 +28,8 @@ from ralnode_gateway_webdav.properties import QUOTA, content_type, described
 PAGE: Final = 250
 """Files that are described at once: the node does nothing else for 10 ms, and 50 on a slow machine."""
 XML: Final = "application/xml; charset=utf-8"
+_TO_END: Final = "x-ralnode-to-end"
+"""Says that the range is meant to reach the file's end. It stands in for `If-Match`, which rclone cannot send."""
 _FOR_PEOPLE: Final = (
     "This is a network drive (WebDAV). Open this address in your file manager: in Finder with Go > Connect to Server, in GNOME Files "
     "under Other Locations, in Windows with Map network drive.\n"
@@ -65,6 +67,8 @@ class Reading:
             return Response(status_code=status, headers=headers)
         spans = wanted_spans(call.headers, size, etag)
         span = spans[0] if len(spans) == 1 else Span(0, size)
+        if span.stop < size and _TO_END in call.headers:
+            raise DavError(412, "the file is longer than it was when it was listed")
         headers["content-length"] = str(span.stop - span.start)
         if len(spans) == 1:
             headers["content-range"] = span.text(size)

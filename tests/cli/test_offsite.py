@@ -190,6 +190,26 @@ def test_a_snapshot_that_may_lack_files_is_not_tagged_or_counted(tmp_path, misha
 
 @pytest.mark.slow
 @needs_tools
+@pytest.mark.parametrize("later", [b"new, and much longer", b"new"], ids=["longer", "shorter"])
+def test_a_file_replaced_between_listing_and_reading_is_in_no_complete_snapshot_in_part(tmp_path, later):
+    owner, real = Owner(tmp_path), shutil.which("restic")
+    replace_it = f"ls -l docs >/dev/null; ralnode add {tmp_path}/docs >/dev/null"
+    script = f'#!/bin/sh\n[ "$1" != backup ] || {{ {replace_it}; }}\nexec {real} "$@"\n'
+    (write_tree(tmp_path, {"bin/restic": script.encode(), "docs/a": b"the old"}) / "bin/restic").chmod(0o755)
+    with Pool() as pool:
+        nas = pool.machine("nas", gateway="webdav").start()
+        nas.run("add", tmp_path / "docs", "--copies", "1")
+        pool.settle(1)
+        owner.set_up(nas)
+        (tmp_path / "docs/a").write_bytes(later)
+        assert "some files could not be read" in owner.attempt(nas).stderr
+        owner.do(nas)
+        assert owner.tags(nas) == [["incomplete"], ["complete"]]
+        assert owner.do(nas, "restic dump latest /docs/a") == later.decode()
+
+
+@pytest.mark.slow
+@needs_tools
 @pytest.mark.parametrize("victims", ["$PPID", "0"], ids=["the run alone", "all but rclone"])
 def test_a_killed_run_does_not_block_the_next(tmp_path, victims):
     owner, place = Owner(tmp_path), tmp_path / ".cache/ralnode/offsite"
