@@ -110,12 +110,9 @@ class PlannerContract:
             assert (owned == (plan.mine > 0)).all(), f"{name}: owners and mine differ"
 
     def test_a_million_blocks_are_planned_in_time(self) -> None:
-        planner, view = self.build(), large_view()
-        began, began_cpu = time.monotonic(), time.process_time()
-        planner.plan(view)
-        took = min(
-            time.monotonic() - began, time.process_time() - began_cpu
-        )  # a busy machine is not the planner's fault
+        began = time.monotonic()
+        self.build().plan(large_view())
+        took = time.monotonic() - began
         assert took <= self.seconds_max, f"{took:.1f} s for a million blocks on six nodes, at most {self.seconds_max} s"
 
     def test_explanations_are_lines(self) -> None:
