@@ -38,13 +38,13 @@ _FLAGS: Final = (
     "--vfs-cache-max-size=1G",  # rclone never evicts what is open, or not in the pool yet
     "--vfs-cache-poll-interval=10s",
     "--dir-cache-time=10s",  # so late does it show what other machines have changed
+    # rclone reads up to the size that it has listed, and would cut a file that was replaced since by a longer one.
+    "--vfs-read-chunk-size=1P",
+    "--header=X-Ralnode-To-End: 1",
 )
 _BACKUP_FLAGS: Final = (
     "--low-level-retries=2",  # else each unreadable file takes minutes
     "--dir-cache-time=1m",  # counted from the start of a listing: a slower one would be repeated for every file
-    # rclone reads up to the size that it has listed, and would cut a file that was replaced since by a longer one.
-    "--vfs-read-chunk-size=1P",
-    "--header=X-Ralnode-To-End: 1",
 )
 _CONFIG: Final = """\
 [ralnode]

@@ -124,6 +124,30 @@ async def test_what_the_pool_refuses_is_named_and_goes_to_no_other_folder(
 
 
 @needs_fuse
+@pytest.mark.parametrize("mode", ["rb", "r+b"])
+async def test_a_file_that_grew_since_it_was_listed_is_read_whole_or_not_at_all(
+    mount: PoolMount, drive: Drive, folder: Path, mode: str
+) -> None:
+    def read() -> bytes | None:
+        try:
+            with (folder / "a").open(mode) as file:
+                return file.read()
+        except OSError:
+            return None
+
+    later = b"new, and much longer"
+    await drive.ask("PUT", "/a", b"the old")
+    await asyncio.to_thread(start, mount, drive)
+    assert await asyncio.to_thread(os.listdir, folder) == ["a"]
+    await drive.ask("PUT", "/a", later)
+    async with asyncio.timeout(60):
+        while (found := await asyncio.to_thread(read)) is None:
+            await asyncio.sleep(0.5)
+    await asyncio.to_thread(mount.stop)
+    assert found == later
+
+
+@needs_fuse
 def test_a_folder_in_use_is_left_alone(mount: PoolMount, folder: Path) -> None:
     folder.mkdir()
     (folder / "file").touch()
