@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import subprocess
+import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -12,6 +13,7 @@ import pytest
 from webdav_drive import SECRET, Drive, MemoryNode
 
 from ralnode.api import LocalError, RefusedError, UnavailableError
+from ralnode_command_mount import rclone
 from ralnode_command_mount.command import _key_name, _quoted
 from ralnode_command_mount.rclone import PoolMount
 from ralnode_gateway_webdav.options import WebdavOptions
@@ -123,28 +125,53 @@ async def test_what_the_pool_refuses_is_named_and_goes_to_no_other_folder(
     assert not PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, "public", is_read_only=False).unsaved()
 
 
-@needs_fuse
-@pytest.mark.parametrize("mode", ["rb", "r+b"])
-async def test_a_file_that_grew_since_it_was_listed_is_read_whole_or_not_at_all(
-    mount: PoolMount, drive: Drive, folder: Path, mode: str
-) -> None:
-    def read() -> bytes | None:
-        try:
-            with (folder / "a").open(mode) as file:
-                return file.read()
-        except OSError:
-            return None
-
-    later = b"new, and much longer"
+async def list_then_replace(mount: PoolMount, drive: Drive, folder: Path, later: bytes) -> Path:
     await drive.ask("PUT", "/a", b"the old")
     await asyncio.to_thread(start, mount, drive)
     assert await asyncio.to_thread(os.listdir, folder) == ["a"]
     await drive.ask("PUT", "/a", later)
-    async with asyncio.timeout(60):
-        while (found := await asyncio.to_thread(read)) is None:
-            await asyncio.sleep(0.5)
+    return folder / "a"
+
+
+def read(path: Path, mode: str = "rb") -> bytes:
+    with path.open(mode) as file:
+        return file.read()
+
+
+@needs_fuse
+@pytest.mark.parametrize("mode", ["rb", "r+b"])
+async def test_a_file_that_grew_since_it_was_listed_is_not_read_in_part(
+    mount: PoolMount, drive: Drive, folder: Path, mode: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rclone, "_FLAGS", (*rclone._FLAGS, "--dir-cache-time=1h"))
+    path = await list_then_replace(mount, drive, folder, b"new, and much longer")
+    with pytest.raises(OSError, match="Input/output error"):
+        await asyncio.to_thread(read, path, mode)
     await asyncio.to_thread(mount.stop)
-    assert found == later
+
+
+@needs_fuse
+@pytest.mark.parametrize("later", [b"new, and much longer", b"new"], ids=["longer", "shorter"])
+async def test_a_replaced_file_is_read_whole_and_appended_to_once_it_is_listed_again(
+    mount: PoolMount, drive: Drive, folder: Path, later: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def append() -> None:
+        with path.open("ab") as file:
+            time.sleep(0.1)  # the kernel forgets the right length, and rclone tells it the old one
+            os.fstat(file.fileno())
+            file.write(b"+")
+
+    monkeypatch.setattr(rclone, "_FLAGS", (*rclone._FLAGS, "--dir-cache-time=1s"))
+    path = await list_then_replace(mount, drive, folder, later)
+    async with asyncio.timeout(60):
+        while await asyncio.to_thread(os.path.getsize, path) != len(later):
+            await asyncio.sleep(0.1)
+        assert await asyncio.to_thread(read, path) == later
+        await asyncio.to_thread(append)
+        while (stored := (await drive.ask("GET", "/a")).body) == later or mount.unsaved():
+            await asyncio.sleep(0.1)
+    await asyncio.to_thread(mount.stop)
+    assert stored == later + b"+"
 
 
 @needs_fuse
