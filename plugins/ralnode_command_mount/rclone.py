@@ -31,14 +31,15 @@ STOP_SECONDS_MAX: Final = 10.0
 _LOOK_SECONDS: Final = 0.1
 _LOG_BYTES: Final = 2000
 _FAILURE: Final = re.compile(r"ERROR : (.+?): Failed to copy: (.*)")
+_UNREAD: Final = re.compile(r"ERROR : (.+)\(0x[0-9a-f]+\): .*failed to download missing parts")
+"""The rest of a file that was changed in part could not be fetched. rclone gives up, and drops the change when the file is next opened."""
 _FLAGS: Final = (
-    "--vfs-cache-mode=writes",  # programs may write in any order, and read meanwhile
     "--vfs-write-back=1s",
     "--attr-timeout=1ms",  # a name that the kernel remembers from before its folder was renamed reads as EIO
     "--vfs-cache-max-size=1G",  # rclone never evicts what is open, or not in the pool yet
     "--vfs-cache-poll-interval=10s",
     "--dir-cache-time=10s",  # so late does it show what other machines have changed
-    # rclone reads up to the size that it has listed, and would cut a file that was replaced since by a longer one.
+    # rclone reads up to the size that it has listed. With these, a file that was replaced since comes as it was, not cut.
     "--vfs-read-chunk-size=1P",
     "--header=X-Ralnode-To-End: 1",
 )
@@ -110,7 +111,8 @@ class PoolMount:
         atomic_write(config, text.encode())
         command = [self._rclone, "mount2" if is_for_backup else "mount", "ralnode:", str(self._folder), *_FLAGS]
         command += [f"--cache-dir={self._cache}", f"--config={config}"]
-        command += ["--read-only"] if self._is_read_only else []
+        # With the cache, programs may write in any order and read meanwhile. A reader needs none, and its copies may be old.
+        command += ["--read-only"] if self._is_read_only else ["--vfs-cache-mode=writes"]
         command += _BACKUP_FLAGS if is_for_backup else ()
         if os.geteuid() == 0:  # for services, which have users of their own: the modes decide who gets in
             command += ["--allow-other", "--default-permissions"]
@@ -138,7 +140,7 @@ class PoolMount:
         return sorted(str(path.relative_to(notes)) for path in notes.rglob("*") if _is_unsaved(path))
 
     def new_failures(self) -> dict[str, str]:
-        """Files that could not be stored since it was asked last, and why. rclone tries again, and does not tell the program that wrote."""
+        """Files that could not be stored since it was asked last, and why. rclone does not tell the program that wrote."""
         try:
             with self._log.open("rb") as log:
                 log.seek(self._log_read_bytes)
@@ -146,7 +148,11 @@ class PoolMount:
         except OSError:  # somebody has cleared the cache
             return {}
         self._log_read_bytes += len(text)
-        return dict(_FAILURE.findall(text.decode(errors="replace")))
+        lines = text.decode(errors="replace")
+        unread = dict.fromkeys(
+            _UNREAD.findall(lines), "its earlier content could not be read, so the change may be lost"
+        )
+        return unread | dict(_FAILURE.findall(lines))
 
     def stop(self) -> None:
         """Without waiting for uploads."""

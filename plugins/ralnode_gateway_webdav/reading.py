@@ -29,7 +29,8 @@ PAGE: Final = 250
 """Files that are described at once: the node does nothing else for 10 ms, and 50 on a slow machine."""
 XML: Final = "application/xml; charset=utf-8"
 _TO_END: Final = "x-ralnode-to-end"
-"""Says that the range is meant to reach the file's end. It stands in for `If-Match`, which rclone cannot send."""
+"""Says that the range ends where the file did when it was listed. That length is all that rclone can say of the version it means."""
+_ENDLESS: Final = 2**63
 _FOR_PEOPLE: Final = (
     "This is a network drive (WebDAV). Open this address in your file manager: in Finder with Go > Connect to Server, in GNOME Files "
     "under Other Locations, in Windows with Map network drive.\n"
@@ -57,6 +58,8 @@ class Reading:
             if status == 412:
                 return Response(status_code=status)
             return PlainTextResponse(_FOR_PEOPLE)
+        if _TO_END in call.headers:
+            item = await self._as_listed(call, item)
         size, etag = item.size_bytes, f'"{item.facts.etag}"'
         headers = {
             "etag": etag, "last-modified": http_date(item.facts.mtime_ms // 1000), "accept-ranges": "bytes", "content-type": content_type(item),
@@ -67,8 +70,6 @@ class Reading:
             return Response(status_code=status, headers=headers)
         spans = wanted_spans(call.headers, size, etag)
         span = spans[0] if len(spans) == 1 else Span(0, size)
-        if span.stop < size and _TO_END in call.headers:
-            raise DavError(412, "the file is longer than it was when it was listed")
         headers["content-length"] = str(span.stop - span.start)
         if len(spans) == 1:
             headers["content-range"] = span.text(size)
@@ -76,6 +77,18 @@ class Reading:
         if call.method == "HEAD":
             return Response(status_code=206 if is_part else 200, headers=headers)
         return Streamed(await self._node.tree.open(item, span.start, span.stop), 206 if is_part else 200, headers)
+
+    async def _as_listed(self, call: Call, current: Item) -> Item:
+        """Return the newest version that ends where the range does, else `current`. Raises DavError rather than cut that short."""
+        spans = wanted_spans(call.headers, _ENDLESS, f'"{current.facts.etag}"')
+        if len(spans) != 1 or spans[0].stop in (current.size_bytes, _ENDLESS):
+            return current
+        for version in await self._node.tree.versions(current.path):
+            if version.size_bytes == spans[0].stop:
+                return version
+        if spans[0].stop < current.size_bytes:
+            raise DavError(412, "the file is longer than it was when it was listed")
+        return current
 
     async def propfind(self, call: Call) -> Response:
         if call.depth == "infinity":

@@ -191,9 +191,11 @@ def test_a_snapshot_that_may_lack_files_is_not_tagged_or_counted(tmp_path, misha
 @pytest.mark.slow
 @needs_tools
 @pytest.mark.parametrize("later", [b"new, and much longer", b"new"], ids=["longer", "shorter"])
-def test_a_file_replaced_between_listing_and_reading_is_in_no_complete_snapshot_in_part(tmp_path, later):
+@pytest.mark.parametrize("is_kept", [True, False], ids=["old version kept", "old version gone"])
+def test_a_file_replaced_between_listing_and_reading_is_in_no_complete_snapshot_in_part(tmp_path, later, is_kept):
     owner, real = Owner(tmp_path), shutil.which("restic")
     replace_it = f"ls -l docs >/dev/null; ralnode add {tmp_path}/docs >/dev/null"
+    replace_it += "" if is_kept else "; ralnode rm --trash --yes >/dev/null"
     script = f'#!/bin/sh\n[ "$1" != backup ] || {{ {replace_it}; }}\nexec {real} "$@"\n'
     (write_tree(tmp_path, {"bin/restic": script.encode(), "docs/a": b"the old"}) / "bin/restic").chmod(0o755)
     with Pool() as pool:
@@ -202,9 +204,13 @@ def test_a_file_replaced_between_listing_and_reading_is_in_no_complete_snapshot_
         pool.settle(1)
         owner.set_up(nas)
         (tmp_path / "docs/a").write_bytes(later)
-        assert "some files could not be read" in owner.attempt(nas).stderr
+        if is_kept:
+            owner.do(nas)
+            assert owner.do(nas, "restic dump latest /docs/a") == "the old"
+        else:
+            assert "some files could not be read" in owner.attempt(nas).stderr
         owner.do(nas)
-        assert owner.tags(nas) == [["incomplete"], ["complete"]]
+        assert owner.tags(nas) == [["complete" if is_kept else "incomplete"], ["complete"]]
         assert owner.do(nas, "restic dump latest /docs/a") == later.decode()
 
 

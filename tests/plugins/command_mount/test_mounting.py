@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 import pytest
 from webdav_drive import SECRET, Drive, MemoryNode
 
-from ralnode.api import LocalError, RefusedError, UnavailableError
+from ralnode.api import Item, LocalError, RefusedError, UnavailableError
 from ralnode_command_mount import rclone
 from ralnode_command_mount.command import _key_name, _quoted
 from ralnode_command_mount.rclone import PoolMount
@@ -138,12 +138,54 @@ def read(path: Path, mode: str = "rb") -> bytes:
         return file.read()
 
 
+def append(path: Path) -> None:
+    with path.open("ab") as file:
+        time.sleep(0.1)  # the kernel forgets the length of the listing, and asks rclone for that of the open file
+        os.fstat(file.fileno())
+        file.write(b"+")
+
+
+async def stored_after(later: bytes, mount: PoolMount, drive: Drive) -> bytes:
+    async with asyncio.timeout(60):
+        while (stored := (await drive.ask("GET", "/a")).body) == later or mount.unsaved():
+            await asyncio.sleep(0.1)
+    await asyncio.to_thread(mount.stop)
+    return stored
+
+
+@pytest.fixture
+def listed_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rclone, "_FLAGS", (*rclone._FLAGS, "--dir-cache-time=1h", "--low-level-retries=1"))
+
+
+@pytest.fixture
+def no_old_versions(drive: Drive, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def versions(path: str) -> list[Item]:
+        return [await drive.node.tree.stat(path)]
+
+    monkeypatch.setattr(drive.node.tree, "versions", versions)
+
+
+other_lengths = pytest.mark.parametrize("later", [b"new, and much longer", b"new"], ids=["longer", "shorter"])
+
+
+@needs_fuse
+@other_lengths
+@pytest.mark.parametrize("mode", ["rb", "r+b"])
+async def test_a_file_replaced_since_it_was_listed_is_read_and_appended_to_as_it_was(
+    mount: PoolMount, drive: Drive, folder: Path, later: bytes, mode: str, listed_once: None
+) -> None:
+    path = await list_then_replace(mount, drive, folder, later)
+    assert await asyncio.to_thread(read, path, mode) == b"the old"
+    await asyncio.to_thread(append, path)
+    assert await stored_after(later, mount, drive) == b"the old+"
+
+
 @needs_fuse
 @pytest.mark.parametrize("mode", ["rb", "r+b"])
-async def test_a_file_that_grew_since_it_was_listed_is_not_read_in_part(
-    mount: PoolMount, drive: Drive, folder: Path, mode: str, monkeypatch: pytest.MonkeyPatch
+async def test_a_file_that_grew_is_not_read_in_part_when_the_listed_version_is_gone(
+    mount: PoolMount, drive: Drive, folder: Path, mode: str, listed_once: None, no_old_versions: None
 ) -> None:
-    monkeypatch.setattr(rclone, "_FLAGS", (*rclone._FLAGS, "--dir-cache-time=1h"))
     path = await list_then_replace(mount, drive, folder, b"new, and much longer")
     with pytest.raises(OSError, match="Input/output error"):
         await asyncio.to_thread(read, path, mode)
@@ -151,27 +193,48 @@ async def test_a_file_that_grew_since_it_was_listed_is_not_read_in_part(
 
 
 @needs_fuse
-@pytest.mark.parametrize("later", [b"new, and much longer", b"new"], ids=["longer", "shorter"])
+async def test_a_change_to_a_file_that_cannot_be_read_is_named(
+    mount: PoolMount, drive: Drive, folder: Path, listed_once: None, no_old_versions: None
+) -> None:
+    await asyncio.to_thread(append, await list_then_replace(mount, drive, folder, b"new, and much longer"))
+    async with asyncio.timeout(60):
+        while not (failures := mount.new_failures()):
+            await asyncio.sleep(0.1)
+    await asyncio.to_thread(mount.stop)
+    assert "the change may be lost" in failures["a"]
+    assert (await drive.ask("GET", "/a")).body == b"new, and much longer"
+
+
+@needs_fuse
+@other_lengths
 async def test_a_replaced_file_is_read_whole_and_appended_to_once_it_is_listed_again(
     mount: PoolMount, drive: Drive, folder: Path, later: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def append() -> None:
-        with path.open("ab") as file:
-            time.sleep(0.1)  # the kernel forgets the right length, and rclone tells it the old one
-            os.fstat(file.fileno())
-            file.write(b"+")
-
     monkeypatch.setattr(rclone, "_FLAGS", (*rclone._FLAGS, "--dir-cache-time=1s"))
     path = await list_then_replace(mount, drive, folder, later)
     async with asyncio.timeout(60):
         while await asyncio.to_thread(os.path.getsize, path) != len(later):
             await asyncio.sleep(0.1)
-        assert await asyncio.to_thread(read, path) == later
-        await asyncio.to_thread(append)
-        while (stored := (await drive.ask("GET", "/a")).body) == later or mount.unsaved():
-            await asyncio.sleep(0.1)
-    await asyncio.to_thread(mount.stop)
-    assert stored == later + b"+"
+    assert await asyncio.to_thread(read, path) == later
+    await asyncio.to_thread(append, path)
+    assert await stored_after(later, mount, drive) == later + b"+"
+
+
+@needs_fuse
+async def test_a_read_only_mount_uses_no_copy_that_an_earlier_mount_has_left(
+    mount: PoolMount, drive: Drive, folder: Path, tmp_path: Path
+) -> None:
+    await drive.ask("PUT", "/a", b"the old")
+    await asyncio.to_thread(start, mount, drive)
+    await asyncio.to_thread((folder / "a").write_bytes, b"")
+    assert await stored_after(b"the old", mount, drive) == b""
+    await drive.ask("PUT", "/a", b"new")
+    read_only = PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, is_read_only=True)
+    try:
+        await asyncio.to_thread(start, read_only, drive)
+        assert await asyncio.to_thread(read, folder / "a") == b"new"
+    finally:
+        await asyncio.to_thread(read_only.stop)
 
 
 @needs_fuse
