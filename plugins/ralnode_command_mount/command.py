@@ -88,6 +88,9 @@ def command(
     try:
         fields = _new_key(client, key, folder, "read" if read_only else "write")
         mount.start(fields["Address"], fields["User name"], fields["Password"], is_for_backup=for_backup)
+        for name, place in mount.stranded.items():
+            text = f"Your unfinished change to {name} is not stored, since the file was replaced or deleted meanwhile."
+            typer.echo(clean(f"{text} It is in {place}, with zeros for the rest."), err=True)
         notify_ready()
         if for_backup:
             threading.Thread(target=_end_with_input, name="the backup's end", daemon=True).start()

@@ -16,6 +16,7 @@ import subprocess
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
@@ -23,6 +24,7 @@ from urllib.parse import urlsplit
 from ralnode.api import LocalError, RefusedError, UnavailableError
 from ralnode.api.files import atomic_write
 from ralnode.cliapi import process
+from ralnode_command_mount.cache import Cache
 
 T = TypeVar("T")
 
@@ -71,10 +73,13 @@ class PoolMount:
         self._is_for_all = is_for_all
         caches = Path(environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
         both = hashlib.sha256(os.fsencode(f"{folder}\0{shown.strip('/')}")).hexdigest()[:16]
-        self._cache = caches / "ralnode" / f"mount-{both}"
-        self.files = self._cache / "vfs" / "ralnode"
+        self._cache = Cache(caches / "ralnode" / f"mount-{both}")
+        self.files = self._cache.files
         """Where those lie that are `unsaved`."""
-        self._log = self._cache / "rclone.log"
+        self.stranded: dict[str, Path] = {}
+        """Changes that `start` found and cannot store, since the pool's file is another by now, and where it has put them."""
+        self._config = self._cache.folder / "rclone.conf"
+        self._log = self._cache.folder / "rclone.log"
         self._log_read_bytes = 0
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -105,12 +110,16 @@ class PoolMount:
             check=True,
             env=process.environment(),
         )
-        self._cache.mkdir(parents=True, exist_ok=True, mode=0o700)
-        config, self._log_read_bytes = self._cache / "rclone.conf", 0
+        self._cache.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+        self._log_read_bytes = 0
         text = _CONFIG.format(url=_reachable(url), user=user, password=obscured.stdout.decode().strip())
-        atomic_write(config, text.encode())
+        atomic_write(self._config, text.encode())
+        try:
+            self.stranded = self._cache.set_aside_stranded(self._fingerprint)
+        except OSError as error:
+            raise LocalError(f"cannot use {self._cache.folder}: {error.strerror}") from None
         command = [self._rclone, "mount2" if is_for_backup else "mount", "ralnode:", str(self._folder), *_FLAGS]
-        command += [f"--cache-dir={self._cache}", f"--config={config}"]
+        command += [f"--cache-dir={self._cache.folder}", f"--config={self._config}"]
         # With the cache, programs may write in any order and read meanwhile. A reader needs none, and its copies may be old.
         command += ["--read-only"] if self._is_read_only else ["--vfs-cache-mode=writes"]
         command += _BACKUP_FLAGS if is_for_backup else ()
@@ -136,8 +145,7 @@ class PoolMount:
 
     def unsaved(self) -> list[str]:
         """Files whose last changes the pool does not have yet."""
-        notes = self._cache / "vfsMeta" / "ralnode"
-        return sorted(str(path.relative_to(notes)) for path in notes.rglob("*") if _is_unsaved(path))
+        return self._cache.unsaved()
 
     def new_failures(self) -> dict[str, str]:
         """Files that could not be stored since it was asked last, and why. rclone does not tell the program that wrote."""
@@ -164,6 +172,16 @@ class PoolMount:
             except subprocess.TimeoutExpired:
                 self._process.kill()
                 self._process.wait()
+
+    def _fingerprint(self, name: str) -> str:
+        """Return the size and time of the pool's file as rclone notes them; "" if it finds none."""
+        command = [self._rclone, "lsjson", f"--config={self._config}", f"ralnode:{name}"]
+        listed = subprocess.run(command, capture_output=True, check=False, env=process.environment())
+        for entry in json.loads(listed.stdout) if listed.returncode == 0 else ():
+            if entry["Name"] == Path(name).name and not entry["IsDir"]:
+                changed = datetime.fromisoformat(entry["ModTime"]).astimezone(UTC)
+                return f"{entry['Size']},{changed:%Y-%m-%d %H:%M:%S} +0000 UTC"
+        return ""
 
     def _detach(self) -> None:
         """Also while programs have files open there."""
@@ -197,14 +215,6 @@ def _reachable(url: str) -> str:
     if not host:
         raise UnavailableError(f"the node does not answer at {url}; see its log")
     return parts._replace(netloc=f"{f'[{host}]' if ':' in host else host}:{parts.port}").geturl()
-
-
-def _is_unsaved(path: Path) -> bool:
-    """By rclone's note on a file in its cache."""
-    try:
-        return path.is_file() and bool(json.loads(path.read_bytes()).get("Dirty"))
-    except (OSError, ValueError):
-        return False
 
 
 def _wait(condition: Callable[[], T], seconds: float) -> T:

@@ -221,6 +221,41 @@ async def test_a_replaced_file_is_read_whole_and_appended_to_once_it_is_listed_a
 
 
 @needs_fuse
+@pytest.mark.parametrize("later", [b"the old", b"new, and much longer", b"the new", None])
+async def test_an_append_that_a_crash_left_is_joined_only_to_the_version_it_was_made_to(
+    mount: PoolMount, drive: Drive, folder: Path, later: bytes | None
+) -> None:
+    def append_and_crash() -> None:
+        descriptor = os.open(folder / "ä b", os.O_WRONLY | os.O_APPEND)
+        os.write(descriptor, b"+")
+        assert mount._process is not None
+        mount._process.kill()
+        mount._process.wait()
+        with pytest.raises(OSError, match="not connected"):
+            os.close(descriptor)
+
+    name = "/%C3%A4%20b"
+    await drive.ask("PUT", name, b"the old", x_oc_mtime="1700000000")
+    await asyncio.to_thread(start, mount, drive)
+    await asyncio.to_thread(append_and_crash)
+    if later is None:
+        await drive.ask("DELETE", name)
+    elif later != b"the old":
+        await drive.ask("PUT", name, later)
+    await asyncio.to_thread(start, mount, drive)
+    async with asyncio.timeout(60):
+        while mount.unsaved() or (later == b"the old" and (await drive.ask("GET", name)).body == later):
+            await asyncio.sleep(0.1)
+    await asyncio.to_thread(mount.stop)
+    stored = await drive.ask("GET", name)
+    if later == b"the old":
+        assert (stored.body, mount.stranded) == (b"the old+", {})
+    else:
+        assert (stored.body if stored.status == 200 else None) == later
+        assert mount.stranded["ä b"].read_bytes() == bytes(7) + b"+"
+
+
+@needs_fuse
 async def test_a_read_only_mount_uses_no_copy_that_an_earlier_mount_has_left(
     mount: PoolMount, drive: Drive, folder: Path, tmp_path: Path
 ) -> None:
