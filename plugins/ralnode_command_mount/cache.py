@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -36,10 +37,11 @@ class Cache:
         return moved
 
     def _unsaved_notes(self) -> Iterator[tuple[str, dict[str, Any]]]:
-        for path in self._notes.rglob("*"):
-            try:
-                note = json.loads(path.read_bytes())
-            except (OSError, ValueError):  # a folder, or rclone is just writing it
-                continue
-            if note.get("Dirty"):
-                yield str(path.relative_to(self._notes)), note
+        for folder, _, names in os.walk(self._notes):  # unlike rglob, it survives a folder that is renamed meanwhile
+            for path in (Path(folder, name) for name in names):
+                try:
+                    note = json.loads(path.read_bytes())
+                except (OSError, ValueError):  # rclone is just writing or moving it
+                    continue
+                if note.get("Dirty"):
+                    yield str(path.relative_to(self._notes)), note

@@ -34,6 +34,8 @@ Type=notify
 ExecStart={command}
 Restart=on-failure
 RestartSec=10s
+# It gives up by itself, later when many files wait from the last time.
+TimeoutStartSec=infinity
 # Files that the pool does not have yet are stored first. What is left then follows after the next start.
 TimeoutStopSec=5min
 KillMode=mixed

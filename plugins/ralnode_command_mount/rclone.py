@@ -30,6 +30,8 @@ T = TypeVar("T")
 
 START_SECONDS_MAX: Final = 30.0
 STOP_SECONDS_MAX: Final = 10.0
+_RELOAD_SECONDS: Final = 1.0
+"""More time to start for each unsaved file: rclone asks the pool about all of them before it mounts."""
 _LOOK_SECONDS: Final = 0.1
 _LOG_BYTES: Final = 2000
 _FAILURE: Final = re.compile(r"ERROR : (.+?): Failed to copy: (.*)")
@@ -37,6 +39,7 @@ _UNREAD: Final = re.compile(r"ERROR : (.+)\(0x[0-9a-f]+\): .*failed to download 
 """The rest of a file that was changed in part could not be fetched. rclone gives up, and drops the change when the file is next opened."""
 _FLAGS: Final = (
     "--vfs-write-back=1s",
+    "--no-unicode-normalization",  # else newer versions write both spellings of a name into one file
     "--attr-timeout=1ms",  # a name that the kernel remembers from before its folder was renamed reads as EIO
     "--vfs-cache-max-size=1G",  # rclone never evicts what is open, or not in the pool yet
     "--vfs-cache-poll-interval=10s",
@@ -129,11 +132,12 @@ class PoolMount:
         environment = process.environment()
         if os.geteuid() == 0:
             environment.setdefault("RCLONE_UMASK", "022" if self._is_for_all else "077")
+        seconds_max = START_SECONDS_MAX + _RELOAD_SECONDS * len(self.unsaved())
         with self._log.open("wb") as output:  # in a session of its own: Ctrl-C is for us, who wait for its uploads
             self._process = subprocess.Popen(
                 command, stdout=output, stderr=output, start_new_session=True, env=environment
             )
-        _wait(lambda: os.path.ismount(self._folder) or not self.is_running, START_SECONDS_MAX)
+        _wait(lambda: os.path.ismount(self._folder) or not self.is_running, seconds_max)
         if not os.path.ismount(self._folder):
             self.stop()
             said = self._log.read_bytes()[-_LOG_BYTES:].decode(errors="replace").strip()

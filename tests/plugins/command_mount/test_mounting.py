@@ -1,6 +1,7 @@
 """The pool as a folder, with the real rclone and FUSE, over a drive in memory."""
 
 import asyncio
+import json
 import os
 import shutil
 import subprocess
@@ -14,6 +15,7 @@ from webdav_drive import SECRET, Drive, MemoryNode
 
 from ralnode.api import Item, LocalError, RefusedError, UnavailableError
 from ralnode_command_mount import rclone
+from ralnode_command_mount.cache import Cache
 from ralnode_command_mount.command import _key_name, _quoted
 from ralnode_command_mount.rclone import PoolMount
 from ralnode_gateway_webdav.options import WebdavOptions
@@ -270,6 +272,55 @@ async def test_a_read_only_mount_uses_no_copy_that_an_earlier_mount_has_left(
         assert await asyncio.to_thread(read, folder / "a") == b"new"
     finally:
         await asyncio.to_thread(read_only.stop)
+
+
+def leave_unsaved(cache: Cache, names: list[str]) -> None:
+    note = json.dumps({"Dirty": True, "Size": 1, "Rs": [{"Pos": 0, "Size": 1}]})
+    for name in names:
+        for path, text in ((cache.files / name, "x"), (cache.folder / "vfsMeta/ralnode" / name, note)):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text)
+
+
+@needs_fuse
+async def test_a_mount_has_time_to_take_up_the_files_that_the_last_one_has_left(
+    mount: PoolMount, drive: Drive, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    leave_unsaved(mount._cache, [str(number) for number in range(60)])
+    monkeypatch.setattr(rclone, "START_SECONDS_MAX", 0)
+    await asyncio.to_thread(start, mount, drive)
+    async with asyncio.timeout(60):
+        while len(await drive.node.tree.list("")) < 60:
+            await asyncio.sleep(0.1)
+    await asyncio.to_thread(mount.stop)
+    assert (await drive.ask("GET", "/59")).body == b"x"
+
+
+def test_a_folder_may_be_renamed_while_unsaved_files_are_counted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def gone_just_now(path):
+        if Path(path).name == "old":
+            raise FileNotFoundError(path)
+        return scandir(path)
+
+    cache, scandir = Cache(tmp_path), os.scandir
+    leave_unsaved(cache, ["old/a", "other/b"])
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", gone_just_now)
+        assert cache.unsaved() == ["other/b"]
+
+
+@needs_fuse
+async def test_two_spellings_of_a_name_are_two_files(mount: PoolMount, drive: Drive, folder: Path) -> None:
+    """rclone 1.73 takes them for one unless it is told."""
+    names = ["caf\u00e9", "cafe\u0301"]
+    await asyncio.to_thread(start, mount, drive)
+    for name in names:
+        await asyncio.to_thread((folder / name).write_bytes, name.encode())
+    assert await asyncio.to_thread(read, folder / names[0]) == names[0].encode()
+    assert sorted(await asyncio.to_thread(os.listdir, folder)) == sorted(names)
+    await asyncio.to_thread(mount.stop)
 
 
 @needs_fuse
