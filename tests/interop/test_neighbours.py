@@ -140,6 +140,8 @@ def test_helia_reads_with_nothing_configured(home: Home) -> None:
         pytest.skip("no Helia on this machine: `sh packaging/interop` fetches it and Node 22")
     script = shutil.copy(Path(__file__).with_name("neighbour.mjs"), TOOLS / "helia")
     out = home.folder / "helia.out"
+    # Helia sends mDNS by the routing table, where a home has its default route. Without one, nobody hears of it.
+    assert home.lan.wait(home.lan.spawn(OTHER, ["ip", "route", "add", "224.0.0.0/24", "dev", "eth0"])) == 0
     command = f"'{node}' '{script}' {home.cid} > '{out}' 2> '{out}.log'"
     pid = home.lan.spawn(OTHER, ["sh", "-c", command], {"PATH": os.environ["PATH"]}, home.folder / "helia.sh")
     assert home.lan.wait(pid, 90) == 0, Path(f"{out}.log").read_text()[-3000:]
