@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -20,21 +20,17 @@ class Cache:
         """Files whose last changes the pool does not have yet."""
         return sorted(name for name, _ in self._unsaved_notes())
 
-    def set_aside_stranded(self, fingerprint_of: Callable[[str], str]) -> dict[str, Path]:
-        """Move out changes to part of a file that the pool has since replaced or deleted; return where each is. Raises OSError.
+    def set_aside_unfinished(self) -> Iterator[tuple[str, Path]]:
+        """Move out each change to a file of the pool that was not closed in order; yield its name and place. Raises OSError.
 
-        rclone would fill their gaps from the other version, or with zeros. `fingerprint_of` gives the `SIZE,TIME` with
-        which rclone's fingerprint of a file in the pool begins, or "" if there is no such file.
+        Its note has only the first write. rclone would fill all the rest from whichever version the pool has now.
         """
-        moved = {}
         for name, note in list(self._unsaved_notes()):
-            file = self.files / name
-            if not file.is_file() or sum(part["Size"] for part in note.get("Rs") or ()) >= file.stat().st_size:
-                continue
-            if ",".join(note.get("Fingerprint", "").split(",")[:2]) != fingerprint_of(name):
-                moved[name] = file.rename(Path(tempfile.mkdtemp(prefix="unfinished-", dir=self.folder)) / file.name)
+            file, noted_bytes = self.files / name, sum(part["Size"] for part in note.get("Rs") or ())
+            if note.get("Fingerprint") and file.is_file() and noted_bytes < file.stat().st_size:
+                place = file.rename(Path(tempfile.mkdtemp(prefix="unfinished-", dir=self.folder)) / file.name)
                 (self._notes / name).unlink()
-        return moved
+                yield name, place
 
     def _unsaved_notes(self) -> Iterator[tuple[str, dict[str, Any]]]:
         for folder, _, names in os.walk(self._notes):  # unlike rglob, it survives a folder that is renamed meanwhile

@@ -86,13 +86,13 @@ def command(
         signal.signal(each, _interrupt)
     mount = PoolMount(target, os.environ, folder, is_read_only=read_only, is_for_all=all_users)
     mount.prepare()
+    for name, place in mount.set_aside_unfinished():
+        text = f"The last mount ended in the middle of a change to {name}, so the pool does not have that change."
+        typer.echo(clean(f"{text} What was written is in {place}; the rest of that file may be zeros."), err=True)
     client, key = node_client(ctx), _key_name(target)
     try:
         fields = _new_key(client, key, folder, "read" if read_only else "write")
         mount.start(fields["Address"], fields["User name"], fields["Password"], is_for_backup=for_backup)
-        for name, place in mount.stranded.items():
-            text = f"Your unfinished change to {name} is not stored, since the file was replaced or deleted meanwhile."
-            typer.echo(clean(f"{text} It is in {place}, with zeros for the rest."), err=True)
         notify_ready()
         if for_backup:
             threading.Thread(target=_end_with_input, name="the backup's end", daemon=True).start()

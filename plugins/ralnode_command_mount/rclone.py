@@ -7,16 +7,14 @@ from __future__ import annotations
 
 import errno
 import hashlib
-import json
 import os
 import re
 import shutil
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
@@ -79,9 +77,6 @@ class PoolMount:
         self._cache = Cache(caches / "ralnode" / f"mount-{both}")
         self.files = self._cache.files
         """Where those lie that are `unsaved`."""
-        self.stranded: dict[str, Path] = {}
-        """Changes that `start` found and cannot store, since the pool's file is another by now, and where it has put them."""
-        self._config = self._cache.folder / "rclone.conf"
         self._log = self._cache.folder / "rclone.log"
         self._log_read_bytes = 0
         self._process: subprocess.Popen[bytes] | None = None
@@ -100,6 +95,13 @@ class PoolMount:
         if os.path.ismount(self._folder) or not is_empty:
             raise RefusedError(f"{self._folder} is in use: choose an empty folder. Nothing was changed")
 
+    def set_aside_unfinished(self) -> Iterator[tuple[str, Path]]:
+        """Before `start`: yield the name and new place of each change that the last mount left unfinished. Raises LocalError."""
+        try:
+            yield from () if self._is_read_only else self._cache.set_aside_unfinished()
+        except OSError as error:
+            raise LocalError(f"cannot use {self._cache.folder}: {error.strerror}") from None
+
     def start(self, url: str, user: str, password: str, *, is_for_backup: bool = False) -> None:
         """Returns when files can be used. Raises LocalError, UnavailableError.
 
@@ -114,15 +116,11 @@ class PoolMount:
             env=process.environment(),
         )
         self._cache.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-        self._log_read_bytes = 0
+        config, self._log_read_bytes = self._cache.folder / "rclone.conf", 0
         text = _CONFIG.format(url=_reachable(url), user=user, password=obscured.stdout.decode().strip())
-        atomic_write(self._config, text.encode())
-        try:
-            self.stranded = self._cache.set_aside_stranded(self._fingerprint)
-        except OSError as error:
-            raise LocalError(f"cannot use {self._cache.folder}: {error.strerror}") from None
+        atomic_write(config, text.encode())
         command = [self._rclone, "mount2" if is_for_backup else "mount", "ralnode:", str(self._folder), *_FLAGS]
-        command += [f"--cache-dir={self._cache.folder}", f"--config={self._config}"]
+        command += [f"--cache-dir={self._cache.folder}", f"--config={config}"]
         # With the cache, programs may write in any order and read meanwhile. A reader needs none, and its copies may be old.
         command += ["--read-only"] if self._is_read_only else ["--vfs-cache-mode=writes"]
         command += _BACKUP_FLAGS if is_for_backup else ()
@@ -148,8 +146,8 @@ class PoolMount:
         return self._process is not None and self._process.poll() is None
 
     def unsaved(self) -> list[str]:
-        """Files whose last changes the pool does not have yet."""
-        return self._cache.unsaved()
+        """Files whose last changes the pool does not have yet. A read-only mount leaves them to the next writable one."""
+        return [] if self._is_read_only else self._cache.unsaved()
 
     def new_failures(self) -> dict[str, str]:
         """Files that could not be stored since it was asked last, and why. rclone does not tell the program that wrote."""
@@ -176,16 +174,6 @@ class PoolMount:
             except subprocess.TimeoutExpired:
                 self._process.kill()
                 self._process.wait()
-
-    def _fingerprint(self, name: str) -> str:
-        """Return the size and time of the pool's file as rclone notes them; "" if it finds none."""
-        command = [self._rclone, "lsjson", f"--config={self._config}", f"ralnode:{name}"]
-        listed = subprocess.run(command, capture_output=True, check=False, env=process.environment())
-        for entry in json.loads(listed.stdout) if listed.returncode == 0 else ():
-            if entry["Name"] == Path(name).name and not entry["IsDir"]:
-                changed = datetime.fromisoformat(entry["ModTime"]).astimezone(UTC)
-                return f"{entry['Size']},{changed:%Y-%m-%d %H:%M:%S} +0000 UTC"
-        return ""
 
     def _detach(self) -> None:
         """Also while programs have files open there."""

@@ -55,6 +55,7 @@ async def drive(tmp_path: Path) -> AsyncIterator[Drive]:
 
 def start(mount: PoolMount, drive: Drive) -> None:
     mount.prepare()
+    assert not list(mount.set_aside_unfinished())
     mount.start(f"http://192.0.2.1:{drive.port}/", "ann", SECRET)  # it goes by way of this machine
 
 
@@ -223,38 +224,35 @@ async def test_a_replaced_file_is_read_whole_and_appended_to_once_it_is_listed_a
 
 
 @needs_fuse
-@pytest.mark.parametrize("later", [b"the old", b"new, and much longer", b"the new", None])
-async def test_an_append_that_a_crash_left_is_joined_only_to_the_version_it_was_made_to(
-    mount: PoolMount, drive: Drive, folder: Path, later: bytes | None
+@pytest.mark.parametrize(
+    ("flag", "left"), [(os.O_APPEND, bytes(7) + b"+mine, too"), (os.O_TRUNC, b"+mine, too")], ids=["append", "rewrite"]
+)
+@pytest.mark.parametrize("later", [b"the old", b"new, and much longer", None])
+async def test_a_change_that_a_crash_has_cut_off_is_set_aside_and_mixed_with_no_version(
+    mount: PoolMount, drive: Drive, folder: Path, flag: int, left: bytes, later: bytes | None
 ) -> None:
-    def append_and_crash() -> None:
-        descriptor = os.open(folder / "ä b", os.O_WRONLY | os.O_APPEND)
+    def write_and_crash() -> None:
+        descriptor = os.open(folder / "a", os.O_WRONLY | flag)
         os.write(descriptor, b"+")
+        os.write(descriptor, b"mine, too")
         assert mount._process is not None
         mount._process.kill()
         mount._process.wait()
         with pytest.raises(OSError, match="not connected"):
             os.close(descriptor)
 
-    name = "/%C3%A4%20b"
-    await drive.ask("PUT", name, b"the old", x_oc_mtime="1700000000")
+    await drive.ask("PUT", "/a", b"the old")
     await asyncio.to_thread(start, mount, drive)
-    await asyncio.to_thread(append_and_crash)
+    await asyncio.to_thread(write_and_crash)
     if later is None:
-        await drive.ask("DELETE", name)
+        await drive.ask("DELETE", "/a")
     elif later != b"the old":
-        await drive.ask("PUT", name, later)
+        await drive.ask("PUT", "/a", later)
+    assert {name: place.read_bytes() for name, place in mount.set_aside_unfinished()} == {"a": left}
+    assert not mount.unsaved()
     await asyncio.to_thread(start, mount, drive)
-    async with asyncio.timeout(60):
-        while mount.unsaved() or (later == b"the old" and (await drive.ask("GET", name)).body == later):
-            await asyncio.sleep(0.1)
+    assert await asyncio.to_thread(lambda: [each.read_bytes() for each in folder.iterdir()]) == [later] * bool(later)
     await asyncio.to_thread(mount.stop)
-    stored = await drive.ask("GET", name)
-    if later == b"the old":
-        assert (stored.body, mount.stranded) == (b"the old+", {})
-    else:
-        assert (stored.body if stored.status == 200 else None) == later
-        assert mount.stranded["ä b"].read_bytes() == bytes(7) + b"+"
 
 
 @needs_fuse
@@ -275,7 +273,7 @@ async def test_a_read_only_mount_uses_no_copy_that_an_earlier_mount_has_left(
 
 
 def leave_unsaved(cache: Cache, names: list[str]) -> None:
-    note = json.dumps({"Dirty": True, "Size": 1, "Rs": [{"Pos": 0, "Size": 1}]})
+    note = json.dumps({"Dirty": True, "Size": 1, "Fingerprint": "0,", "Rs": [{"Pos": 0, "Size": 1}]})
     for name in names:
         for path, text in ((cache.files / name, "x"), (cache.folder / "vfsMeta/ralnode" / name, note)):
             path.parent.mkdir(parents=True, exist_ok=True)
@@ -294,6 +292,15 @@ async def test_a_mount_has_time_to_take_up_the_files_that_the_last_one_has_left(
             await asyncio.sleep(0.1)
     await asyncio.to_thread(mount.stop)
     assert (await drive.ask("GET", "/59")).body == b"x"
+
+
+@needs_fuse
+def test_a_read_only_mount_does_not_wait_for_what_a_writable_one_has_left(
+    mount: PoolMount, folder: Path, tmp_path: Path
+) -> None:
+    leave_unsaved(mount._cache, ["a"])
+    assert not PoolMount(folder, {"XDG_CACHE_HOME": str(tmp_path / "cache")}, is_read_only=True).unsaved()
+    assert mount.unsaved() == ["a"]
 
 
 def test_a_folder_may_be_renamed_while_unsaved_files_are_counted(
