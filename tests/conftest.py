@@ -51,7 +51,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    if item.path.relative_to(TESTS).parts[0] in SLOW_FOLDERS:
+    if item.path.relative_to(TESTS).parts[0] in SLOW_FOLDERS or item.get_closest_marker("release"):
         item.add_marker(pytest.mark.slow)
 
 
