@@ -73,6 +73,8 @@ from ralnode.core.planchanges import Moves, PlanChanges
 from ralnode.core.planning import Made, Planning
 from ralnode.core.problem_status import with_problems
 from ralnode.core.problems import bounded, merge
+from ralnode.core.reachability import cut_off_nodes
+from ralnode.core.records import UNREACHABLE_MAX
 from ralnode.core.reports import DISK_FULL, FULL, Copies, Reports
 from ralnode.core.room import Intake, Room, has_failed, lacking_bytes
 from ralnode.core.rounds import Rounds
@@ -115,6 +117,8 @@ _COPY_TOLD_MS: Final = 86_400_000
 """How long the status of every node warns of a copied disk."""
 
 _SAME_KERNEL: Final = "it shares a computer with another node, but counts as a machine of its own: set [node] host"
+
+_CUT_OFF: Final = "no other machine can reach it, so the others keep its share of the copies"
 
 _LOST: Final = "The list of files was lost on this machine. It comes back from any machine that knows it, or from a backup (`ralnode restore`)."
 
@@ -166,6 +170,8 @@ class Engine:
             self._table, self._files, self._planning, self._membership, self._catalogue, self._interiors
         )
         self._failed_syncs, self._failed_pulls = Failures(), Failures()
+        self.cut_off: frozenset[NodeId] = frozenset()
+        """Live nodes that no other node can reach; see reachability.py."""
         self._machines: Machines | None = None
         self._disagreeing_since: float | None = None
         self._rounds = Rounds(me.id, self._membership, options.rounds, rng)
@@ -330,6 +336,7 @@ class Engine:
             node
             for node in others
             if node not in self._planning.holders
+            and node not in self.cut_off
             and (
                 self._membership.is_live(node)
                 or (self._membership.has_died(node) and self._membership.silent_seconds(node, now) < _BACK_SECONDS)
@@ -485,13 +492,16 @@ class Engine:
 
     def _node_facts(self, info: NodeInfo, now: Instant, twins: Sequence[NodeInfo], *, is_urgent: bool) -> NodeFacts:
         twin = _SAME_KERNEL if any(each.id == info.id for each in twins) else ""
+        is_cut_off = info.id in self.cut_off
+        warnings = (self._warning_of(info, now), _CUT_OFF if is_cut_off else "", twin, self._upgrade_advice(info))
         repair_at = self._placement.repair_at(info, now, is_urgent=is_urgent)
         return NodeFacts(
             info,
             self.liveness(info.id),
             self._membership.silent_seconds(info.id, now),
             None if repair_at is None else max(0.0, repair_at - now.seconds),
-            warning=self._warning_of(info, now) or twin or self._upgrade_advice(info),
+            warning="; ".join(filter(None, warnings)),
+            is_cut_off=is_cut_off,
         )
 
     def _names_awaited(self) -> list[str]:
@@ -537,9 +547,13 @@ class Engine:
             cache_bytes=self.usage.cache_bytes,
             report=self._reports.mine(self._planning.digest, self._fetcher.nowhere, self._interiors.nowhere()),
             activity=self._activity(),
+            unreachable=self._unreachable(),
             disk_total_bytes=self.usage.disk_total_bytes,
             disk_free_bytes=told_free_bytes(self.me, self.usage),
         )
+
+    def _unreachable(self) -> tuple[NodeId, ...]:
+        return tuple(sorted(self._failed_syncs.lasting())[:UNREACHABLE_MAX])
 
     def _activity(self) -> str:
         if self.me.draining:
@@ -663,7 +677,7 @@ class Engine:
         before = self._membership.changed(member, now)
         if before is member.liveness:
             return
-        self._placement.observe(member.id, member.liveness, now)
+        self._observe_presence(member.id, now)
         self._machines = None
         if member.liveness not in LIVE:
             self._failed_syncs.clear(member.id)
@@ -684,8 +698,26 @@ class Engine:
             word = "left the pool" if member.liveness is Liveness.LEFT else "is offline"
             word = "is turned away until its ralnode is upgraded" if member.id in self._turned_away else word
             self._say(now, "warning", f"{member.name} {word}")
+        self._review_reachability(now)
         self._planning.again(now)
         self._fetch_again = True
+
+    def _observe_presence(self, node: NodeId, now: Instant) -> None:
+        """Tell placement whether a node is there. A node that is cut off counts as dead."""
+        self._placement.observe(node, Liveness.DEAD if node in self.cut_off else self.liveness(node), now)
+
+    def _review_reachability(self, now: Instant) -> None:
+        """Publish which peers this node cannot reach, and plan again if that changes which nodes are cut off."""
+        if self._unreachable() != self.me.unreachable:
+            self._publish_node(now)
+        before, self.cut_off = self.cut_off, cut_off_nodes(self.me, self.live(), self._catalogue)
+        for node in sorted(before ^ self.cut_off):
+            self._observe_presence(node, now)
+            if node in self.cut_off:
+                self._say(now, "warning", f"node {self._name(node)}: {_CUT_OFF}")
+            self._planning.again(now)
+            self._letting_go.soon(now.seconds)
+            self._fetch_again = True
 
     def _requests_ended(self, peer: NodeId, now: Instant) -> list[Effect]:
         """Nothing more comes from a dead node: its place is free for another holder at once."""
@@ -737,6 +769,7 @@ class Engine:
             return self._question_answered(event, now)
         self._rounds.answered(event.asked, event.peer, now.seconds)
         self._failed_syncs.clear(event.peer)
+        self._review_reachability(now)
         if event.peer == self.me.id:
             return self._own_key_met(event.body, event.seen_at, now)
         effects: list[Effect] = []
@@ -756,6 +789,7 @@ class Engine:
         self._exchange.failed(event.asked, now)
         if (peer := event.asked.id) is not None and self._membership.is_live(peer):
             self._failed_syncs.failed(peer, event.reason, now.seconds)
+            self._review_reachability(now)
             self._exchange.has_more(peer, now._replace(seconds=now.seconds + RETRY_SECONDS))
         return []
 
@@ -922,7 +956,7 @@ class Engine:
             if refusal.reason != TOO_FAR_AHEAD:  # said of the node whose clock is wrong, once
                 self._complain(now, f"refused a record: {refusal}")
         for node in merged.nodes:  # one that gossip has never met would otherwise be planned with for ever
-            self._placement.observe(node, self._membership.liveness(node), now)
+            self._observe_presence(node, now)
             info = self._catalogue.node_info(node)
             if info is not None and self._starts.get(node, (-1, 0.0))[0] != info.started_unix_ms:
                 self._starts[node] = (info.started_unix_ms, now.seconds)
@@ -933,6 +967,7 @@ class Engine:
             self._compare_plans(now)
             self._letting_go.soon(now.seconds)
             self._membership.records_changed()
+            self._review_reachability(now)
             self._planning.again(now)
         if merged.own_changed:
             self._announcing.announce_soon(now, 0.0)
@@ -1325,7 +1360,7 @@ class Engine:
             self._say_what_is_nowhere(now)
             is_certain = not self._listing.is_busy and self._interiors.count <= len(self._interiors.nowhere())
             effects += self._letting_go.commit(now.seconds, is_certain=is_certain)
-            if now.seconds >= self._settled_at and not self.usage.read_only_reason:
+            if now.seconds >= self._settled_at and not self.usage.read_only_reason and self.me.id not in self.cut_off:
                 effects += self._ask(self._letting_go.begin(live, holders, self.seen(), now.seconds, self.machines()))
             effects += self._ask(self._losses.schedule(now))
         self._retry_at = min(

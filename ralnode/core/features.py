@@ -13,7 +13,9 @@ PATH_POLICY: Final = "path policy"
 """Settings of files and folders (names/policy.py). A node without it would plan other copies, and keep other trash."""
 PLACING_RULES: Final = "placing rules"
 """Large pools are placed by rules (placing.py) while every member supports this. It is never activated: nothing is stored."""
-SUPPORTED: Final = frozenset({PATH_POLICY, PLACING_RULES})
+CUT_OFF_NODES: Final = "cut-off nodes"
+"""Plans leave out a node that nobody can reach (reachability.py) while every live member supports this. It is never activated."""
+SUPPORTED: Final = frozenset({PATH_POLICY, PLACING_RULES, CUT_OFF_NODES})
 """By this release. A name is never removed or given another meaning."""
 FEATURES_MAX: Final = 22
 FEATURE_BYTES_MAX: Final = 16

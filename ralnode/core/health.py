@@ -55,6 +55,7 @@ class NodeFacts:
     last_seen_seconds: float
     repair_in_seconds: float | None
     warning: str = ""
+    is_cut_off: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -408,7 +409,7 @@ def _storable(facts: Facts, nodes: Sequence[NodeStatus]) -> int:
     free = {
         node.info.id: max(0, min(shown.free_bytes, node.info.room_bytes - node.info.report.planned_bytes))
         for node, shown in zip(facts.nodes, nodes, strict=True)
-        if node.liveness in LIVE and not node.info.draining
+        if node.liveness in LIVE and not (node.info.draining or node.is_cut_off)
     }
     return max(0, storable_bytes(facts.machines.rooms(free), facts.default_copies) - facts.copies.unplaced_bytes)
 

@@ -32,6 +32,8 @@ PLAN_DIGEST_BYTES_MAX: Final = 16
 SHORT_TEXT_BYTES_MAX: Final = 256
 """Zones, versions, planner names, addresses, states."""
 FORGOTTEN_MAX: Final = 32
+UNREACHABLE_MAX: Final = 8
+"""A node that cannot reach more peers than this has a fault of its own."""
 _SUMS_MAX: Final = 16
 _FILES_MAX: Final = 20
 _ABSENCE_MS_MAX: Final = ABSENCE_DAYS_MAX * 86_400_000 + CLOCK_AHEAD_MS_MAX
@@ -173,6 +175,7 @@ def _pack(record: Record) -> list[Any]:
         [sorted(names) for names in record.features],
         problems.pack(info.problems),
         [info.host, info.boot_id],
+        list(info.unreachable),
     ]  # fmt: skip
 
 
@@ -183,6 +186,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
     total, free, started, copied = fields.array(machine, "the machine", 4)[:4]
     room, copies, cache, replaces = fields.array(blocks, "the room", 4)[:4]
     host, boot_id = fields.array(items[24], "the host", 2)[:2] if items[24:] else ("", "")
+    unreachable = fields.array(items[25], "the unreachable nodes", 0, UNREACHABLE_MAX) if items[25:] else ()
     info = NodeInfo(
         id=fields.binary(author, "the author", NODE_ID_BYTES, NODE_ID_BYTES),
         name=fields.text(name, "the name", NAME_BYTES_MAX),
@@ -210,6 +214,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         problems=problems.unpack(items[23]) if items[23:] else (),
         host=fields.text(host, "the host", SHORT_TEXT_BYTES_MAX),
         boot_id=fields.text(boot_id, "the boot id", SHORT_TEXT_BYTES_MAX),
+        unreachable=tuple(fields.binary(node, "a node", NODE_ID_BYTES, NODE_ID_BYTES) for node in unreachable),
     )
     return Record(
         info,

@@ -174,6 +174,8 @@ class World:
     received: deque[tuple[bytes, Address, Machine, int]] = field(default_factory=lambda: deque(maxlen=200))
     """The last packets with their source, who got them and in which run, for those who would replay them."""
     _numbers: int = 0
+    refused_dials: set[tuple[NodeId, NodeId]] = field(default_factory=set)
+    """Pairs of nodes of which the first cannot open a connection to the second, as behind NAT. Gossip passes."""
 
     def number(self) -> int:
         self._numbers += 1
@@ -211,7 +213,7 @@ class World:
             machine = self.machines.get(address)
             if machine is None or not self.network.reachable(asker.gossip_address, machine.gossip_address):
                 reason, seconds = f"{address} does not answer", self.timings.timeout_seconds
-            elif not machine.is_up:
+            elif not machine.is_up or (asker.id, machine.id) in self.refused_dials:
                 reason, seconds = f"{address} refuses connections", self.timings.refused_seconds
             elif not self.can_talk(asker, machine) or self.rng.random() < self.stream_failures:
                 reason, seconds = f"the connection to {address} broke", self.timings.timeout_seconds

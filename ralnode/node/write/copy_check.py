@@ -21,8 +21,9 @@ class CopyCheck:
         self.have_all_seen = self._copies.have_all_seen
 
     def machine_count(self) -> int:
-        """Return how many machines are online and take copies."""
-        infos = filter(None, map(self._engine.node, self._engine.live()))
+        """Return how many machines are online, can be reached from here, and take copies."""
+        cut_off = self._engine.cut_off - {self._engine.me.id}
+        infos = filter(None, (self._engine.node(node) for node in self._engine.live() if node not in cut_off))
         return self._engine.machines().count(each.id for each in infos if not (each.draining or has_disk_problem(each)))
 
     async def count(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int]) -> tuple[int, bool]:
