@@ -96,5 +96,8 @@ GRACE_SECONDS: Final = 600.0
 GRACE_LAST_COPY_SECONDS: Final = 60.0
 """Defaults of [node] repair_grace and repair_grace_last_copy."""
 
+DISK_TIMEOUT_SECONDS: Final = 45.0
+"""The default of [node] disk_timeout: longer than a disk takes to spin up (30 s), and shorter than the last-copy grace."""
+
 BANDWIDTH_BYTES_PER_SECOND_MIN: Final = 500_000
 """The lowest limit for copying. Writes with `sync` count on this rate, in every release."""

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from ralnode.api.limits import DISK_TIMEOUT_SECONDS
 from ralnode.api.model import Address, NodeId
 from ralnode.api.roles.surface import NodeApi
 
@@ -63,6 +64,8 @@ class Settings:
     known_peers: tuple[Address, ...]
     host: str = ""
     """As configured; empty for the default."""
+    disk_timeout_seconds: float = DISK_TIMEOUT_SECONDS
+    """A disk that leaves one operation unanswered for this long counts as failed until it answers."""
 
 
 def _discard(_line: str) -> None:

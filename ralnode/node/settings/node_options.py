@@ -11,6 +11,7 @@ from ralnode.api.limits import (
     BANDWIDTH_BYTES_PER_SECOND_MIN,
     CAPACITY_BYTES_MIN,
     COPIES_MAX,
+    DISK_TIMEOUT_SECONDS,
     GIB,
     GRACE_LAST_COPY_SECONDS,
     GRACE_SECONDS,
@@ -93,6 +94,8 @@ class NodeOptions:
     """For every listener whose own table names none."""
     tls_key: Path | None = None
     """Left out: it is in the certificate's file."""
+    disk_timeout_seconds: float = DISK_TIMEOUT_SECONDS
+    """A disk that leaves one operation unanswered for this long counts as failed until it answers."""
 
     def __post_init__(self) -> None:
         for key in ("name", "group", "zone", "host"):
@@ -104,6 +107,8 @@ class NodeOptions:
             )
         if not 1 <= self.copies <= COPIES_MAX:
             raise ValueError(f"copies = {self.copies}: from 1 to {COPIES_MAX} copies can be kept")
+        if self.disk_timeout_seconds <= 0:
+            raise ValueError("disk_timeout must be longer than 0 seconds, or every disk would count as failed")
         if self.tls_key and not self.tls_certificate:
             raise ValueError("tls_key is set and tls_certificate is not: set both, or neither")
         if not self.group:

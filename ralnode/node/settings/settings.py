@@ -30,6 +30,7 @@ def settings_of(node: NodeOptions, data_dir: Path, capacity_bytes: int, invited_
         disk_floor_bytes=node.disk_floor_bytes,
         known_peers=tuple(known),
         host=node.host,
+        disk_timeout_seconds=node.disk_timeout_seconds,
     )
 
 
