@@ -20,6 +20,7 @@ Hidden = Annotated[bool, typer.Option("--hidden", help="Include hidden files and
 Exclude = Annotated[
     list[str] | None, typer.Option(metavar="PATTERN", help="Leave out what matches, as in .gitignore; may be repeated.")
 ]
+NoRalignore = Annotated[bool, typer.Option("--no-ralignore", help="Do not obey .ralignore files.")]
 
 
 def chosen(name: str, chunk_size: str | None, max_links: int | None, raw_leaves: bool | None) -> Profile:

@@ -10,7 +10,7 @@ import typer
 
 from ralnode.api import UsageError
 from ralnode.cli.text import clean, quoted
-from ralnode.node.add.excludes import Excludes
+from ralnode.node.add.excludes import Excludes, check_syntax
 
 
 def select_paths(patterns: Sequence[str], paths: Sequence[Path]) -> list[Path]:
@@ -33,7 +33,7 @@ def select_paths(patterns: Sequence[str], paths: Sequence[Path]) -> list[Path]:
 
 
 def check_patterns(patterns: Sequence[str], folders: Sequence[Path]) -> None:
-    """Raise UsageError for a pattern that is written as a shell path, which gitignore syntax would never match."""
+    """Raise UsageError for a pattern that would never match, since it is malformed or written as a shell path."""
     for pattern in patterns:
         body = pattern.removeprefix("!")
         meant = next(filter(None, (_anchored(body, folder) for folder in folders)), "")
@@ -44,6 +44,7 @@ def check_patterns(patterns: Sequence[str], folders: Sequence[Path]) -> None:
                 f"--exclude {quoted(pattern)} would match nothing: patterns start inside the folder. "
                 f"Write --exclude {quoted(pattern.removesuffix(body) + meant)}. Nothing was changed"
             )
+    check_syntax(patterns)
 
 
 def _anchored(pattern: str, folder: Path) -> str:

@@ -142,6 +142,15 @@ def test_cid_leaves_out_what_add_does(lab):
     assert lab.add("--exclude", "c")["root"] == lab.run("cid", lab.folder, "--exclude", "c")["cid"]
 
 
+def test_no_ralignore_stores_what_an_ignore_file_names(lab):
+    files = {"a": "a", "2019/b": "b", ".ralignore": "/2019"}
+    lab.write(files)
+    assert kinds(lab.add("--no-ralignore")) == {".ralignore": "hidden"}
+    flags = ("--hidden", "--no-ralignore")
+    assert lab.add(*flags)["root"] == lab.run("cid", lab.folder, *flags)["cid"]
+    assert lab.stored() == files
+
+
 def test_a_missing_path_or_a_long_one_stops_no_other(lab):
     lab.write({"a": "a", "/".join(["x" * 250] * 5): "deep"})
     assert list(kinds(lab.run("add", lab.folder / "missing", lab.folder, code=66)).values()) == ["failed"]

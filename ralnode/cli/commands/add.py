@@ -25,7 +25,7 @@ from ralnode.api import (
 from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, ProfileName, RawLeaves
+from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves
 from ralnode.cli.excluding import select_paths
 from ralnode.cli.moving import Originals, check_movable
 from ralnode.cli.pathargument import file_path
@@ -78,6 +78,7 @@ def command(
         bool, typer.Option("--checksum", help="Read every file, also those that look unchanged.")
     ] = False,
     exclude: Exclude = None,
+    no_ralignore: NoRalignore = False,
     copies: Copies = None,
     priority: Priority = None,
     hidden: Hidden = False,
@@ -119,7 +120,10 @@ def command(
         raise UsageError("--name works with one path only; leave it out, or add the paths one by one")
     _refuse_together({"--move": move, "--keep-both": keep_both}, {"--replace": replace, "--mirror": mirror})
     _refuse_together({"--move": move}, {"--link": link})
-    _refuse_together({"--from": places}, {"--move": move, "--checksum": checksum, "--exclude": exclude})
+    _refuse_together(
+        {"--from": places},
+        {"--move": move, "--checksum": checksum, "--exclude": exclude, "--no-ralignore": no_ralignore},
+    )
     cut = {
         "profile": profile,
         "chunk_size": chunk_size,
@@ -142,7 +146,8 @@ def command(
     if insecure:
         raise UsageError("--insecure works with --from only; leave it out")
     paths = select_paths(exclude or (), paths)
-    _LocalAdd(ctx, given, Excludes.of(exclude or ()), hidden=hidden, link=link, wait=wait, move=move).run(paths)
+    excludes = Excludes.of(exclude or (), obeys_files=not no_ralignore)
+    _LocalAdd(ctx, given, excludes, hidden=hidden, link=link, wait=wait, move=move).run(paths)
 
 
 def _refuse_together(these: dict[str, object], those: dict[str, object]) -> None:

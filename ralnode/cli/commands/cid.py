@@ -10,7 +10,7 @@ import typer
 from rich.text import Text
 
 from ralnode.api import LocalError
-from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, ProfileName, RawLeaves, chosen
+from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves, chosen
 from ralnode.cli.excluding import select_paths
 from ralnode.cli.hashing import built_of
 from ralnode.cli.output import show
@@ -41,6 +41,7 @@ def command(
     raw_leaves: RawLeaves = None,
     hidden: Hidden = False,
     exclude: Exclude = None,
+    no_ralignore: NoRalignore = False,
 ) -> None:
     """Print the CID of a local file or folder; no node needed.
 
@@ -54,7 +55,7 @@ def command(
     """
     cut = chosen(profile, chunk_size, max_links, raw_leaves)
     for path in select_paths(exclude or (), paths):
-        selection = Selection(Excludes.of(exclude or ()))
+        selection = Selection(Excludes.of(exclude or (), obeys_files=not no_ralignore))
         with Meter(ctx, path.name, None) as meter:
             built = built_of(path, cut, meter.advance, hidden=hidden, selection=selection)
         for each in selection.left_out:

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import codecs
 import os
-import unicodedata
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ralnode.api import UsageError
-
-if TYPE_CHECKING:
-    from pathspec import GitIgnoreSpec
+from ralnode.node.add.gitignore import Pattern, PatternError, split_lines
 
 IGNORE_FILE: Final = b".ralignore"
 _LITTER: Final = frozenset({
@@ -27,31 +24,46 @@ _LITTER_PREFIXES: Final = (b".Trash-", b".~lock.")
 class Excludes:
     """The patterns in force in one folder. As in git, the command's come first, then the nearest `.ralignore`."""
 
-    given: GitIgnoreSpec | None = None
-    from_files: tuple[tuple[int, GitIgnoreSpec], ...] = ()
+    given: tuple[Pattern, ...] = ()
+    from_files: tuple[tuple[int, tuple[Pattern, ...]], ...] = ()
     """Nearest first, each with the length of the path that leads to it."""
+    obeys_files: bool = True
 
     @classmethod
-    def of(cls, patterns: Sequence[str]) -> Excludes:
-        """Compile patterns in gitignore syntax. Raises UsageError."""
-        return cls(_compile(patterns, "--exclude") if patterns else None)
+    def of(cls, patterns: Sequence[str], *, obeys_files: bool = True) -> Excludes:
+        """Compile patterns in gitignore syntax. A malformed one matches nothing; see `check_syntax`."""
+        return cls(_compile(map(os.fsencode, patterns)), obeys_files=obeys_files)
 
     def entering(self, folder: bytes, local_path: bytes) -> Excludes:
-        """Add the `.ralignore` of a folder, given relative to the top and on disk. Raises OSError and UsageError."""
+        """Add the `.ralignore` of a folder, given relative to the top and on disk. Raises OSError."""
         file = Path(os.fsdecode(local_path + b"/" + IGNORE_FILE))
-        if not file.is_file():
-            return self
-        spec = _compile(_decode(file.read_bytes()).splitlines(), str(file))
-        return Excludes(self.given, ((len(folder) + bool(folder), spec), *self.from_files))
+        return self.with_file(folder, file.read_bytes()) if self.obeys_files and file.is_file() else self
+
+    def with_file(self, folder: bytes, content: bytes) -> Excludes:
+        """Add the patterns of a `.ralignore` that has this content, in a folder given relative to the top."""
+        patterns = _compile(split_lines(content))
+        return replace(self, from_files=((len(folder) + bool(folder), patterns), *self.from_files))
 
     def match(self, path: bytes, *, is_folder: bool) -> bool | None:
-        """Tell whether a path is excluded: False if `!pattern` asks for it, None if no pattern is about it."""
-        for start, spec in ((0, self.given), *self.from_files):
-            if spec is not None:
-                found = spec.check_file(_composed(os.fsdecode(path[start:])) + "/" * is_folder).include
-                if found is not None:
-                    return found
+        """Tell whether an entry is excluded: False if `!pattern` asks for it, None if no pattern is about it.
+
+        The last matching pattern decides. The caller has already found that no folder above the entry is excluded.
+        """
+        for start, patterns in ((0, self.given), *self.from_files):
+            inside = path[start:]
+            for pattern in reversed(patterns):
+                if pattern.matches(inside, is_folder=is_folder):
+                    return not pattern.is_negated
         return None
+
+
+def check_syntax(patterns: Iterable[str]) -> None:
+    """Raise UsageError if one of the patterns that a user has just given is malformed."""
+    for pattern in filter(None, patterns):
+        try:
+            Pattern.parse(os.fsencode(pattern))
+        except (PatternError, UnicodeError) as error:
+            raise UsageError(f"the pattern '{pattern}' would match nothing: {error}. Nothing was changed") from None
 
 
 def is_litter(name: bytes) -> bool:
@@ -64,20 +76,9 @@ def is_data_folder(place: bytes) -> bool:
     return all(os.path.lexists(place + name) for name in (b"/cluster.secret", b"/storage.lock"))
 
 
-def _compile(patterns: Iterable[str], source: str) -> GitIgnoreSpec:
-    from pathspec import GitIgnoreSpec  # noqa: PLC0415 - slow to import, and most adds have no pattern
-
-    try:
-        return GitIgnoreSpec.from_lines(list(map(_composed, patterns)))
-    except ValueError as error:
-        raise UsageError(f"{source} has a pattern that cannot be read: {error}") from error
-
-
-def _decode(data: bytes) -> str:
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return data.decode("utf-16", "replace")
-    return data.decode("utf-8-sig", "surrogateescape")
-
-
-def _composed(text: str) -> str:
-    return unicodedata.normalize("NFC", text)
+def _compile(lines: Iterable[bytes]) -> tuple[Pattern, ...]:
+    patterns = []
+    for line in lines:
+        with suppress(PatternError):  # as in git, the other lines still count
+            patterns.append(Pattern.parse(line))
+    return tuple(patterns)

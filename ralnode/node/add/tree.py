@@ -133,7 +133,8 @@ class _Scan:
         if is_excluded:
             return "excluded", "excluded"
         if is_excluded is None and path[-1].startswith(b".") and not self.hidden:
-            return ("excluded", "excluded") if path[-1] == IGNORE_FILE else ("hidden", "hidden; --hidden adds them too")
+            is_obeyed = path[-1] == IGNORE_FILE and excludes.obeys_files
+            return ("excluded", "excluded") if is_obeyed else ("hidden", "hidden; --hidden adds them too")
         if len(escape_name(path[-1]).encode()) > FILE_NAME_BYTES_MAX:
             return "failed", "its name is too long"
         if self.selection and is_folder and is_data_folder(place):

@@ -12,7 +12,7 @@ from typing import Final
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
 from ralnode.names.rows import Kind, folders_above
-from ralnode.node.add.excludes import Excludes
+from ralnode.node.add.excludes import check_syntax
 from ralnode.node.commands.watching import UnwatchParams, WatchParams
 from ralnode.node.node import Node
 from ralnode.node.tree.access import check_not_hidden
@@ -149,7 +149,7 @@ class FolderRegistry:
             self._check_not_configured(folder)
             folder = replace(folder, path=path)
         kept = [each for each in folder.excludes if not params.clear_excludes and each not in params.excludes]
-        Excludes.of(params.excludes)
+        check_syntax(params.excludes)
         hidden = folder.includes_hidden if params.hidden is None else params.hidden
         return replace(folder, excludes=(*kept, *params.excludes), includes_hidden=hidden)
 
