@@ -23,11 +23,13 @@ from collections.abc import Iterator
 from types import ModuleType
 from typing import Any
 
+PACKAGES = ("ralnode.api", "ralnode.cliapi", "ralnode.dag", "ralnode.testing")
 TESTING = re.compile(r"\w+_(contract|under_test)|memory_\w+|planner_(views|measures)")
 """The modules of `ralnode.testing` for plugin authors. The simulator is internal."""
 ROLES = {
-    "BlockClient", "BlockSource", "Discovery", "Door", "ExplainingPlanner", "Gateway", "GaugingGossip", "Gossip",
-    "Listening", "ListingStorage", "ManagedUi", "Planner", "Reservation", "Storage", "Transport", "Ui",
+    "BlockClient", "BlockSource", "CopyingTransport", "Discovery", "Door", "ExplainingPlanner", "Gateway",
+    "GaugingGossip", "Gossip", "Listening", "ListingStorage", "ListsHeld", "ManagedUi", "Planner", "Reservation",
+    "ScalingPlanner", "Service", "Storage", "Transport", "Ui",
 }  # fmt: skip
 _OPERATORS = {
     f"__{name}__" for name in ("len", "iter", "getitem", "contains", "call", "enter", "aenter", "or", "and", "sub")
@@ -40,7 +42,7 @@ def record() -> Iterator[str]:
         yield f"[{module.__name__}]"
         for name in _public_names(module):
             value = getattr(module, name)
-            if getattr(value, "__module__", None) != module.__name__:
+            if not _is_described_in(module, value):
                 yield f"{name} value"
                 continue
             yield f"{name} {describe(value)}"
@@ -83,6 +85,8 @@ def describe(value: Any) -> str:
         return f"{'async' if inspect.iscoroutinefunction(value) else 'def'} {_parameters(value)}".strip()
     if not inspect.isclass(value) or value.__module__ == "builtins" or issubclass(value, enum.Enum):
         return "value"
+    if getattr(value.__init__, "__module__", "").startswith("rich."):
+        return "value"  # its parameters change with the version of that library
     if issubclass(value, BaseException):
         return "error " + " ".join(base.__name__ for base in value.__mro__[1:-2])
     if getattr(value, "_is_protocol", False):
@@ -115,9 +119,16 @@ def members(cls: type) -> list[str]:
     for base in cls.__mro__:
         if base.__module__.startswith("ralnode."):
             names |= {*vars(base), *inspect.get_annotations(base)}
-            if inspect.isfunction(init := vars(base).get("__init__")) and init.__code__.co_filename.endswith(".py"):
+            init = inspect.unwrap(vars(base).get("__init__"))
+            if inspect.isfunction(init) and init.__code__.co_filename.endswith(".py"):
                 names |= set(re.findall(r"self\.(\w+)(?::[^=\n]+)? = ", inspect.getsource(init)))
     return sorted(name for name in names if name in _OPERATORS or not name.startswith(("_", "test_")))
+
+
+def _is_described_in(module: ModuleType, value: Any) -> bool:
+    """Tell whether `module` is the public home of a value: it defines the value, or exports it from an internal module."""
+    home = getattr(value, "__module__", None) or ""
+    return home == module.__name__ or (home.startswith("ralnode.") and not home.startswith(PACKAGES))
 
 
 def _member(cls: type, name: str) -> Any:
@@ -144,7 +155,7 @@ def _split(words: list[str]) -> tuple[list[str], dict[str, str]]:
 
 
 def _public_modules() -> Iterator[ModuleType]:
-    for name in ("ralnode.api", "ralnode.dag", "ralnode.testing"):
+    for name in PACKAGES:
         yield (package := importlib.import_module(name))
         for each in pkgutil.walk_packages(package.__path__, f"{name}."):
             last = each.name.rpartition(".")[2]

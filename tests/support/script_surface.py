@@ -217,11 +217,86 @@ ralnode add --from http://127.0.0.1:$IPFS_PORT $FOLDER --name pulled
 socket POST /v1/add-path?path=$HOME/pool.json
 ralnode sources generate album -o album.json
 ralnode sources import album.json --folder album
+ralnode set album --copies 1 --priority 2 --keep 90d --quota 50MB --sync
+ralnode set album/one.txt --priority 3
+ralnode set album
+ralnode set album --inherit sync
+ralnode set backups --keep 7d --quota 1kB --create
+! ralnode add film.bin --to backups
+! ralnode set nothing --copies 1
+ralnode add album --name second --exclude two.txt --checksum --wait
+ralnode add a.txt --to second --keep-both
+ralnode add moved.txt --to second --move
+ralnode rm second/one.txt
+ralnode ls --deleted second
+ralnode log second
+ralnode show second
+ralnode ls -R second
+ralnode ls --damaged
+ralnode du
+ralnode du second --depth 2
+ralnode find *.txt
+ralnode find * second --type file --smaller 1MB
+! ralnode find nothing
+page GET /api/v1/trash/second
+ralnode undelete second/one.txt
+ralnode rm second/a.txt
+ralnode rm --trash --yes second
+ralnode key add restic --scope write --folder backups
+ralnode key list
+ralnode key remove restic
+! ralnode key remove nobody
+ralnode link add album --expires 2h => LINK id
+ralnode link list
+page GET /account/links
+ralnode link remove $LINK
+! ralnode link add nothing
+ralnode watch add camera --to phone --exclude *.tmp --no-hidden
+settle
+ralnode watch list
+ralnode watch left-out --all
+page GET /watched
+socket POST /v1/folders/list
+ralnode watch remove camera --force
+! ralnode watch remove camera
+ralnode notify add http://127.0.0.1:$PAGE_PORT/healthz => TARGET id
+ralnode notify list
+! ralnode notify test
+ralnode notify remove $TARGET
+! ralnode notify add nonsense
+ralnode offsite expect 10d
+ralnode offsite
+socket POST /v1/command/offsite {"action":"show"}
+socket POST /v1/command/nodes
+socket POST /v1/command/entries
+socket POST /v1/command/walk {"path":"album"}
+socket POST /v1/command/usage {"path":"album","depth":1}
+socket POST /v1/command/show {"path":"album"}
+socket POST /v1/command/log {"path":"album"}
+socket POST /v1/command/damaged
+socket POST /v1/command/left_out
+socket POST /v1/command/preview_set {"path":"album","settings":{"priority":1}}
+page POST /api/v1/actions/set {"path":"second","priority":"4"}
+page POST /api/v1/actions/move {"path":"second","new":"third"}
+page POST /api/v1/actions/undelete {"path":"third/a.txt","dry_run":true}
+page POST /api/v1/actions/empty {"path":"third","dry_run":true}
+page POST /api/v1/actions/share {"readers":"members"}
+page GET /api/v1/damaged
+page GET /api/v1/files
+page GET /api/v1/status?entries_limit=2&entries_offset=1
+page GET /damaged
+page GET /settings/album
+settle
+page GET /safez
+ralnode status --check
+ralnode offsite off
 ralnode stop --away 5 --no-wait
 wait
 ! ralnode status --debug
 ralnode rebuild-index
 ralnode restore backup.tar --data restored
+ralnode move-data restored relocated
+! ralnode status --check --debug
 """
 MAPPINGS = {"stored", "wanted", "labels", "params"}
 """JSON objects whose keys are data."""
@@ -295,14 +370,19 @@ class Scenario:
         with contextlib.ExitStack() as stack:
             free = [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(3)]
         self.ports = dict(zip(("page", "ipfs", "pinning"), free, strict=True))
-        self.variables = {"HOME": str(folder), "IPFS_PORT": str(self.ports["ipfs"])}
+        self.variables = {
+            "HOME": str(folder),
+            **{f"{name.upper()}_PORT": str(port) for name, port in self.ports.items()},
+        }
 
     def run(self):
         Path("ralnode.toml").write_text(CONFIG.format(folder=self.folder, **self.ports))
         Path("album").mkdir()
+        Path("camera").mkdir()
+        Path("camera/draft.tmp").write_text("excluded")
         Path("film.bin").write_bytes(random.Random(1).randbytes(2_500_000))
         Path("pool.json").write_text('{"nodes": [{"capacity": "4GB", "count": 3}], "sources": [{"size": "1GB"}]}')
-        for name in (*"abcdef", "linked", "album/one", "album/two"):
+        for name in (*"abcdef", "linked", "moved", "album/one", "album/two"):
             Path(f"{name}.txt").write_text(f"this is {name}")
         with subprocess.Popen([sys.executable, "-m", "ralnode", "run"], stdout=sys.stderr) as node:
             try:
@@ -319,10 +399,15 @@ class Scenario:
 
     def settle(self, node):
         deadline = time.monotonic() + SECONDS_MAX
-        while not (self.ralnode("plan")[0] and last_json(self.ralnode("status")[2])["health"] == "healthy"):
+        while not (self.ralnode("plan")[0] and self.is_idle()):
             assert node.poll() is None, "the node has ended"
             assert time.monotonic() < deadline, "the node did not become healthy"
             time.sleep(0.2)
+
+    def is_idle(self):
+        can_watch, _, text = self.ralnode("watch list")
+        is_scanned = not can_watch or all(each["state"] == "up to date" for each in last_json(text)["folders"])
+        return is_scanned and last_json(self.ralnode("status")[2])["health"] == "healthy"
 
     def take(self, step):
         subject, _, keep = step.partition(" => ")
