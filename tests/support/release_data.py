@@ -8,7 +8,8 @@ import sys
 import tarfile
 from pathlib import Path
 
-from releases import FORMAT_1, ROOT, Pool, http, release, wait_for
+import release_data_0_2
+from releases import FORMAT_1, FORMAT_2, ROOT, Pool, http, release, wait_for
 
 DATA = ROOT / "tests/upgrade/data"
 PASSWORD = "correct horse battery"
@@ -22,6 +23,8 @@ def unpack(commit, machine):
     with tarfile.open(DATA / f"{commit}.tar.xz") as archive:
         archive.extraction_filter = lambda member, _path: member
         archive.extractall(machine.folder)
+    # The port of a recorded notification target is no longer ours, so nothing may be sent there.
+    machine.config.write_text(machine.config.read_text() + "[service.notify]\ndelay_seconds = 86400\n")
     return json.loads((machine.folder / "secrets.json").read_text())
 
 
@@ -54,7 +57,14 @@ def _record(commit):
         donor.config.write_text(donor.config.read_text() + ("tls = false\n" if commit == FORMAT_1 else ""))
         port = donor.gateway_url.rpartition(":")[2]
         node.config.write_text(f'{node.config.read_text()}gateways = ["{donor.gateway_url}"]\nclient_port = {port}\n')
+        names = ["data", "backup.tar", "backup.sealed", "passphrase", "secrets.json"]
+        is_recent = commit not in (FORMAT_1, FORMAT_2)
+        if is_recent:
+            node.add_s3()
         secrets = _fill(node.start(release(commit)), donor.start(release(commit)), commit)
+        if is_recent:
+            secrets |= release_data_0_2.fill(node, secrets["key"])
+            names.append("camera")
         (node.folder / "secrets.json").write_text(json.dumps(secrets))
         (node.folder / "passphrase").touch(0o600)
         (node.folder / "passphrase").write_text(PASSWORD)
@@ -62,7 +72,7 @@ def _record(commit):
         node.run("backup", "-o", "backup.sealed", "--passphrase-file", "passphrase")
         node.kill()  # so that the WALs are part of it
         with tarfile.open(DATA / f"{commit}.tar.xz", "x:xz") as archive:
-            for name in ("data", "backup.tar", "backup.sealed", "passphrase", "secrets.json"):
+            for name in names:
                 archive.add(Path(node.folder, name), name)
 
 

@@ -20,7 +20,8 @@ from ralnode.node.identity.join_code import JoinCode
 from ralnode_command_demo.processes import free_ports
 
 ROOT = Path(__file__).parents[2]
-FORMAT_1, FORMAT_2 = RELEASES = ("5bd0c8b", "636bb0d")
+FORMAT_1, FORMAT_2, V0_2 = RELEASES = ("5bd0c8b", "636bb0d", "cbab1f56")
+"""The first two were both called 0.1.0, and differ in their data format. The third is 0.2.0."""
 SOURCE = (sys.executable, "-m", "ralnode")
 CURRENT = (str(Path(os.environ["RALNODE_FROZEN"]).absolute()),) if os.environ.get("RALNODE_FROZEN") else SOURCE
 """The executable if one was built, else this checkout."""
@@ -86,6 +87,7 @@ class Machine:
         self.name, self.folder, self.data, self.watched = folder.name, folder, folder / "data", folder / "watched"
         self.ports, others = unclaimed_ports(claimed_ports)
         self.gateway_url = f"http://127.0.0.1:{others.page}"
+        self.s3_port = others.transport
         self.client = NodeClient([folder / "sock"])
         self.program, self.process, self.host = CURRENT, None, self.name
         self.watched.mkdir(parents=True)
@@ -103,9 +105,15 @@ class Machine:
         self.config.touch(0o600)
         self.config.write_text("\n".join(lines) + "\n")
 
+    def add_s3(self):
+        """Configure the S3 gateway beside the pinning service, on a port that is reserved for this machine."""
+        text = self.config.read_text().replace('gateway = ["pinning"]', 'gateway = ["pinning", "s3"]')
+        self.config.write_text(f"{text}[gateway.s3]\nport = {self.s3_port}\n")
+
     def _invocation(self, *arguments):
         command = [*self.program, "--config", self.config, "--socket", self.folder / "sock", *arguments]
-        host = {"RALNODE_HOST": self.host} if self.program in (CURRENT, SOURCE) else {}
+        knows_hosts = self.program in (CURRENT, SOURCE) or V0_2 in str(self.program[0])
+        host = {"RALNODE_HOST": self.host} if knows_hosts else {}
         environ = {"HOME": str(self.folder), "PATH": os.environ["PATH"], **host}
         return {"args": command, "cwd": self.folder, "env": environ}
 

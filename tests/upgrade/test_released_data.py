@@ -9,9 +9,10 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+import release_data_0_2
 from home_nodes import Home, add, whole
 from release_data import ALBUM, FILM, NEW_ALBUM, PASSWORD, unpack
-from releases import FORMAT_1, FORMAT_2, RELEASES, http, wait_for, write_tree
+from releases import FORMAT_1, FORMAT_2, RELEASES, V0_2, http, wait_for, write_tree
 
 from ralnode.api import LocalError
 from ralnode_ui_web.accounts import Accounts
@@ -19,11 +20,23 @@ from ralnode_ui_web.accounts import Accounts
 COPIES = {
     FORMAT_1: {"album": 3, "album (": 3, "film.mkv": 3, "notes.txt": 2, "notes (": 2, "paper.pdf": 2},
     FORMAT_2: {"album": 3, "film.mkv": 3, "notes.txt": 2, "pins": 2},
+    V0_2: {"album": 3, "film.mkv": 3, "notes.txt": 2, "pins": 2, **release_data_0_2.COPIES},
 }
+NOT_STORED = {"page_url", "delay_seconds", "unreadable_count", "warnings", "used_bytes", "trash_bytes"}
+"""These keys of answers depend on the configuration, the blocks at hand, the wording, or how a quota is counted."""
 
 
 def opened(machine):
     return Home(machine.folder, config=machine.config).node("data", "400 MB", **{"use.gateway": "pinning"})
+
+
+def comparable(answer, recorded):
+    """Return an answer without the keys that were added after the recorded one, and without those in `NOT_STORED`."""
+    if isinstance(answer, dict) and isinstance(recorded, dict):
+        return {key: comparable(answer[key], recorded[key]) for key in (answer.keys() & recorded.keys()) - NOT_STORED}
+    if isinstance(answer, list) and isinstance(recorded, list) and len(answer) == len(recorded):
+        return list(map(comparable, answer, recorded))
+    return answer
 
 
 async def check_all_but_blocks(node, commit, secrets):
@@ -44,6 +57,10 @@ async def check_all_but_blocks(node, commit, secrets):
         ]
         deleted = await node.api.command("log", {"path": "gone.txt"})
         assert 400_000 in [each["size_bytes"] for each in deleted["versions"]]
+    if commit == V0_2:
+        for (name, params), recorded in zip(release_data_0_2.COMMANDS, secrets["answers"], strict=True):
+            answer = json.loads(json.dumps(await node.api.command(name, params)))
+            assert comparable(answer, recorded) == comparable(recorded, recorded), (name, params)
 
 
 async def check_folder(machine, commit, secrets):
@@ -58,6 +75,8 @@ async def check_folder(machine, commit, secrets):
         else:
             await node.api.command("undelete", {"path": "gone.txt"})
             files["gone.txt"] = b"gone" * 100_000
+        if commit == V0_2:
+            files |= release_data_0_2.FILES
         assert {name: await whole(node, name) for name in files} == files
         assert not await node.storage.load_state(b"catalogue/record/")
     with closing(sqlite3.connect(machine.data / "pins.sqlite")) as pins:

@@ -7,7 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
-from releases import FORMAT_1, FORMAT_2, release, wait_for, write_tree
+from releases import FORMAT_1, FORMAT_2, V0_2, release, wait_for, write_tree
+
+from ralnode import __version__
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 NAMES = ("attic", "cellar", "desk")
@@ -74,6 +76,59 @@ def test_a_pool_is_upgraded_one_node_at_a_time_while_it_writes_reads_and_repairs
     desk.start(old)  # there is a way back while no feature is active
     pool.settle(3)
     compare([desk], files)
+
+
+def test_a_pool_of_0_2_is_upgraded_one_node_at_a_time_with_its_settings_keys_and_history(pool):
+    """This test runs in every CI run, so it starts few processes and asks the nodes through their sockets."""
+    old = release(V0_2)
+    attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
+    files = {"docs": {"plan": b"second"}, "film": noise(1, 6_000_000), "photos": {"a.jpg": noise(2)}}
+    attic.add("film", files["film"])
+    attic.add("docs", {"plan": b"first", "deleted": b"deleted"})
+    attic.client.command("set", {"path": "docs", "settings": {"copies": 3, "keep_seconds": 90 * 86_400}})
+    attic.add("docs", files["docs"], "--mirror")
+    attic.client.command("token", {"action": "add", "name": "restic", "scopes": ["write"]})
+    attic.client.command("link_add", {"path": "film"})
+    write_tree(cellar.watched / "photos", files["photos"])
+    pool.settle(3)
+
+    def remembered(machine):
+        ask = machine.client.command
+        policy = ask("set", {"path": "docs"})["policy"]
+        versions = [each for path in ("docs", "photos") for each in ask("log", {"path": path})["versions"]]
+        return (
+            (policy["copies"], policy["keep_seconds"]),
+            [(each["path"], each["born_unix_ms"], each["ended_unix_ms"], each["root"]) for each in versions],
+            [each["name"] for each in ask("token", {})["tokens"]],
+            [each["id"] for each in ask("link_list", {})["links"]],
+        )
+
+    before = remembered(attic)
+    attic.stop()
+    cellar.add("while attic was off", noise(3))
+    attic.start().add("from the new release", noise(4))
+    files |= {"while attic was off": noise(3), "from the new release": noise(4)}
+    pool.settle(5)
+    assert {each["version"] for each in desk.status()["nodes"]} == {"0.2.0", __version__}
+
+    desk.kill()  # an old and a new node repair from each other, until each has everything
+    pool.settle(5)
+    cellar.stop()
+    compare([attic], files)
+    attic.stop()
+    compare([cellar.start(old)], files)
+    cellar.stop()
+    cellar.start()
+    attic.start(old)  # there is a way back while no new feature is active
+    desk.start()
+    pool.settle(5)
+    assert remembered(attic) == before
+    attic.stop()
+    attic.start()
+    pool.settle(5)
+    assert [remembered(machine) for machine in machines] == [before] * 3
+    desk.client.command("undelete", {"path": "docs/deleted"})
+    compare([desk], files | {"docs": {"plan": b"second", "deleted": b"deleted"}})
 
 
 def test_a_stopped_pool_of_format_1_ends_with_each_file_once(pool):
