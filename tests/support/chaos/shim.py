@@ -7,6 +7,9 @@ from enum import IntEnum
 from pathlib import Path
 
 _PORTS_MAX = 16
+_NAME_BYTES = 96
+HANG = -1
+"""In place of an error number: the call waits until the fault is lifted, and then succeeds."""
 
 
 class Disk(IntEnum):
@@ -17,8 +20,22 @@ class Disk(IntEnum):
     FULL = 4
 
 
+class Scope(IntEnum):
+    """What fails from the first failure on."""
+
+    ONCE = 0
+    FILE = 1
+    DISK = 2
+
+
 class _Control(ctypes.Structure):
-    _fields_ = (("ahead_seconds", ctypes.c_int64), ("disk", ctypes.c_int64), ("ports", ctypes.c_int64 * _PORTS_MAX))
+    _fields_ = (
+        ("ahead_seconds", ctypes.c_int64),
+        ("disk", ctypes.c_int64),
+        ("ports", ctypes.c_int64 * _PORTS_MAX),
+        *((name, ctypes.c_int64) for name in ("error", "scope", "countdown", "is_traced", "is_journaled")),
+        *((name, ctypes.c_char * _NAME_BYTES) for name in ("call", "file")),
+    )
 
 
 def build(folder):
@@ -48,6 +65,29 @@ class Shim:
     @disk.setter
     def disk(self, state):
         self._control.disk = state
+
+    def fail(self, error, scope=Scope.DISK, call="", file="", number=0):
+        """Make the calls that can have this error fail with it: at once, or from the `number`th `call` on `file` on."""
+        control = self._control
+        control.scope, control.call, control.file, control.countdown = scope, call.encode(), file.encode(), number
+        control.error = error
+
+    def lift(self):
+        """End what `fail` began."""
+        self._control.error = 0
+
+    @property
+    def has_struck(self):
+        """Whether the call that `fail` waits for has come."""
+        return bool(self._control.error) and self._control.countdown <= 0
+
+    @property
+    def is_faulty(self):
+        return bool(self._control.disk or self._control.error)
+
+    def record(self, *, calls=False, writes=False):
+        """Choose what is appended to the files CHAOS_TRACE and CHAOS_JOURNAL."""
+        self._control.is_traced, self._control.is_journaled = calls, writes
 
     def block(self, ports):
         """Let nothing get to these ports, and everything to all others."""

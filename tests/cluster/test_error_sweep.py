@@ -1,0 +1,53 @@
+"""Each file operation of a fixed workload fails or hangs in turn, on a real node (tests/support/chaos/sweep.py).
+
+| `RALNODE_SWEEP_…` | | default |
+|---|---|---|
+| `CASE` | the name of one case, which is then run alone and shows the node's log | |
+| `ONLY` | a regular expression; the whole sweep then runs every case whose name matches, such as `sync:names.db` | |
+| `SEED` | chooses the sample, and the error that each call gets in the whole sweep | 0 |
+| `WORKERS` | how many cases run side by side | 6 |
+
+`pytest -s` shows each complaint at once, and the tally.
+"""
+
+import os
+import re
+import shutil
+from random import Random
+
+import pytest
+from chaos.sweep import Case, Sweep, all_cases, one_for_each_call
+
+CASE = os.environ.get("RALNODE_SWEEP_CASE", "")
+ONLY = os.environ.get("RALNODE_SWEEP_ONLY", "")
+SEED = int(os.environ.get("RALNODE_SWEEP_SEED", "0"))
+WORKER_COUNT = int(os.environ.get("RALNODE_SWEEP_WORKERS", "6"))
+SAMPLE_COUNT = 60
+
+pytestmark = pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler")
+
+
+def check(sweep, cases):
+    tally = sweep.run(cases, print)
+    print(tally, *(tally.logs.values() if CASE else ()), sep="\n")
+    if tally.complaints:
+        pytest.fail(f"{tally}\nTo repeat one: RALNODE_SWEEP_CASE=NAME pytest -s {__file__} -k sample", pytrace=False)
+    assert tally.struck.total() > 0.8 * len(cases), tally
+
+
+@pytest.mark.timeout(900)
+def test_a_sample_of_failing_file_operations_is_named_and_loses_nothing():
+    with Sweep(1 if CASE else min(3, WORKER_COUNT)) as sweep:
+        if CASE:
+            check(sweep, [Case.parse(CASE)])
+        else:
+            check(sweep, Random(SEED).sample(one_for_each_call(all_cases(sweep.trace()), SEED), SAMPLE_COUNT))
+
+
+@pytest.mark.release
+@pytest.mark.timeout(6 * 3600)
+def test_every_failing_file_operation_is_named_and_loses_nothing():
+    with Sweep(WORKER_COUNT) as sweep:
+        calls = all_cases(sweep.trace())
+        matching = [case for cases in calls for case in cases if re.search(ONLY, str(case))]
+        check(sweep, matching if ONLY else one_for_each_call(calls, SEED))
