@@ -16,7 +16,7 @@ from rich.text import Text
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.api.quantities import format_size, parse_size
-from ralnode.cliapi.terminal import TextConsole, count, global_options, show_json
+from ralnode.cliapi.terminal import TextConsole, count, global_options, refuse_given, show_json
 from ralnode_command_demo.processes import DemoCluster
 from ralnode_command_demo.story import Outcome, Story
 
@@ -46,6 +46,7 @@ def command(
       ralnode demo --nodes 3 --size 50MB
       ralnode demo --keep            keeps running, so that you can look at the status page
     """
+    refuse_given(ctx, "--node", because="the demo starts nodes of its own, as many as --nodes says")
     try:
         size_bytes = parse_size(f"{data_size}MB" if data_size.replace(".", "", 1).isdecimal() else data_size)
     except ValueError as error:

@@ -19,7 +19,7 @@ import typer
 from ralnode.api import LocalError, RalnodeError, UnavailableError, UsageError
 from ralnode.cliapi.node import NodeClient, node_client
 from ralnode.cliapi.process import notify_ready, program
-from ralnode.cliapi.terminal import clean, count
+from ralnode.cliapi.terminal import clean, count, global_options
 from ralnode_command_mount.rclone import PoolMount
 
 _LOOK_SECONDS: Final = 0.2
@@ -70,6 +70,7 @@ def command(
     """
     target = target.absolute()
     if unit:
+        options = global_options(ctx)
         words = [
             "mount",
             str(target),
@@ -77,6 +78,9 @@ def command(
             *(["--read-only"] if read_only else []),
             *(["--all-users"] if all_users else []),
             *(["--for-backup"] if for_backup else []),
+            *(["--node", options.node] if options.node else []),
+            *(["--socket", str(options.socket.absolute())] if options.socket else []),
+            *(["--config", str(options.config.absolute())] if options.config else []),
         ]
         typer.echo(_UNIT.format(folder=target, command=" ".join(map(_quoted, [*program(), *words]))), nl=False)
         return

@@ -22,7 +22,7 @@ from ralnode.cliapi.content import (
     hash_path,
 )
 from ralnode.cliapi.node import ask_and_show, node_client
-from ralnode.cliapi.terminal import Meter, clean, count, global_options, show
+from ralnode.cliapi.terminal import Meter, clean, count, global_options, refuse_given, show
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode_service_lists import render, sourcesfile
@@ -127,6 +127,7 @@ def generate(
     Example:
       ralnode sources generate ~/Videos -o videos.json
     """
+    refuse_given(ctx, "--node", because="this reads files on this machine")
     cut = choose_profile(profile, chunk_size, max_links, raw_leaves)
     listed = [_list_one(ctx, path, cut) for path in _entries(folder, folders=folders)]
     text = encode(listed)

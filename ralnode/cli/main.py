@@ -21,6 +21,7 @@ from typer.core import TyperCommand
 
 from ralnode.cli.arguments import Globals, Line, hoist
 from ralnode.cli.lazy import load
+from ralnode.cli.option_checks import refuse_repeated
 from ralnode.cli.words import BY_NAME, CLI_COMMANDS, FORMER_NAMES, RESERVED, CliCommand
 from ralnode.cliapi import CommandPlugin
 
@@ -50,8 +51,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     os.environ.setdefault(*SMALL_PAGES)
     line = hoist(sys.argv[1:] if arguments is None else arguments)
     try:
-        app = build(line)
-        result = app(args=[*line.options, *line.rest], prog_name="ralnode", standalone_mode=False)
+        command, words = typer.main.get_command(build(line)), [*line.options, *line.rest]
+        refuse_repeated(command, words)
+        result = command(args=words, prog_name="ralnode", standalone_mode=False)
         sys.stdout.flush()
         return result if isinstance(result, int) else 0
     except (KeyboardInterrupt, typer.Abort):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ralnode.cli.context import global_options
+from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import TextConsole, grid, plain, show, show_json
 from ralnode.cli.progress import Meter
 from ralnode.cli.render.nodes import bar
@@ -19,6 +20,7 @@ __all__ = [
     "grid",
     "plain",
     "quoted",
+    "refuse_given",
     "show",
     "show_json",
     "to_jsonable",

@@ -19,6 +19,7 @@ from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, load_config, load_plugins, node_client
 from ralnode.cli.lazy import load
+from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show
 from ralnode.cli.passphrase import read_passphrase
 from ralnode.cli.pathargument import file_path, local_path
@@ -72,6 +73,7 @@ def command(
       ralnode backup
       ralnode backup --encrypt -o /mnt/usb/
     """
+    refuse_together(ctx, "--data", "--node")
     passphrase = read_passphrase(passphrase_file, ask=encrypt, twice=True)
     archive, was_running = _archive(ctx, data)
     contents: Contents = load("ralnode.node.identity.backup.archive", "unpack")(archive)

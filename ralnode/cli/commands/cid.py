@@ -13,6 +13,7 @@ from ralnode.api import LocalError
 from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves, chosen
 from ralnode.cli.excluding import select_paths
 from ralnode.cli.hashing import built_of
+from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.pathargument import file_path
 from ralnode.cli.progress import Meter
@@ -53,6 +54,7 @@ def command(
       ralnode cid holiday
       ralnode cid disk.iso --profile unixfs-v0-2015      like a plain `ipfs add`
     """
+    refuse_given(ctx, "--node", because="this reads files on this machine")
     cut = chosen(profile, chunk_size, max_links, raw_leaves)
     for path in select_paths(exclude or (), paths):
         selection = Selection(Excludes.of(exclude or (), obeys_files=not no_ralignore))

@@ -10,6 +10,7 @@ from rich.text import Text
 from ralnode.api.quantities import format_size
 from ralnode.cli.asking import confirm_change
 from ralnode.cli.context import node_client
+from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
 from ralnode.node.commands.answers import DrainAnswer
@@ -34,6 +35,7 @@ def command(
       ralnode drain --state --node attic
       ralnode drain --undo --node attic
     """
+    refuse_together(ctx, "--undo", "--state")
     client = node_client(ctx)
     if not undo and not state:
         confirm_change(client, "drain", {"one_copy": one_copy}, yes=yes)

@@ -18,6 +18,7 @@ from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.placing import beside_package, check, placing
 from ralnode.cli.install.program import Program, build_of, this_program
 from ralnode.cli.install.step import Plan, Report, carry_out
+from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show_json
 from ralnode.cli.pathargument import file_path
 from ralnode.cli.text import clean
@@ -65,6 +66,7 @@ def command(
       sudo ./ralnode install --now
       ./ralnode install --dry-run
     """
+    refuse_given(ctx, "--node", "--socket", "--config", because="this installs the service of this machine")
     layout, program, is_json = Layout(root.absolute()), this_program(), global_options(ctx).json
     if source and (new_node or layout != Layout()):
         raise UsageError("--from cannot be combined with --new-node or --root. Nothing was changed")

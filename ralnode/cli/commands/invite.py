@@ -28,5 +28,5 @@ def command(
     """
     answer = node_client(ctx).ask(InviteAnswer, "invite")
     show(ctx, answer, lambda found: Text(clean(found.code)))
-    if qr and not global_options(ctx).json:
-        typer.echo(draw_qr(answer.code), color=True)
+    if qr:
+        typer.echo(draw_qr(answer.code), color=True, err=global_options(ctx).json)

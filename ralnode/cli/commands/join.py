@@ -19,6 +19,7 @@ from ralnode.cli.commands.capacity import parsed
 from ralnode.cli.commands.stop import wait_until_gone
 from ralnode.cli.context import data_dir, global_options, node_client
 from ralnode.cli.lazy import load
+from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.secretargument import taken
 from ralnode.cli.text import clean, count, files
@@ -76,6 +77,7 @@ def command(
       ralnode join ral1abc… --no-run
       ralnode join ral1abc… --again    after ralnode rotate on another machine
     """
+    refuse_given(ctx, "--node", because="run this on the machine that is to join")
     pasted = " ".join(taken(word) for word in code if word not in ("sudo", "ralnode", "join"))
     found: JoinCode = load("ralnode.node.identity.join_code", "JoinCode").decode(pasted)
     folder = data_dir(ctx)

@@ -13,12 +13,16 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.api.paths import path_argument
+from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import grid, plain
 from ralnode.cli.text import clean
 from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import SignInLines, TokenLine, TokensAnswer
 
 _ONE_ADDRESS: Final = "Locks and conditional writes need one address. Give programs that share files the same one."
+_NO_EXPIRY: Final = (
+    "a key for S3 and WebDAV lasts until you remove it (for access that expires, see `ralnode link add --expires`)"
+)
 
 
 def command(
@@ -38,7 +42,7 @@ def command(
     folder: Annotated[
         str | None, typer.Option(metavar="FOLDER", help="With read or write: only for this folder.")
     ] = None,
-    days: Annotated[int, typer.Option(help="For the status page: days until it expires.")] = 90,
+    days: Annotated[int, typer.Option(help="Days until it expires. Not with read or write.")] = 90,
 ) -> None:
     """Create, list or remove keys for other programs.
 
@@ -58,7 +62,12 @@ def command(
     """
     if folder is not None and not folder.strip("/"):
         raise UsageError("--folder names no folder. Nothing was changed. For the whole pool, leave it out")
-    params = _asked(words or ["list"]) | {"scopes": list(scope or ("view",)), "days": days, "folder": folder or ""}
+    params = _asked(words or ["list"])
+    if params["action"] != "add":
+        refuse_given(ctx, "--scope", "--folder", "--days", because="only `key add` takes options")
+    elif {"read", "write"} & set(scope or ()):
+        refuse_given(ctx, "--days", because=_NO_EXPIRY)
+    params |= {"scopes": list(scope or ("view",)), "days": days, "folder": folder or ""}
     written = (folder or "").strip("/") if "write" in (scope or ()) else ""
     ask_and_show(ctx, TokensAnswer, "token", params, partial(_format, written=written))
 

@@ -10,6 +10,7 @@ import typer
 
 from ralnode.api import PluginError, UnavailableError
 from ralnode.cli.context import global_options, load_config, node_client
+from ralnode.cli.option_checks import refuse_given, refuse_together
 from ralnode.cli.output import show
 from ralnode.cli.pathargument import file_path, local_path
 from ralnode.cli.render import plugins as render
@@ -42,7 +43,9 @@ def command(
       ralnode plugins
       ralnode plugins --plugins-dir ./mine
     """
+    refuse_together(ctx, "--plugins-dir", "--node")
     if new or into:
+        refuse_given(ctx, "--plugins-dir", "--node", because="a new plugin is written here, or to --into")
         write_planner(new or ["--into"], into or Path())
         return
     show(ctx, _answer(ctx, tuple(plugins_dir or ())), render.whole)

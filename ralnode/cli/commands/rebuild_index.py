@@ -12,6 +12,7 @@ from rich.text import Text
 from ralnode.api import NotFoundError
 from ralnode.cli.context import load_config, load_plugins
 from ralnode.cli.lazy import load
+from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import count
@@ -33,6 +34,7 @@ def command(ctx: typer.Context) -> None:
     Example:
       ralnode stop && ralnode rebuild-index && ralnode run
     """
+    refuse_given(ctx, "--node", because="an index is rebuilt on its own machine")
     config = load_config(ctx)
     folder = config.node.data_dir
     if folder is None or not folder.is_dir():

@@ -13,6 +13,7 @@ import typer
 from ralnode.api import LocalError
 from ralnode.api.quantities import format_duration
 from ralnode.cli.context import global_options, node_client
+from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show_json
 from ralnode.cli.text import clean
 from ralnode.node.commands.answers import StopAnswer
@@ -42,6 +43,8 @@ def command(
       ralnode stop --away 30           for a reboot or a new disk
       ralnode stop --node attic
     """
+    if wait:
+        refuse_together(ctx, "--wait", "--node")
     client = node_client(ctx)
     answer = client.ask(StopAnswer, "stop", {} if away is None else {"away_minutes": away})
     is_here = not global_options(ctx).node

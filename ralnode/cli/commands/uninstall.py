@@ -15,6 +15,7 @@ from ralnode.cli.context import global_options
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.removing import check, purged_folders, removing, what_stays
 from ralnode.cli.install.step import carry_out
+from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show_json
 from ralnode.cli.pathargument import file_path
 from ralnode.cli.text import clean
@@ -43,6 +44,9 @@ def command(
       sudo ralnode uninstall
       sudo ralnode uninstall --purge-data
     """
+    refuse_given(ctx, "--node", "--socket", "--config", because="this removes the service of this machine")
+    if not purge_data:
+        refuse_given(ctx, "--confirm", because="without --purge-data there is nothing to confirm")
     layout = Layout(root.absolute())
     check(layout)
     if not dry_run:

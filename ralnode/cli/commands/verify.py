@@ -12,6 +12,7 @@ from ralnode.api import UsageError
 from ralnode.api.quantities import format_duration, format_size, parse_size
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
+from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean, count
@@ -56,6 +57,7 @@ def command(
       ralnode verify --progress
       ralnode verify --accept-loss
     """
+    refuse_together(ctx, "--progress", "--pause", "--resume", "--stop", "--limit")
     client = node_client(ctx)
     wishes = {"stop": stop, "pause": pause, "resume": resume, "progress": progress}
     if accept_loss:

@@ -10,6 +10,7 @@ import typer
 from rich.text import Text
 
 from ralnode import __version__
+from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
 from ralnode.cli.versions import glibc, headline, is_frozen
 
@@ -21,6 +22,7 @@ def command(ctx: typer.Context) -> None:
     Example:
       ralnode version --json
     """
+    refuse_given(ctx, "--node", because="this prints the version of this program only")
     found = {
         "ralnode": __version__,
         "python": platform.python_version(),

@@ -32,6 +32,8 @@ async def _add(node: Node, page: ManagedUi | None, params: TokenParams) -> Token
         return await _answer(node, page, await _tell(page, "add_token", params))
     if not set(params.scopes) <= set(SCOPES):
         raise UsageError("read and write cannot be combined with other scopes. Nothing was changed")
+    if params.days != TokenParams().days:  # the command line sends the default with every key
+        raise UsageError("a key with the scope read or write cannot expire; leave the days out. Nothing was changed")
     key = await node.program_keys.add(params.name, "write" if "write" in params.scopes else "read", params.folder)
     return await _answer(node, page, key=key)
 

@@ -1,0 +1,72 @@
+"""Refuses options that would otherwise be dropped without a word.
+
+`refuse_repeated` runs for every command line. A command calls `refuse_given` or `refuse_together` for options that have no
+meaning beside its other arguments. Every command line imports this module, so it imports nothing heavy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from copy import copy
+from typing import Any, NoReturn
+
+import typer
+
+from ralnode.cli.lazy import load
+
+
+def refuse_repeated(command: Any, arguments: Sequence[str]) -> None:
+    """Raise UsageError if an option that holds one value is given several that differ, since only the last would count.
+
+    `command` is the click command of the whole program. Other mistakes in the arguments are left for it to report.
+    """
+    collecting = copy(command)
+    collecting.params = [copy(each) for each in command.params]
+    single = [
+        each for each in collecting.params if each.param_type_name == "option" and not (each.multiple or each.count)
+    ]
+    for option in single:
+        option.multiple = True
+    context = command.context_class(collecting, **{**command.context_settings, "resilient_parsing": True})
+    values, rest, _ = collecting.make_parser(context).parse_args(list(arguments))
+    for option in single:
+        given = values.get(option.name)
+        if isinstance(given, list) and any(each != given[0] for each in given):
+            if option.secondary_opts:
+                _refuse_pair(option.opts[0], option.secondary_opts[0])
+            _refuse(f"{option.opts[0]} takes one value, and was given several; give it once")
+    if rest and (subcommand := getattr(command, "commands", {}).get(rest[0])):
+        refuse_repeated(subcommand, rest[1:])
+
+
+def refuse_given(ctx: typer.Context, *flags: str, because: str) -> None:
+    """Raise UsageError if one of these options is on the command line, even with its default value."""
+    if given := _given(ctx, flags):
+        _refuse(f"{because}; leave {' and '.join(given)} out")
+
+
+def refuse_together(ctx: typer.Context, *flags: str) -> None:
+    """Raise UsageError if more than one of these options is on the command line."""
+    if len(given := _given(ctx, flags)) > 1:
+        _refuse_pair(*given[:2])
+
+
+def _given(ctx: typer.Context, flags: Sequence[str]) -> list[str]:
+    """Return those of `flags` that were typed, for this command or a group above it. The environment does not count."""
+    typed: set[str] = set()
+    context: Any = ctx
+    while context is not None:
+        for option in context.command.params:
+            source = context.get_parameter_source(option.name)
+            if source is not None and source.name == "COMMANDLINE" and context.params.get(option.name) != "":
+                typed.update(option.opts)
+        context = context.parent
+    return [flag for flag in flags if flag in typed]
+
+
+def _refuse_pair(one: str, other: str) -> NoReturn:
+    _refuse(f"{one} and {other} do not go together; leave one of them out")
+
+
+def _refuse(reason: str) -> NoReturn:
+    raise load("ralnode.api.errors", "UsageError")(f"{reason}. Nothing was changed")

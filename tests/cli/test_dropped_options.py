@@ -1,0 +1,100 @@
+"""An option is obeyed or refused, never dropped."""
+
+import json
+
+import pytest
+import typer
+from home_nodes import Home
+
+from ralnode.api import UsageError
+from ralnode.cli.arguments import hoist
+from ralnode.cli.client import NodeClient
+from ralnode.cli.main import COMPLETION_VARIABLE, build, main
+from ralnode.cli.option_checks import refuse_repeated
+
+
+@pytest.fixture(autouse=True)
+def without_a_node(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+    monkeypatch.setenv("RALNODE_SOCKET", str(tmp_path / "none"))
+
+
+@pytest.mark.parametrize(
+    ("line", "named"),
+    [
+        ("key add guest --scope read --folder Videos --days 2", "--days"),
+        ("token add guest --scope write --days 90", "--days"),
+        ("key add guest --scope read --folder one --folder two", "--folder"),
+        ("key list --scope read", "--scope"),
+        ("key remove guest --folder one", "--folder"),
+        ("get a -o one --output=two", "--output"),
+        ("set a --sync --no-sync", "--no-sync"),
+        ("--node attic drain --node cellar", "--node"),
+        ("watch add a --to one --to two", "--to"),
+        ("verify --pause --resume", "--resume"),
+        ("verify --resume --limit 1MB", "--limit"),
+        ("drain --undo --state", "--state"),
+        ("stop --wait --node attic", "--wait"),
+        ("plugins --plugins-dir . --node attic", "--node"),
+        ("backup --data . --node attic", "--node"),
+        ("install --dry-run --root . --config other.toml", "--config"),
+        ("uninstall --dry-run --root . --node attic", "--node"),
+        ("uninstall --dry-run --root . --confirm attic", "--confirm"),
+        *(
+            (f"{words} --node attic", "--node")
+            for words in ("version", "cid .", "rebuild-index", "join code", "sources generate", "demo --size x")
+        ),
+    ],
+)
+def test_an_option_that_would_have_no_effect_is_refused_by_name(line, named, capsys):
+    assert main(line.split()) == 64
+    assert named in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "line", ["key add a --scope view --scope add --days 2", "ls --json --json", "get a -o one -o one", "get -- -o"]
+)
+def test_lists_and_equal_values_may_be_repeated(line):
+    assert main(line.split()) == 69  # no node runs
+
+
+def test_no_option_of_any_command_keeps_only_the_last_of_two_values(monkeypatch):
+    def single_options(command, words):
+        for each in command.params:
+            if each.param_type_name == "option" and not (each.is_flag or each.multiple):
+                yield words, each
+        for name, subcommand in getattr(command, "commands", {}).items():
+            yield from single_options(subcommand, [*words, name])
+
+    monkeypatch.setenv(COMPLETION_VARIABLE, "all commands")
+    program = typer.main.get_command(build(hoist([])))
+    options = list(single_options(program, []))
+    assert len(options) > 80
+    for words, option in options:
+        flag = option.opts[0]
+        with pytest.raises(UsageError, match=flag):
+            refuse_repeated(program, [*words, flag, *["1"] * option.nargs, flag, *["2"] * option.nargs])
+
+
+def test_beside_json_the_qr_code_goes_to_standard_error(monkeypatch, capsys):
+    monkeypatch.setattr(NodeClient, "command", lambda *_, **__: {"code": "ral1abc", "group": "home"})
+    assert main(["invite", "--qr", "--json"]) == 0
+    out, err = capsys.readouterr()
+    assert json.loads(out)["code"] == "ral1abc" and "█" in err
+
+
+def test_the_unit_of_a_mount_names_the_same_node(tmp_path, capsys):
+    assert main(["mount", "pool", "--unit", "--node", "attic", "--socket", "s", "--config", "c"]) == 0
+    assert f"--node attic --socket {tmp_path}/s --config {tmp_path}/c\n" in capsys.readouterr().out
+
+
+async def test_the_node_refuses_an_expiry_for_a_key_that_cannot_expire(tmp_path):
+    async with Home(tmp_path).node("pi", "100 MB") as node:
+        params = {"action": "add", "name": "guest", "scopes": ["read"]}
+        with pytest.raises(UsageError, match="expire"):
+            await node.api.command("token", {**params, "days": 2})
+        assert not node.program_keys.all()
+        await node.api.command("token", {**params, "days": 90})  # earlier releases always send their default
+        assert list(node.program_keys.all()) == ["guest"]
