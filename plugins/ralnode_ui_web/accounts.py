@@ -53,6 +53,8 @@ class Token:
     created_unix_ms: int
     expires_unix_ms: int
     digest: str
+    is_restricted: bool = False
+    """Whether the scope `add` only adds. With keys made before 0.3.0 it also replaces files and sets their copies."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +85,11 @@ class Accounts:
             table = json.loads(data or b"{}")
             self._passwords = {role: dict(table["passwords"][role]) for role in table.get("passwords", {})}
             self._adopted = frozenset(table.get("adopted", ()))
-            self._tokens = [Token(**{**each, "scopes": tuple(each["scopes"])}) for each in table.get("tokens", [])]
+            restricted = table.get("restricted_tokens", ())
+            self._tokens = [
+                Token(**{**each, "scopes": tuple(each["scopes"]), "is_restricted": each["id"] in restricted})
+                for each in table.get("tokens", [])
+            ]
             self._links = [Link(**each) for each in table.get("links", [])]
         except (TypeError, ValueError, KeyError, AttributeError, RecursionError) as error:
             raise ConfigError(
@@ -162,7 +168,9 @@ class Accounts:
             raise RefusedError(f"there are {TOKENS_MAX} keys already; remove one first. Nothing was changed")
         secret, now = hashing.new_secret(TOKEN_PREFIX), self._now_ms()
         scopes = tuple(scope for scope in SCOPES if scope in scopes)
-        made = Token(secrets.token_hex(4), name, scopes, now, now + days * _DAY_MS, hashing.digest(secret))
+        made = Token(
+            secrets.token_hex(4), name, scopes, now, now + days * _DAY_MS, hashing.digest(secret), is_restricted=True
+        )
         async with self._changing:
             await self._save(tokens=[*self._tokens, made])
         return secret
@@ -224,7 +232,11 @@ class Accounts:
         table = {
             "passwords": passwords,
             "adopted": sorted(self._adopted),
-            "tokens": [asdict(token) for token in tokens],
+            # Earlier releases refuse a token with a field that they do not know, but ignore a further list.
+            "tokens": [
+                {key: value for key, value in asdict(each).items() if key != "is_restricted"} for each in tokens
+            ],
+            "restricted_tokens": [token.id for token in tokens if token.is_restricted],
             "links": [asdict(link) for link in links],
         }
         try:

@@ -23,11 +23,18 @@ from ralnode.api import (
 from ralnode_ui_web.words import sentence
 
 NO_STORE: Final = {"Cache-Control": "no-store"}
+
+
+class ForbiddenError(RefusedError):
+    """The key lacks the scope for a part of what the request asks."""
+
+
 _STATUS: Final[tuple[tuple[type[RalnodeError], int], ...]] = (
     (UsageError, 400),
     (NotFoundError, 404),
     (UnavailableError, 503),
     (StorageFullError, 507),
+    (ForbiddenError, 403),
     (RefusedError, 409),
 )
 _TITLES: Final = {

@@ -28,7 +28,8 @@ from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.quantities import format_size
 from ralnode_ui_web.bounds import DRAIN_BYTES_MAX, DRAIN_SECONDS_MAX, UPLOAD_STALL_SECONDS, UPLOADS_MAX
 from ralnode_ui_web.multipart import MultipartReader, boundary_of
-from ralnode_ui_web.replies import Replies, Trouble, as_json, go_to, trouble_of, wants_json
+from ralnode_ui_web.replies import ForbiddenError, Replies, Trouble, as_json, go_to, trouble_of, wants_json
+from ralnode_ui_web.visitors import Visitor
 
 _FOLDER: Final = "there is a folder called {}. Nothing was stored. Give the file another name"
 _BOTH: Final = "Another file is called {}, so this one is kept as {}."
@@ -58,8 +59,8 @@ class Uploading:
         content = _content(request.query_params)
         if await self._is_there(content):
             return as_json({"offset": content.size_bytes, "refusal": "", "is_there": True})
-        there, offset = await self._there(_path(content)), await self._node.resume_offset(content)
-        refusal = _FOLDER.format(content.name) if there and there.is_folder else await self._refusal(content, offset)
+        offset = await self._node.resume_offset(content)
+        refusal = await self._refusal(request.state.who, content, offset)
         return as_json({"offset": offset, "refusal": refusal, "is_there": False})
 
     async def put(self, request: Request) -> Response:
@@ -67,6 +68,7 @@ class Uploading:
 
         Needs Content-Length. Takes `copies`, `mtime_ms` and `replace=yes`; to resume, also the whole `size` and the
         body's `offset`. Answers 201 with `root`, `name`, `size_bytes`, `leaf_count` and `note`.
+        Setting `copies` and replacing a file need `admin`, or a key that was made before 0.3.0.
         """
         length = request.headers.get("content-length", "")
         if not length.isdigit():
@@ -74,7 +76,7 @@ class Uploading:
         query, pieces = request.query_params, _pieces(request)
         try:
             size_bytes = _number(query, "offset", 0) + int(length)
-            answer = await self._add(request.state.who.name, _content({"size": str(size_bytes), **query}), pieces)
+            answer = await self._add(request.state.who, _content({"size": str(size_bytes), **query}), pieces)
         except RalnodeError as error:
             await _drain(pieces)
             return self._replies.trouble(request, trouble_of(error))
@@ -110,16 +112,17 @@ class Uploading:
                 "size": size,
                 **{key: fields.get(key, "") for key in ("copies", "folder", "replace")},
             }
-            added = await self._add(request.state.who.name, _content(query), _only_file(reader))
+            added = await self._add(request.state.who, _content(query), _only_file(reader))
             if wants_json(request):
                 return as_json({"added": [added]}, 201)
             request.state.who.tell(added["note"] or f"Added {added['name']} ({format_size(int(added['size_bytes']))}).")
             return go_to(fields.get("back", "/files"))
         raise UsageError("no file was chosen. Nothing was stored")
 
-    async def _refusal(self, content: Content, offset: int) -> str:
+    async def _refusal(self, who: Visitor, content: Content, offset: int) -> str:
         """Return why the node would refuse the rest of an upload: begin it, and break off before its first byte."""
         try:
+            _check_allowed(who, content, await self._there(_path(content)))
             with suppress(EOFError):
                 await self._node.tree.stage(
                     _no_content(), is_part=True, path=_path(content), size_bytes=content.size_bytes - offset
@@ -143,19 +146,30 @@ class Uploading:
         except NotFoundError:
             return None
 
-    async def _add(self, who: str, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
+    async def _add(self, who: Visitor, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
         if self._running >= UPLOADS_MAX:
             raise UnavailableError(f"{UPLOADS_MAX} uploads are running; try again when one has finished")
         self._running += 1
         try:
-            if (there := await self._there(_path(content))) and there.is_folder:
-                raise RefusedError(_FOLDER.format(content.name))
+            _check_allowed(who, content, await self._there(_path(content)))
+            if who.only_adds:  # another file may take the name during the upload
+                content = content._replace(keeps_both=True)
             added = await self._node.add(content, pieces)
         finally:
             self._running -= 1
-        self._node.note("info", f"{who}: added {added['name']} ({format_size(int(added['size_bytes']))})")
+        self._node.note("info", f"{who.name}: added {added['name']} ({format_size(int(added['size_bytes']))})")
         name = _base_name(added["name"])
         return {**added, "note": "" if name == content.name else _BOTH.format(content.name, name)}
+
+
+def _check_allowed(who: Visitor, content: Content, there: Item | None) -> None:
+    """Raise RefusedError if this visitor may not make this upload, given what has its name now."""
+    if there and there.is_folder:
+        raise RefusedError(_FOLDER.format(content.name))
+    if who.only_adds and there and not content.keeps_both:
+        raise ForbiddenError(f"replacing {content.name} needs a key with the scope admin. Nothing was stored")
+    if who.only_adds and content.copies is not None:  # the setting would also govern the trash and later files there
+        raise ForbiddenError("setting copies needs a key with the scope admin; leave copies out. Nothing was stored")
 
 
 async def _only_file(reader: MultipartReader) -> AsyncIterator[bytes]:

@@ -35,6 +35,8 @@ class Visitor:
     """Asks from this machine itself."""
     by_token: bool = False
     session: Session | None = None
+    only_adds: bool = False
+    """Its uploads may neither replace a file nor change a setting."""
 
     @property
     def is_signed_in(self) -> bool:
@@ -89,7 +91,8 @@ class Authenticator:
                 return None
             role = "admin" if "admin" in token.scopes else "viewer" if "view" in token.scopes else ""
             name = f"the key {token.name} at {address}"
-            return Visitor(name, address, frozenset(token.scopes), role, needs_password, is_local, by_token=True)
+            scopes, only_adds = frozenset(token.scopes), token.is_restricted and role != "admin"
+            return Visitor(name, address, scopes, role, needs_password, is_local, by_token=True, only_adds=only_adds)
         session_id = HTTPConnection(scope).cookies.get(self._cookie_name(scope), "")
         session = self.sessions.find(session_id, time.monotonic()) if session_id else None
         if session is not None:

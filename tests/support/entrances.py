@@ -44,7 +44,7 @@ class Entrances:
         self.client, self._ports, self._folder = client, ports, folder
         self._secret, self._token = (
             client.command("token", {"action": "add", "name": scope, "scopes": [scope]})["secret"]
-            for scope in ("write", "add")
+            for scope in ("write", "admin")
         )
         self.await_open()
 

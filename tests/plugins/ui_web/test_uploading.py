@@ -85,7 +85,7 @@ async def test_a_malformed_form_is_refused(web: Web, kind: str, body: bytes, sta
 
 
 async def test_raw_bytes_are_added_under_the_name_alone(web: Web) -> None:
-    admin, token = await web.admin(), await web.token("add")
+    admin, token = await web.admin(), await web.token("admin")
     for client in (admin, token):
         answer = await put(client, "name=..%2F..%2Fetc%2Fpasswd&copies=1", DATA)
         assert answer.status == 201 and answer.json["name"] == "passwd"
