@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import logging
 import time
-from collections import OrderedDict
 from typing import Final
 
 from starlette.requests import Request
@@ -27,11 +26,13 @@ from ralnode_ui_web.media import type_of
 from ralnode_ui_web.replies import Replies
 from ralnode_ui_web.words import quoted
 
-_KNOWN_MAX: Final = 4096
 _PAGES_MAX: Final = 1_000_000
 _PROBLEMS: Final = {
     404: ("Nothing here", "This link is wrong or has ended, or the file has changed. Ask the sender for a new link."),
-    429: ("Too many attempts", "Try again in a minute."),
+    429: (
+        "Too many attempts",
+        "This link opens nothing, and many such links were tried. Ask the sender for a new one.",
+    ),
     503: ("Not available right now", "This cannot be read at the moment. Try again later, or tell the sender."),
 }
 _LOG: Final = logging.getLogger("ralnode.ui web")
@@ -44,34 +45,22 @@ class Visiting:
         self._node = node
         self._replies = replies
         self._files_shown = files_shown
-        self._tries = Buckets(SIGN_INS_PER_MINUTE / 60, SIGN_INS_PER_MINUTE)
-        self._known: OrderedDict[tuple[str, str], None] = OrderedDict()
-        """Addresses, each with the hash of a secret that was right: sending that again is no guess."""
+        self._misses = Buckets(SIGN_INS_PER_MINUTE / 60, SIGN_INS_PER_MINUTE)
 
     def routes(self) -> list[Route]:
         return [Route(SHARED + "{path:path}", self.visit)]
 
     async def visit(self, request: Request) -> Response:
         secret, _, rest = request.path_params["path"].removesuffix("/").partition("/")
-        group = group_of(request.state.who.address)
-        visitor = (group, hashing.digest(secret))
-        if visitor not in self._known and not self._tries.take(group, time.monotonic()):
-            return self._problem(request, 429)
         try:
-            found = await self._node.open_link(secret, rest)
-            self._remember(visitor)
-            return await self._answer(request, found, secret, rest)
+            return await self._answer(request, await self._node.open_link(secret, rest), secret, rest)
         except (NotFoundError, UsageError):
-            return self._problem(request, 404)
+            # Only misses are limited: behind a proxy all visitors share one address, and 160 bits cannot be guessed.
+            is_within_limit = self._misses.take(group_of(request.state.who.address), time.monotonic())
+            return self._problem(request, 404 if is_within_limit else 429)
         except RalnodeError as error:
             _LOG.warning("a shared link cannot be served: %s", error)
             return self._problem(request, 503)
-
-    def _remember(self, visitor: tuple[str, str]) -> None:
-        self._known[visitor] = None
-        self._known.move_to_end(visitor)
-        if len(self._known) > _KNOWN_MAX:
-            self._known.popitem(last=False)
 
     async def _answer(self, request: Request, found: Reading, secret: str, rest: str) -> Response:
         asked, is_folder = request.query_params, found.kind == "directory"

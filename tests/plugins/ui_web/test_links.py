@@ -199,6 +199,14 @@ async def test_guessing_is_slowed_but_a_visitor_goes_on(tmp_path: Path) -> None:
         assert (await visitor.get(link)).status == 200
 
 
+async def test_wrong_links_from_behind_the_same_proxy_do_not_shut_out_a_valid_one(tmp_path: Path) -> None:
+    async with running(tmp_path, "attic") as attic:
+        await put(attic, "a", b"a")
+        link, proxy = await share(attic, "a"), stranger(attic)
+        assert 429 in {(await proxy.get("/s/ended", X_Forwarded_For="192.0.2.1")).status for _ in range(20)}
+        assert (await proxy.get(link, X_Forwarded_For="192.0.2.2")).status == 200
+
+
 async def test_the_secret_is_in_no_file_and_no_log(
     attic: Node, tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
