@@ -12,12 +12,13 @@ import signal
 import socket
 import sys
 import warnings
+import zlib
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import pi_heif
-from PIL import ExifTags, Image, ImageCms, ImageOps
+from PIL import ExifTags, Image, ImageCms, ImageOps, PngImagePlugin
 
 # Loaded now, because no file can be opened later. Photos of phones are often MPO, and EXIF is read as TIFF.
 from PIL import MpoImagePlugin, TiffImagePlugin, WebPImagePlugin  # noqa: F401  # isort: skip
@@ -28,12 +29,14 @@ WIDTH, HEIGHT = 560, 420
 _QUALITY: Final = 80
 _SIDEWAYS: Final = (5, 6, 7, 8)
 """Orientations that exchange width and height (Exif 2.32, section 4.6.4)."""
+_JPEG_START, _JPEG_END = b"\xff\xd8", b"\xff\xd9"
 _SRGB: Final = ImageCms.createProfile("sRGB")
 
 
 def main(pixels_max: int, memory_bytes_max: int, seconds_max: int) -> None:
     Image.preinit()
     Image.MAX_IMAGE_PIXELS = None  # `thumbnail` has its own limit, which allows for JPEG's scaled decoding
+    PngImagePlugin.MAX_TEXT_CHUNK = PngImagePlugin.MAX_TEXT_MEMORY  # editors write megabytes of XMP into one chunk
     pi_heif.register_heif_opener(thumbnails=False, depth_images=False, aux_images=False, decode_threads=1)
     warnings.simplefilter("ignore")  # about odd metadata
     with socket.socket(fileno=0) as node, node.makefile("rwb") as stream:
@@ -63,11 +66,12 @@ def _confine(memory_bytes_max: int) -> None:
 
 def thumbnail(data: bytes, pixels_max: int) -> bytes:
     """Return the middle of a picture as a WebP: upright, in sRGB, without metadata, and never enlarged."""
-    image: Image.Image = Image.open(io.BytesIO(data), formats=FORMATS)
-    image.draft(None, (WIDTH, WIDTH))
-    if image.width * image.height > pixels_max:
-        raise ValueError(f"{image.width} x {image.height} pixels are too many")
-    image.load()
+    try:
+        image = _decoded(data, pixels_max)
+    except OSError:
+        if not data.startswith(_JPEG_START):
+            raise
+        image = _decoded_without_end_marker(data, pixels_max)
     orientation, profile = _orientation(image), image.info.get("icc_profile")
     image = _reduced(_plain(image), (HEIGHT, WIDTH) if orientation in _SIDEWAYS else (WIDTH, HEIGHT))
     image = _in_srgb(image, profile)
@@ -77,6 +81,28 @@ def thumbnail(data: bytes, pixels_max: int) -> bytes:
     made = io.BytesIO()
     image.save(made, "WEBP", quality=_QUALITY, method=2, exif=b"")
     return made.getvalue()
+
+
+def _decoded(data: bytes, pixels_max: int) -> Image.Image:
+    image = Image.open(io.BytesIO(data), formats=FORMATS)
+    image.draft(None, (WIDTH, WIDTH))
+    if image.width * image.height > pixels_max:
+        raise ValueError(f"{image.width} x {image.height} pixels are too many")
+    image.load()
+    return image
+
+
+def _decoded_without_end_marker(data: bytes, pixels_max: int) -> Image.Image:
+    """Decode a JPEG that lacks only its end marker. Raises OSError if pixels are missing too.
+
+    The decoder would paint those grey without an error. They show when further bytes before the marker change the picture.
+    """
+    body = data.rstrip(b"\xff")
+    padded_checksum = zlib.crc32(_decoded(body + bytes(range(255)) + _JPEG_END, pixels_max).tobytes())
+    image = _decoded(body + _JPEG_END, pixels_max)
+    if zlib.crc32(image.tobytes()) != padded_checksum:
+        raise OSError("the picture is cut off")
+    return image
 
 
 def _orientation(image: Image.Image) -> int:

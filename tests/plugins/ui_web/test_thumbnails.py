@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from page_client import FakeFile, Web
 from photos import HEIC, QUARTERS, colours, encoded, opened, quarters
-from PIL import ExifTags, Image, ImageCms
+from PIL import ExifTags, Image, ImageCms, PngImagePlugin
 
 from ralnode_ui_web import bounds, decoders
 
@@ -104,6 +104,21 @@ async def test_colours_are_those_that_a_browser_shows(web: Web) -> None:
     grey = opened(await small(web, encoded(Image.new("I;16", (8, 8), 0x8000), "PNG")))
     assert grey.size == (8, 6) and 120 < grey.getpixel((0, 0))[0] < 136
     assert opened(await small(web, encoded(Image.new("RGBA", (8, 8)), "PNG"))).getpixel((0, 0))[3] == 0
+
+
+def png_with_xmp() -> bytes:
+    metadata = PngImagePlugin.PngInfo()
+    metadata.add_itxt("XML:com.adobe.xmp", "<x/>" * 1_000_000, zip=True)
+    return encoded(quarters(), "PNG", pnginfo=metadata)
+
+
+@pytest.mark.parametrize(
+    "make",
+    [lambda: PHOTO[:-2], lambda: PHOTO[:-1], lambda: encoded(quarters(), progressive=True)[:-2], png_with_xmp],
+    ids=["no end marker", "half an end marker", "progressive without an end marker", "much metadata"],
+)
+async def test_a_picture_with_all_its_pixels_gets_a_thumbnail(web: Web, make: Callable[[], bytes]) -> None:
+    assert colours(await small(web, make(), "a.jpg")) == QUARTERS
 
 
 @pytest.mark.parametrize(
