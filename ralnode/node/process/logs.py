@@ -7,6 +7,7 @@ from __future__ import annotations
 import logging
 import os
 import sys
+import traceback
 from collections.abc import Mapping
 from typing import Final, TextIO
 
@@ -22,7 +23,7 @@ class JournalFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         priority = next(number for level, number in _PRIORITIES if record.levelno >= level)
-        text = _speaker(record) + _printable(super().format(record))
+        text = _speaker(record) + _text(record)
         return "\n".join(f"<{priority}>{line}" for line in text.splitlines() or [""])
 
 
@@ -31,12 +32,23 @@ class PlainFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         level = "" if record.levelno == logging.INFO else f"{record.levelname.lower()}: "
-        return f"{self.formatTime(record, '%H:%M:%S')} {level}{_speaker(record)}{_printable(super().format(record))}"
+        return f"{self.formatTime(record, '%H:%M:%S')} {level}{_speaker(record)}{_text(record)}"
+
+
+def _text(record: logging.LogRecord) -> str:
+    """Return the message as one line, followed by the lines of its traceback, so that no name can forge a line."""
+    lines = [record.getMessage()]
+    if record.exc_info:
+        for part in traceback.format_exception(*record.exc_info):
+            is_layout = part[:1].isspace()  # a stack frame, or the words between two exceptions
+            lines += part.removesuffix("\n").split("\n") if is_layout else [part.removesuffix("\n")]
+    lines += (record.stack_info or "").splitlines()
+    return "\n".join(map(_printable, lines))
 
 
 def _printable(text: str) -> str:
-    """Spell out the control characters that a name may bring into the log. Line feeds stay, for tracebacks."""
-    return FORBIDDEN_IN_NAMES.sub(lambda found: "\n" if found[0] == "\n" else ascii(found[0])[1:-1], text)
+    """Spell out the control characters that a name may bring into the log."""
+    return FORBIDDEN_IN_NAMES.sub(lambda found: ascii(found[0])[1:-1], text)
 
 
 def _speaker(record: logging.LogRecord) -> str:
@@ -48,7 +60,7 @@ def set_up(level: str, environ: Mapping[str, str], stream: TextIO | None = None)
     out = stream or sys.stderr
     handler = logging.StreamHandler(out)
     in_journal = is_journal(environ, out)
-    handler.setFormatter(JournalFormatter("%(message)s") if in_journal else PlainFormatter("%(message)s"))
+    handler.setFormatter(JournalFormatter() if in_journal else PlainFormatter())
     logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)
     logging.getLogger(ROOT).setLevel(level.upper())
     logging.captureWarnings(True)

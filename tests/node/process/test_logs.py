@@ -76,3 +76,16 @@ def test_people_see_the_time_the_level_when_it_matters_and_who_speaks() -> None:
 def test_the_level_is_for_our_own_lines() -> None:
     assert lines("debug")[0][8:] == " debug: d"
     assert "i 1" not in "".join(lines("warning"))
+
+
+@pytest.mark.parametrize("formatter", [logs.PlainFormatter(), logs.JournalFormatter()])
+def test_a_line_feed_in_a_name_begins_no_line_while_a_traceback_keeps_its_lines(formatter: logging.Formatter) -> None:
+    name = "a\nFORGED"
+    try:
+        raise ValueError(name) from OSError(name)
+    except ValueError:
+        record = logging.LogRecord("ralnode.node", logging.ERROR, "", 0, "cannot store %s", (name,), sys.exc_info())
+    logging.Formatter().format(record)  # another handler leaves its own text of the traceback in the record
+    found = [line.removeprefix("<3>") for line in formatter.format(record).splitlines()]
+    assert found[0].endswith("cannot store a\\nFORGED") and found[-1] == "ValueError: a\\nFORGED"
+    assert "Traceback (most recent call last):" in found and not any(line.startswith("FORGED") for line in found)
