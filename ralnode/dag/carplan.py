@@ -11,7 +11,7 @@ from collections.abc import Generator, Iterator
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
-from ralnode.api.limits import DAG_DEPTH_MAX
+from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.api.model import Block
 from ralnode.dag import cid as cids
 from ralnode.dag import document, hamt, pb
@@ -234,5 +234,5 @@ def _resolve(byte_range: ByteRange, size_bytes: int) -> tuple[int, int]:
 
 
 def _check_depth(depth: int) -> None:
-    if depth > DAG_DEPTH_MAX:
-        raise DagError(f"the DAG is more than {DAG_DEPTH_MAX} deep")
+    if depth > READ_DEPTH_MAX:
+        raise DagError(f"the DAG is more than {READ_DEPTH_MAX} deep")

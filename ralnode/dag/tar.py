@@ -13,7 +13,7 @@ from contextlib import aclosing
 from typing import Final, NamedTuple
 
 from ralnode.api import Listed, Reading
-from ralnode.api.limits import DAG_DEPTH_MAX
+from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag.errors import DagError
 
 ENTRIES_MAX: Final = 1_000_000
@@ -67,8 +67,8 @@ async def _entries(top: Reading, name: str) -> AsyncGenerator[tuple[str, Reading
                 f"{path!r}: a folder with symlinks and with names that are paths could be unpacked elsewhere"
             )
         if found.kind == "directory":
-            if len(open_folders) >= DAG_DEPTH_MAX:
-                raise DagError(f"the folder is more than {DAG_DEPTH_MAX} levels deep")
+            if len(open_folders) >= READ_DEPTH_MAX:
+                raise DagError(f"the folder is more than {READ_DEPTH_MAX} levels deep")
             children = await _children(found, path, name)
             open_folders.append((found, iter(children.items())))
         yield path, found

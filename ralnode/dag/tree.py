@@ -27,7 +27,8 @@ class TreeBuilder:
     """Paths are tuples of names below the folder. Order: everything below a directory comes in one go (siblings in any
     order), as a depth-first scan gives it; a directory that is not empty need not be announced."""
 
-    def __init__(self, profile: Profile) -> None:
+    def __init__(self, profile: Profile, depth_max: int = DEPTH_MAX) -> None:
+        self._depth_max = depth_max
         self._profile = profile
         self._open = [_Open(b"")]
 
@@ -54,8 +55,8 @@ class TreeBuilder:
 
     def _enter(self, path: tuple[bytes, ...]) -> list[Block]:
         """Closes and opens directories until the innermost open one is `path`."""
-        if len(path) > DEPTH_MAX:
-            raise DagError(f"a path has more than {DEPTH_MAX} components")
+        if len(path) > self._depth_max:
+            raise DagError(f"a path has more than {self._depth_max} components")
         blocks: list[Block] = []
         common = 0
         while common < min(len(path), len(self._open) - 1) and self._open[common + 1].name == path[common]:

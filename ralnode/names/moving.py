@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 from unicodedata import normalize
 
+from ralnode.names.depth import is_too_deep
 from ralnode.names.policy import Policies
 from ralnode.names.rows import PATH_BYTES_MAX, Row, check_path, is_within, joined
 from ralnode.names.table import COLUMNS, SUBTREE, Table
@@ -41,6 +42,8 @@ def is_plain(table: Table, policies: Policies, old: str, new: str) -> bool:
         return False
     if any("quota_bytes" in settings and not is_within(old, path) for path, settings in policies.along(new).items()):
         return False
+    if new.count("/") > old.count("/") and is_too_deep(new + _deepest(table)[len(old) :]):
+        return False
     doubtful = table.db.execute(
         f"SELECT r.parent, m.shown {_LISTED} WHERE m.shown != r.name OR length(CAST(r.parent || m.shown AS BLOB)) >= ?",
         (PATH_BYTES_MAX - len(new.encode()) + len(old.encode()),),
@@ -52,3 +55,9 @@ def is_plain(table: Table, policies: Policies, old: str, new: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+def _deepest(table: Table) -> str:
+    """Return the path of a listed row with the most components."""
+    query = f"SELECT r.parent, m.shown {_LISTED} ORDER BY length(r.parent) - length(replace(r.parent, '/', '')) DESC LIMIT 1"
+    return joined(*table.db.execute(query).fetchone())

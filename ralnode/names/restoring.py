@@ -6,7 +6,7 @@ Where a file has taken the name of a folder, or the reverse, it stays, the name 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -76,10 +76,15 @@ def _was_expanded(table: Table, row: Row) -> bool:
     return row.content.kind is Kind.DAG and bool(list(table.rows(where, path=row.path, time=row.ended)))
 
 
-def restore_as_of(batch: WriteBatch, path: str, time_ms: int, *, trash_later: bool) -> Restored:
-    """Make the versions of a time current; change nothing if none can be. Raises OccupiedError and RefusedError."""
+def restore_as_of(
+    batch: WriteBatch, path: str, time_ms: int, *, trash_later: bool, skipped: Set[str] = frozenset()
+) -> Restored:
+    """Make the versions of a time current; change nothing if none can be. Raises OccupiedError and RefusedError.
+
+    Whatever is at one of the `skipped` paths stays as it is.
+    """
     looking = ReadTransaction(batch.table)
-    wanted = {row.path: row for row in looking.at(path, time_ms)}
+    wanted = {row.path: row for row in looking.at(path, time_ms) if row.path not in skipped}
     if not wanted:
         return Restored(())
     past = _Past(batch, path, time_ms)
@@ -104,7 +109,10 @@ def restore_as_of(batch: WriteBatch, path: str, time_ms: int, *, trash_later: bo
     if not wanted:
         return Restored((), taken=sorted(taken))
     _bring_back(batch, list(wanted.values()))
-    later = {name: row for name, row in _files(looking, path).items() if name not in wanted}
+    present = _files(looking, path).items()
+    later = {
+        name: row for name, row in present if name not in wanted and skipped.isdisjoint((name, *folders_above(name)))
+    }
     if trash_later:
         going = {name: row for name, row in later.items() if row.path not in remnants}
         _check_trash_keeps(batch, going)

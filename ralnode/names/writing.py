@@ -12,6 +12,7 @@ from ralnode.api.quantities import format_size
 from ralnode.core.files import HIDDEN
 from ralnode.names import folders, lineage, marks, moving, policy, retention, spelling
 from ralnode.names.clashing import resolve_one
+from ralnode.names.depth import check_depth
 from ralnode.names.lineage import CHOSEN, twins_of
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.modes import inherit_mode, keep_private, with_folder_mode
@@ -63,6 +64,8 @@ class WriteBatch:
         self._claimed: set[str] = set()
         """Top-level names that have their default options."""
         self._is_restoring = False
+        self._is_keeping_depth = False
+        """A move is under way that takes no path deeper, so the depth limit does not apply."""
         self.has_added = False
         """Whether a user's write has made rows, which the limits of room.py apply to."""
         self._emptied: set[str] = set()
@@ -160,7 +163,9 @@ class WriteBatch:
         self.rows.insert_live(path, content, facts)
 
     def _admit(self, path: str, content: Content) -> None:
-        """Apply the policy of a path to a file that is about to be written there. Raises QuotaError."""
+        """Apply the policy of a path to a file that is about to be written there. Raises BadNameError and QuotaError."""
+        if not (self._is_restoring or self._is_keeping_depth):
+            check_depth(self.table, path if content.kind is Kind.FOLDER else split(path)[0])
         self._check_spelling(path)
         self.has_added |= not (self._is_restoring or path.startswith(HIDDEN))
         along = {} if self._is_restoring else self.policies.along(path)
@@ -262,6 +267,13 @@ class WriteBatch:
     def move(self, old: str, new: str, *, may_shorten: bool = True) -> None:
         """Nobody is asked: the end of the old names and the new ones are one change. Takes the options along. What somebody else
         changes meanwhile stays under the old name. `may_shorten`: see `carry_settings`. Raises NotFoundError, RefusedError."""
+        self._is_keeping_depth = new.count("/") <= old.count("/")
+        try:
+            self._move(old, new, may_shorten=may_shorten)
+        finally:
+            self._is_keeping_depth = False
+
+    def _move(self, old: str, new: str, *, may_shorten: bool) -> None:
         if new == old or new.startswith(old + "/"):
             raise RefusedError(f"{old} cannot be moved into itself. Nothing was changed")
         top = self.table.shown_at(old)

@@ -42,7 +42,8 @@ from ralnode.dag import cid
 from ralnode.names.adding import NewFile, Place, add
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.pool_settings import read_settings, write_settings
-from ralnode.names.rows import split
+from ralnode.names.rows import Row, split
+from ralnode.names.table import Table
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add import Added, AddOptions, UploadFile
 from ralnode.node.add.ingest import uploaded_totals
@@ -191,7 +192,6 @@ class Api:
 
     async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
         node, options = self._node, await self._options(content)
-        node.check_clock()
         there = await node.namespace.look(partial(ReadTransaction.stat, path=options.place.path))
         if there is not None and there.is_folder:
             raise RefusedError(f"{options.place.path} is a folder here; choose another name. Nothing was stored")
@@ -218,15 +218,20 @@ class Api:
     async def name(self, root: Root, path: str, *, replace: bool = False) -> bool:
         place = Place(path, replaces=replace)
 
+        def rows_with_root(table: Table) -> list[Row]:
+            return [row for form in _forms(root) for row in table.rows("r.root = :root LIMIT 1", root=form)][:1]
+
         def work(writing: WriteBatch) -> Root | None:
-            rows = (row for form in _forms(root) for row in writing.table.rows("r.root = :root LIMIT 1", root=form))
-            found = next(rows, None)
+            found = next(iter(rows_with_root(writing.table)), None)
             if found is None:
                 return None
             add(writing, [NewFile("", found.content)], place)
             return found.content.root
 
         async with self._node.writes.syncing(path):
+            await self._node.namespace.replacements.check_copy(
+                lambda names: [(path, row) for row in rows_with_root(names.table)]
+            )
             found = await self._node.namespace.change(work)
         if found is not None:
             await self._node.namespace.copies.confirm([found])
@@ -243,7 +248,6 @@ class Api:
         size_bytes: int | None = None,
     ) -> Mapping[str, Any]:
         node = self._node
-        node.check_clock()
         folder, name = split(path)
         options = AddOptions(name, to=folder, replaces=replace)
         return await self._publish(

@@ -45,7 +45,6 @@ from ralnode.api import (
     Transport,
     Ui,
 )
-from ralnode.api.policy import PolicyChange
 from ralnode.api.quantities import format_size
 from ralnode.api.roles.transport import CopyingTransport
 from ralnode.compat.node.memo import Memo
@@ -539,7 +538,7 @@ class Node:
         self.writes = WritePath(
             storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
             guard=self.gc_guard, trash=self.trash,
-            destinations=Destinations(self.keeper, self.config.node.copies, self._check_write),
+            destinations=Destinations(self.keeper, self.config.node.copies, self.policies.prepare),
         )  # fmt: skip
         self.file_index = FileIndex(self.data.path)
         before = partial(EarlierAdds, self.file_index, self.keeper, self.namespace.copies.whole)
@@ -675,16 +674,10 @@ class Node:
         """Commit the adds of one transaction, all or none. Raises RefusedError, StorageFullError, UnavailableError."""
 
         async def prepare(added: Added) -> None:
-            self.check_clock()
             await self.namespace.prepare(added.place.path)
             await make_way(self.namespace, added, self.say)
 
         return await publish(self.writes, adds, prepare)
-
-    async def _check_write(self, path: str, asked: PolicyChange) -> None:
-        self.check_clock()
-        self.writes.admission.check_block_count()
-        await self.policies.prepare(path, asked)
 
     # --- changes to this node ---------------------------------------------------------------------------------------
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from ralnode.api import Listed, UnavailableError
-from ralnode.api.limits import DAG_DEPTH_MAX
+from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag.errors import DagError
 from ralnode.dag.tar import write_tar
 
@@ -133,7 +133,7 @@ async def test_names_that_are_paths_stay_inside_and_never_go_with_a_symlink() ->
 
 async def test_a_folder_without_bottom_is_refused() -> None:
     deep = folder()
-    for _ in range(DAG_DEPTH_MAX):
+    for _ in range(READ_DEPTH_MAX):
         deep = folder(("in", deep))
     with pytest.raises(DagError, match="levels deep"):
         await tar_of(deep)

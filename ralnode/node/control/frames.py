@@ -21,7 +21,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from ralnode.api.errors import UsageError
-from ralnode.api.limits import MIB
+from ralnode.api.limits import MIB, READ_DEPTH_MAX
 from ralnode.node.commands.wire import error_table
 
 FRAME_BYTES_MAX: Final = MIB
@@ -30,7 +30,6 @@ FRAME_BYTES_MAX: Final = MIB
 PATH_BYTES_MAX: Final = 4096
 """PATH_MAX of Linux."""
 
-DEPTH_MAX: Final = 256
 _HEAD: Final = struct.Struct(">BI")
 MEDIA_TYPE: Final = "application/x-ralnode-frames"
 
@@ -173,7 +172,7 @@ class FrameReader:
 def check_path(path: str) -> None:
     """Refuses what could lead out of the folder it is unpacked into. Raises UsageError."""
     parts = path.split("/")
-    if path and (len(path.encode("utf-8", "surrogateescape")) > PATH_BYTES_MAX or len(parts) > DEPTH_MAX):
+    if path and (len(path.encode("utf-8", "surrogateescape")) > PATH_BYTES_MAX or len(parts) > READ_DEPTH_MAX):
         raise UsageError(f"the path {path[:80]!r}… is too long")
     if path and ("\0" in path or not {"", ".", ".."}.isdisjoint(parts)):
         raise UsageError(f"{path!r} is not a plain relative path")

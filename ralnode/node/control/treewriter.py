@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 
 from ralnode.api import Listed, RalnodeError, Reading, RefusedError, UsageError
 from ralnode.api.filenames import unescape_name
-from ralnode.api.limits import DAG_DEPTH_MAX
+from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag import cid
 from ralnode.node.control.frames import (
     FRAME_BYTES_MAX,
@@ -102,8 +102,8 @@ class TreeWriter:
             except RalnodeError as error:
                 await self._leave_out(inner, error)
             if child.kind == "directory":
-                if len(waiting) >= DAG_DEPTH_MAX:
-                    raise RefusedError(f"the folder is more than {DAG_DEPTH_MAX} levels deep at {inner[:80]!r}")
+                if len(waiting) >= READ_DEPTH_MAX:
+                    raise RefusedError(f"the folder is more than {READ_DEPTH_MAX} levels deep at {inner[:80]!r}")
                 waiting.append((inner, _children(child)))
 
     async def _leave_out(self, path: str, error: RalnodeError, *, is_folder: bool = False) -> None:

@@ -18,6 +18,7 @@ import numpy.typing as npt
 
 from ralnode.api import Block, Keys, Root, Storage
 from ralnode.api.filenames import unescape_name, unescape_path
+from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.core.files import HIDDEN
 from ralnode.core.keysets import distinct, union, within
 from ralnode.core.questions import decode_answer, decode_question, encode_answer
@@ -167,7 +168,7 @@ def root_of(files: Sequence[NewFile], profile: Profile) -> Root:
 
 def _build(path: str, entries: Sequence[_Entry], profile: Profile = V1_2025) -> tuple[Root, list[Block]]:
     start, blocks = len(path) + 1 if path else 0, list[Block]()
-    builder = TreeBuilder(profile)
+    builder = TreeBuilder(profile, READ_DEPTH_MAX)
     parted = [(tuple(unescape_path(joined(entry.parent, entry.name)[start:]).split(b"/")), entry) for entry in entries]
     for parts, entry in sorted(parted, key=itemgetter(0)):
         if entry.kind == Kind.FOLDER:

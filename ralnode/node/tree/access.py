@@ -6,9 +6,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TypeVar
 
-from ralnode.api import Instant, RefusedError
+from ralnode.api import Instant
 from ralnode.core.engine import Engine
-from ralnode.core.files import HIDDEN
 from ralnode.names.looking import DirEntry, ReadTransaction
 from ralnode.names.rows import Row
 from ralnode.names.synced import synced_path
@@ -19,6 +18,8 @@ from ralnode.node.blocks.reading import Reader
 from ralnode.node.namespace.db import NamespaceDb
 from ralnode.node.tree.damaged import DamageIndex
 from ralnode.node.tree.expander import DagExpander
+from ralnode.node.tree.replacement_guard import ReplacementGuard
+from ralnode.node.write.checks import WriteChecks
 from ralnode.node.write.sync import wait_until_known
 
 T = TypeVar("T")
@@ -41,11 +42,12 @@ class NamespaceAccess:
         self._keeper = keeper
         self._engine = engine
         self.check_clock = check_clock
-        self.check_room = keeper.check_room
+        self.check_write = WriteChecks(check_clock, keeper, engine).check
         self.reader = Reader(finder, engine, keeper, now)
         self.damaged = DamageIndex(keeper, engine, self.reader, now)
         self.expander = DagExpander(finder, keeper)
         self.copies = Copies(engine, finder)
+        self.replacements = ReplacementGuard(keeper, engine, self.reader, self.copies, now)
 
     # --- questions --------------------------------------------------------------------------------------------------
 
@@ -94,14 +96,6 @@ class NamespaceAccess:
         await wait_until_known(path, partial(self.copies.have_all_seen, dict(self._engine.seen())))
 
     async def prepare(self, path: str) -> None:
-        """Make a path writable: expand a folder above it that came by its CID. Raises RefusedError."""
-        check_not_hidden(path)
+        """Make a path writable: expand a folder above it that came by its CID. Raises as `WriteChecks.check`."""
+        await self.check_write(path, adds_content=False)
         await self.expander.above(path)
-
-
-def check_not_hidden(path: str) -> None:
-    """Raise RefusedError for a name that is reserved for ralnode."""
-    if path.startswith(HIDDEN):
-        raise RefusedError(
-            f"names that begin with {HIDDEN!r} belong to ralnode itself. Nothing was changed. Choose another one"
-        )

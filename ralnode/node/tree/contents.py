@@ -25,7 +25,7 @@ from ralnode.names.modes import inherit_mode
 from ralnode.names.rows import Content, Kind, decode_facts
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add.staging import Staging
-from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
+from ralnode.node.tree.access import NamespaceAccess
 from ralnode.node.tree.item_rows import check_condition, checked_facts, complete_facts, item_at, version_of
 from ralnode.node.tree.trash import Trash
 from ralnode.node.write.transaction import WritePath
@@ -67,15 +67,14 @@ class ContentWriter:
     async def stage(
         self, source: AsyncIterator[bytes], path: str, size_bytes: int | None, earlier_bytes: int, *, is_part: bool
     ) -> Staged:
-        self._namespace.check_room()
+        await self._namespace.check_write(path)
         return await self._staging.stage(source, path, size_bytes, earlier_bytes, is_part=is_part)
 
     async def forget(self, staged: Staged) -> None:
         await self._staging.forget(staged)
 
     async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:
-        self._namespace.check_clock()
-        check_not_hidden(path)
+        await self._namespace.check_write(path)
         facts = complete_facts(self._now(), facts, parts[0].md5 if len(parts) == 1 else joined_etag(parts))
         new = _NewFile(path, facts, checked_facts(facts), only_if)
         try:

@@ -18,7 +18,9 @@ from ralnode.names.restoring import Restored, restore_as_of, restore_deleted
 from ralnode.names.rows import DAY_MS, NEVER, Kind
 from ralnode.names.writing import WriteBatch
 from ralnode.node.namespace.times import parse_time
-from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
+from ralnode.node.tree.access import NamespaceAccess
+from ralnode.node.tree.replacement_guard import refuse_unreadable
+from ralnode.node.write.checks import check_not_hidden
 
 _NAMED_MAX: Final = 5
 """Paths that the answer of a restore gives as examples of each count."""
@@ -103,10 +105,11 @@ class History:
         ):
             raise await self._nothing_to_restore(path, time_ms)
         await self._namespace.prepare(path)
+        unreadable = [] if time_ms is None else await self._namespace.replacements.unreadable_in_restore(path, time_ms)
         done = await self._namespace.change(
             partial(restore_deleted, path=path)
             if time_ms is None
-            else partial(restore_as_of, path=path, time_ms=time_ms, trash_later=trash_later)
+            else partial(restore_as_of, path=path, time_ms=time_ms, trash_later=trash_later, skipped=set(unreadable))
         )
         advice = "Rename what is there now, and restore that name"
         if time_ms is not None and not trash_later:
@@ -114,9 +117,10 @@ class History:
         if done.taken and not done.rows:
             raise OccupiedError(f"{_counted(done.taken, 'name', _TAKEN)}. Nothing was changed. {advice}")
         if not done.rows:
+            refuse_unreadable(unreadable)
             raise await self._nothing_to_restore(path, time_ms)
         await self._namespace.copies.confirm([row.content.root for row in done.rows if row.content.root])
-        return _restore_answer(path, done, advice, trash_later=trash_later)
+        return _restore_answer(path, done, unreadable, advice, trash_later=trash_later)
 
     async def _split_time(self, reference: str) -> tuple[str, int | None]:
         """Split `PATH@TIME`, unless the whole is the name of something."""
@@ -157,17 +161,21 @@ class History:
         return await self._namespace.remove(work)
 
 
-def _restore_answer(path: str, done: Restored, advice: str, *, trash_later: bool) -> BroughtBackAnswer:
+def _restore_answer(
+    path: str, done: Restored, unreadable: Sequence[str], advice: str, *, trash_later: bool
+) -> BroughtBackAnswer:
     files = [row for row in done.rows if row.content.kind is not Kind.FOLDER]
     reason = ", as possibly all that is left of older ones" if trash_later else ""
     groups = (
         (done.trashed, "{} later {} moved to the trash"),
         (done.later, "{} later {} left in place" + reason),
         (done.lost, "{} {} not restored, since the version of that time is no longer kept"),
+        (unreadable, "{} {} not restored, since the version of that time cannot be read"),
     )
     notes = [_counted(paths, "file", words) for paths, words in groups if paths]
     if done.taken:
         notes.append(f"{_counted(done.taken, 'name', _TAKEN)}. {advice}")
+    lost = [*done.lost, *unreadable]
     if done.may_be_incomplete:
         notes.append("That time is further back than versions are kept: files changed or deleted since may be missing")
     return BroughtBackAnswer(
@@ -178,8 +186,8 @@ def _restore_answer(path: str, done: Restored, advice: str, *, trash_later: bool
         later_paths=tuple(done.later[:_NAMED_MAX]),
         trashed_count=len(done.trashed),
         trashed_paths=tuple(done.trashed[:_NAMED_MAX]),
-        lost_count=len(done.lost),
-        lost_paths=tuple(done.lost[:_NAMED_MAX]),
+        lost_count=len(lost),
+        lost_paths=tuple(lost[:_NAMED_MAX]),
         may_be_incomplete=done.may_be_incomplete,
         notes=tuple(notes),
         taken_count=len(done.taken),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
@@ -32,9 +32,9 @@ from ralnode.core.engine import Engine
 from ralnode.names import folders, totals
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.modes import inherit_mode, keep_private
-from ralnode.names.rows import Content, Kind, decode_facts, encode_facts, joined, split
+from ralnode.names.rows import Content, Kind, Row, decode_facts, encode_facts, joined, split
 from ralnode.names.writing import WriteBatch
-from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
+from ralnode.node.tree.access import NamespaceAccess
 from ralnode.node.tree.browser import Browser
 from ralnode.node.tree.contents import ContentWriter
 from ralnode.node.tree.history import History
@@ -50,7 +50,9 @@ from ralnode.node.tree.item_rows import (
 )
 from ralnode.node.tree.name_finder import NameFinder
 from ralnode.node.tree.policies import PathPolicies
+from ralnode.node.tree.replacement_guard import relocated
 from ralnode.node.tree.versions import FileVersions
+from ralnode.node.write.checks import check_not_hidden
 
 _FOLDER: Final = Content(Kind.FOLDER)
 _KNOWN_MAX: Final = 4096
@@ -260,6 +262,12 @@ class NodeTree:
         await self._namespace.prepare(new)
         data = None if facts is None else checked_facts(complete_facts(self._now(), facts, source.facts.etag))
 
+        def sources(names: ReadTransaction) -> Iterable[tuple[str, Row]]:
+            if source.is_folder:
+                return relocated(names, source.path, new) if replaces and is_deep else []
+            row = version_rows(names, source.path).get(source.version) if names.table.exists(new) else None
+            return [(new, row)] if row else []
+
         def work(writing: WriteBatch) -> tuple[Item, Root]:
             _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
             if source.is_folder:
@@ -276,6 +284,7 @@ class NodeTree:
             return require_item(writing, new), b"" if is_there else row.content.root
 
         async with self._contents.syncing(new):
+            await self._namespace.replacements.check_copy(sources)
             item, old = await self._namespace.change(work)
         if old:
             await self._namespace.copies.confirm([old])
@@ -284,6 +293,7 @@ class NodeTree:
     async def move(self, old: str, new: str, only_if: Condition = ANY, *, replaces: bool = False) -> Item:
         source = await self.stat(old)
         await self._namespace.prepare(new)
+        await self._namespace.replacements.check_move(old, new)
 
         def work(writing: WriteBatch) -> Item:
             _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
@@ -310,6 +320,8 @@ class NodeTree:
         if into_folder and await self.is_folder(new):
             new = await self.resolve(joined(new, split(old)[1]))
         await self._namespace.prepare(new)
+        if replaces:
+            await self._namespace.replacements.check_move(old, new)
 
         def work(writing: WriteBatch) -> MovedAnswer:
             if not replaces and writing.table.exists(new):

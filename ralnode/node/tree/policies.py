@@ -17,7 +17,8 @@ from ralnode.names.policy import Policies, needs_no_feature
 from ralnode.names.rows import DAY_MS, Content, Kind, is_within, split
 from ralnode.names.table import within
 from ralnode.names.writing import WriteBatch
-from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
+from ralnode.node.tree.access import NamespaceAccess
+from ralnode.node.write.checks import check_not_hidden
 
 
 class PathPolicies:
@@ -110,8 +111,8 @@ class PathPolicies:
         return await self.describe(path)
 
     async def prepare(self, path: str, change: PolicyChange) -> None:
-        """Make sure that the pool can take a write with these settings. Raises RefusedError."""
-        self._namespace.check_room()
+        """Make sure that the pool can take a write with these settings. Raises as `WriteChecks.check`."""
+        await self._namespace.check_write(path)
         await self._check_honoured(path, change)
 
     async def _check_honoured(self, path: str, change: PolicyChange) -> None:

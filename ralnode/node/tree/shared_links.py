@@ -21,7 +21,8 @@ from ralnode.names.rows import check_path, split
 from ralnode.names.shared_links import ID_CHARS, Found, SharedLink
 from ralnode.node.blocks.reading import Present
 from ralnode.node.namespace.db import NamespaceDb
-from ralnode.node.tree.access import NamespaceAccess, check_not_hidden
+from ralnode.node.tree.access import NamespaceAccess
+from ralnode.node.write.checks import check_not_hidden
 
 LINK_SECONDS_MAX: Final = 3650 * 86_400
 _SECRET_BYTES: Final = 20

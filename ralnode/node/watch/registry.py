@@ -15,11 +15,11 @@ from ralnode.names.rows import Kind, folders_above
 from ralnode.node.add.excludes import check_syntax
 from ralnode.node.commands.watching import UnwatchParams, WatchParams
 from ralnode.node.node import Node
-from ralnode.node.tree.access import check_not_hidden
 from ralnode.node.watch.folder import FolderWatcher
 from ralnode.node.watch.folder_list import check_apart, parse_target, read_folders, real_path, write_folders
 from ralnode.node.watch.model import WatchedFolder
 from ralnode.node.watch.sources import identify_sources, is_sources
+from ralnode.node.write.checks import check_not_hidden
 
 _FLAG_PREFIX: Final = "sources-"
 """Begins the id of a folder from a repeated `--sources`, which `--no-sources` forgets."""

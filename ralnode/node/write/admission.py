@@ -14,8 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Final, Protocol
 
-from ralnode.api import Block, Demand, Held, Keys, RefusedError, Reservation, Storage, StorageFullError
-from ralnode.api import limits as api_limits
+from ralnode.api import Block, Demand, Held, Keys, Reservation, Storage, StorageFullError
 from ralnode.api.limits import MIB
 from ralnode.api.measures import host_rooms
 from ralnode.api.quantities import format_size
@@ -168,14 +167,6 @@ class Admission:
         return is_aborting or bool(self._engine.left_out(clock())) or self._spiller.has_leftovers()
 
     # --- before any block -------------------------------------------------------------------------------------------
-
-    def check_block_count(self) -> None:
-        """Raise RefusedError if the pool has as many blocks as the memory of a node is meant for."""
-        if len(self._engine.table) >= api_limits.POOL_BLOCKS_MAX:
-            raise RefusedError(
-                f"a pool holds at most {api_limits.POOL_BLOCKS_MAX:,} blocks, and this one has {len(self._engine.table):,}. "
-                "Nothing was changed. Delete files for good (ralnode rm --now, ralnode rm --trash), or start a second pool"
-            )
 
     async def check_quotas(self, destination: Destination, new_bytes: int) -> None:
         """Raise QuotaError if this much new content exceeds a quota of its destination."""

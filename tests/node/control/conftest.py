@@ -363,7 +363,7 @@ class ControlNode:
         self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
         self.writes = WritePath(
             storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
-            guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.keeper, 2, self._check_write),
+            guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.keeper, 2, self.policies.prepare),
         )  # fmt: skip
         self.tree = NodeTree(
             self.namespace,
@@ -484,7 +484,6 @@ class ControlNode:
 
     publish = Node.publish
     publish_all = Node.publish_all
-    _check_write = Node._check_write
 
     async def erase(self, path: str) -> None:
         await self.keeper.change(lambda writing: writing.erase(path))

@@ -3,6 +3,8 @@
 import asyncio
 import os
 import shutil
+import subprocess
+import sys
 import tempfile
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -10,6 +12,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
+from cli_process import Cli
 from entrances import ENTRANCES, BrokenOffError, Entrances
 from home_nodes import Home, until
 from interop_pool import free_port
@@ -18,6 +21,7 @@ from releases import Pool, wait_for
 from ralnode.api import RalnodeError, StorageFullError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.core.rows import COPY
+from ralnode.dag.tar import write_tar
 from ralnode.node.control.app import control_app
 from ralnode.node.control.fd_receiver import FdReceiver
 from ralnode.node.control.server import serve_control
@@ -26,6 +30,8 @@ from ralnode.node.watch.registry import FolderRegistry
 
 pytestmark = pytest.mark.slow
 MB = 1_000_000
+REFUSALS = (RalnodeError, AssertionError)
+"""`Entrances` raises the second for an HTTP status that is neither 503 nor 507."""
 GATEWAY_PORTS = "[gateway.s3]\nport = {s3}\n[gateway.webdav]\nport = {webdav}"
 
 
@@ -251,3 +257,43 @@ def test_a_kill_in_the_middle_of_writes_loses_nothing_and_publishes_no_half():
             assert doors.read(path) == path.encode()
             doors.write(entrance, path, new[entrance])
             assert doors.read(path) == new[entrance]
+
+
+def test_no_entrance_writes_a_small_file_beyond_the_limit_of_blocks(case, monkeypatch):
+    monkeypatch.setattr("ralnode.api.limits.POOL_BLOCKS_MAX", 1)
+    with pytest.raises(REFUSALS, match="at most 1 blocks"):
+        case.write(5000)
+    assert case.pool.doors.read(case.path) == case.old
+
+
+@pytest.mark.parametrize("case", [each for each in ENTRANCES if each not in ("webdav", "watcher")], indirect=True)
+def test_no_entrance_nests_folders_too_deep(case):
+    """WebDAV and the watcher make folders one at a time, which test_checks.py covers."""
+    case.path = f"{case.top}/{'a/' * 128}file"
+    with pytest.raises(REFUSALS, match="more than 128 deep"):
+        case.write(5000)
+
+
+@pytest.mark.parametrize("case", ["s3"], indirect=True)
+def test_commands_read_the_deepest_path_that_an_earlier_release_could_store(case, monkeypatch, tmp_path):
+    case.path = f"{case.top}/{'a/' * 500}file"
+    with monkeypatch.context() as patch:
+        patch.setattr("ralnode.names.depth.FOLDER_DEPTH_MAX", 1000)
+        data = case.write(5000)
+    cli = Cli([sys.executable, "-m", "ralnode"], tmp_path, case.pool.folder / "sock")
+    for command in (
+        "export --all -o all.car",
+        "ls --cid",
+        f"get {case.top} -o got",
+        f"du {case.top}",
+        f"ls -R {case.top}",
+    ):
+        done = cli(*command.split())
+        assert done.code == 0, (command, done.err)
+    assert (tmp_path / "got" / case.path.partition("/")[2]).read_bytes() == data
+    subprocess.run(["rm", "-r", tmp_path / "got"], check=True)  # too deep for pytest's own recursion
+
+    async def archive():
+        return b"".join([piece async for piece in write_tar(await case.node.api.open(case.top), "top")])
+
+    assert data in case.pool.run(archive())
