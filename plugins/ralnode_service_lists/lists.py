@@ -96,8 +96,8 @@ class Lists:
         return [await follower.status() for follower in list(self._followers.values())]
 
     def warning(self) -> str:
-        """Of the first one with trouble."""
-        return next((each.warning for each in self._followers.values() if each.warning), self._trouble)
+        """Describe the trouble of every followed list, and of the service itself."""
+        return "; ".join(filter(None, [*(each.warning for each in self._followers.values()), self._trouble]))
 
     def _start(self, follower: Follower) -> None:
         where = follower.followed.where

@@ -603,7 +603,7 @@ class Node:
         status = self.engine.status(clock(), rates, self.problems.current())
         warning = "; ".join(filter(None, (each.warning() for each in (self.services, self.plugins) if each)))
         me = next(node for node in status.nodes if node.is_me)
-        warning = "; ".join(filter(None, (me.warning or warning, me.problem_warning)))
+        warning = "; ".join(filter(None, (me.warning, warning, me.problem_warning)))
         advice = (
             ""
             if status.stored_health in (Health.HEALTHY, Health.FULL)

@@ -62,10 +62,10 @@ class OptionalServices:
         return found.current
 
     def warning(self) -> str:
-        """Name the first gateway or page that is down, and every background service that is down or warns.
+        """Name every gateway and page that is down, and every background service that is down or warns.
 
         Discovery only hints, and may be impossible here."""
-        lines = [next(filter(None, (self._outage(each.name) for each in self._listeners)), "")]
+        lines = [self._outage(each.name) for each in self._listeners]
         for each in self._background:
             try:
                 lines.append(self._outage(each.name) or each.service.warning())
