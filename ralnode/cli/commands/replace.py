@@ -17,18 +17,22 @@ from ralnode.node.commands.jsonable import from_jsonable
 def command(
     ctx: typer.Context,
     old: Annotated[str, typer.Argument(metavar="OLD", help="Name or id of the machine that this one replaces.")],
+    one_copy: Annotated[
+        bool, typer.Option("--one-copy", help="Go ahead although some files will be on one machine only.")
+    ] = False,
 ) -> None:
     """Let this machine take over from an old or dead one.
 
     It gets the blocks that the old machine had, and nothing else has to move. If the old machine is still on, it hands them over;
-    `ralnode status` says when you can switch it off.
+    `ralnode status` says when you can switch it off. As with `drain`, the remaining machines must have room for two copies of everything.
 
     \b
     Examples:
       ralnode replace attic
       ralnode replace attic --node attic-new
     """
-    show(ctx, from_jsonable(ReplacedAnswer, node_client(ctx).command("replace", {"node": old})), _shown)
+    params = {"node": old, "one_copy": True} if one_copy else {"node": old}  # older nodes refuse the unknown key
+    show(ctx, from_jsonable(ReplacedAnswer, node_client(ctx).command("replace", params)), _shown)
 
 
 def _shown(answer: ReplacedAnswer) -> Text:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+import time
 from dataclasses import asdict
+from typing import Final
 
-from ralnode.api import Liveness, NodeInfo, RefusedError, UnavailableError
+from ralnode.api import Liveness, NodeId, NodeInfo, RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
 from ralnode.core.engine import Engine
 from ralnode.core.room import lacking_bytes
@@ -13,9 +16,13 @@ from ralnode.dag import cid
 from ralnode.node.blocks.capacity import refusal
 from ralnode.node.commands import answers
 from ralnode.node.commands.lookup import find_node
-from ralnode.node.commands.params import CapacityParams, DrainParams, NodeParams
+from ralnode.node.commands.params import CapacityParams, DrainParams, ReplaceParams
 from ralnode.node.commands.wire import decode_answer, encode
 from ralnode.node.node import Node
+
+_PLAN_WAIT_SECONDS: Final = 10.0
+"""How long `replace` waits for the old machine to plan with a new one that has only just joined."""
+_PLAN_POLL_SECONDS: Final = 0.25
 
 
 async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer:
@@ -58,18 +65,36 @@ async def drain(node: Node, params: DrainParams) -> answers.DrainAnswer:
     return answers.DrainAnswer(engine.me.name, draining, *left, draining and engine.is_drained)
 
 
-async def replace(node: Node, params: NodeParams) -> answers.ReplacedAnswer:
-    """Gives this node the share of another one, and drains that one if it lives."""
+async def replace(node: Node, params: ReplaceParams) -> answers.ReplacedAnswer:
+    """Give this node the share of another one, and drain that one if it is online. Raises RefusedError as `drain` does."""
     engine = node.engine
     old = find_node(engine.nodes(), params.node)
     if old.id == engine.me.id:
         raise RefusedError(f"{old.name} cannot replace itself: run this on the new machine. Nothing was changed")
     is_live = engine.liveness(old.id) in (Liveness.ALIVE, Liveness.SUSPECT)
-    if is_live and not old.draining:
-        request = encode("drain", {"draining": True, "one_copy": True})  # its share has a place: here
-        decode_answer(await node.transport.command(engine.peer(old.id), request))
+    if is_live:
+        await _drain_replaced(node, old.id, one_copy=params.one_copy)
     await node.take_over(old.id)
     return answers.ReplacedAnswer(engine.me.name, old.name, cid.peer_id(old.id), is_live)
+
+
+async def _drain_replaced(node: Node, old: NodeId, *, one_copy: bool) -> None:
+    """Ask the old node to drain. It checks the room itself, because a new node may not know the pool's files yet.
+
+    Its refusal is final once both nodes have the same plan. Before that, it may not have counted this node's room.
+    """
+    engine, deadline = node.engine, time.monotonic() + _PLAN_WAIT_SECONDS
+    request = encode("drain", {"draining": True, "one_copy": one_copy})
+    while True:
+        info, plan = engine.node(old), engine.made
+        has_same_plan = info is not None and plan is not None and info.report.digest == plan.digest
+        try:
+            decode_answer(await node.transport.command(engine.peer(old), request))
+            return
+        except RefusedError:
+            if has_same_plan or time.monotonic() >= deadline:
+                raise
+        await asyncio.sleep(_PLAN_POLL_SECONDS)
 
 
 def live_nodes(engine: Engine) -> list[NodeInfo]:

@@ -122,6 +122,14 @@ class NodeParams:
 
 
 @dataclass(frozen=True, slots=True)
+class ReplaceParams:
+    node: str
+    """Name or peer id of the old machine."""
+    one_copy: bool = False
+    """Accept that some files are on one machine only afterwards."""
+
+
+@dataclass(frozen=True, slots=True)
 class ShareParams:
     readers: Readers | None = None
     """Left out: only show."""

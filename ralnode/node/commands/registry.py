@@ -42,6 +42,7 @@ from ralnode.node.commands.params import (
     PathParams,
     PreviewParams,
     RemoveParams,
+    ReplaceParams,
     RotateParams,
     SecretParams,
     SetParams,
@@ -125,7 +126,7 @@ _TABLE: Final = (
     Command("link_remove", links.remove, RemoveLinkParams, from_page=True),
     Command("preview", preview, PreviewParams, from_page=True),
     Command("verify", changing.verify, VerifyParams, from_page=True),
-    Command("replace", leaving.replace, NodeParams),
+    Command("replace", leaving.replace, ReplaceParams),
     Command("offsite", offsite, OffsiteParams),
     Command("hint_peer", changing.hint_peer, HintParams),
     # These give out the secret: only for the owners of the machine, and "invite" and "token" for admins of its page.

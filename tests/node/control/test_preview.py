@@ -148,7 +148,10 @@ async def test_a_new_machine_takes_over_the_share_of_an_old_one_which_is_drained
 ) -> None:
     with pytest.raises(RefusedError, match="cannot replace itself"):
         await run(node, "replace", {"node": "attic"})
-    found = from_jsonable(ReplacedAnswer, await run(other, "replace", {"node": "attic"}))
+    with pytest.raises(RefusedError, match=r"64 B would be on one machine only.*--one-copy.*Nothing was changed"):
+        await run(other, "replace", {"node": "attic"})
+    assert not (node.engine.me.draining or other.engine.me.replaces)
+    found = from_jsonable(ReplacedAnswer, await run(other, "replace", {"node": "attic", "one_copy": True}))
     assert (found.node, found.old, found.was_live) == ("cellar", "attic", True)
     node.meets(other)
     assert node.engine.me.draining and other.engine.me.replaces == node.identity.id

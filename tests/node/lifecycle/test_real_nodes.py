@@ -141,10 +141,25 @@ async def test_a_new_machine_takes_over_from_an_old_one(home: Home, tmp_path: Pa
         film = content(a, "film")
         await until(lambda: states(b, film) == {COPY})
         async with home.node("c") as c:
-            await until(lambda: know_each_other(a, b, c))
+            await until(lambda: len(c.engine.live()) == len(c.engine.nodes()) == 3)  # before any plan has it
             assert (await dispatch(c, "replace", {"node": "b"}, None))["was_live"]
+            assert b.engine.least_copies == 2
             await until(lambda: b.engine.is_drained)
             assert states(a, film) == states(c, film) == {COPY}
             # Draining needs a's word that it has the blocks, not its plan: each node plans by its own timer.
             await until(lambda: set(a.engine.made.holders) == {a.engine.me.id, c.engine.me.id})
             assert states(a, film) == {COPY}
+
+
+async def test_a_new_machine_that_is_too_small_for_the_second_copies_does_not_take_over(
+    home: Home, tmp_path: Path
+) -> None:
+    async with home.node("a") as a, home.node("old") as old:
+        await until(lambda: know_each_other(a, old))
+        await add(a, tmp_path / "film", 30_000_000)
+        await until(lambda: states(old, content(a, "film")) == {COPY})
+        async with home.node("new", "20 MB") as new:
+            await until(lambda: len(new.engine.live()) == len(new.engine.nodes()) == 3)
+            with pytest.raises(RefusedError, match=r"MB would be on one machine only.*--one-copy"):
+                await dispatch(new, "replace", {"node": "old"}, None)
+            assert not (old.engine.me.draining or new.engine.me.replaces)
