@@ -3,6 +3,7 @@ from __future__ import annotations
 import cbor2
 import pytest
 
+from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag import carplan, pb
 from ralnode.dag import cid as cids
 from ralnode.dag.carplan import Emit, plan_car
@@ -172,7 +173,7 @@ def test_memory_for_duplicates_is_bounded(monkeypatch: pytest.MonkeyPatch) -> No
 def test_a_chain_that_is_too_deep_is_refused() -> None:
     blocks: Blocks = {}
     cid = build_file(blocks, b"end", SMALL).cid
-    for _ in range(300):
+    for _ in range(READ_DEPTH_MAX + 2):
         data = pb.encode([pb.Link(cid, b"x", 1)], b"\x08\x01")
         cid = cids.make(cids.DAG_PB, data)
         blocks[cid] = data

@@ -24,6 +24,7 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
+from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.cli.client import NodeClient, UnixConnection
 from ralnode.cli.hashing import built_of
 from ralnode.cli.packing import pack, survey
@@ -248,7 +249,7 @@ async def test_a_folder_with_a_name_that_leads_out_is_refused(
 
 async def test_a_folder_without_an_end_is_refused(client: NodeClient, shelf: dict[str, FakeReading]) -> None:
     deepest = shelf["box"]
-    for _ in range(300):
+    for _ in range(READ_DEPTH_MAX):
         inner = type(deepest)("d", "directory")
         deepest.children = {"d": inner}
         deepest = inner

@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ralnode.api import UsageError
+from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.node.control import frames
 from ralnode.node.control.frames import Entry, Frame, FrameReader, Tag
 
@@ -55,7 +56,8 @@ def test_a_malformed_stream_is_refused_before_its_payload_is_kept(data: bytes) -
 
 
 @pytest.mark.parametrize(
-    "path", ["/etc/passwd", "../x", "a/../../x", "a//b", ".", "..", "a/.", "x\0y", "a/" * 300 + "b", "x" * 5000]
+    "path",
+    ["/etc/passwd", "../x", "a/../../x", "a//b", ".", "..", "a/.", "x\0y", "a/" * READ_DEPTH_MAX + "b", "x" * 5000],
 )
 def test_a_path_that_leads_out_is_refused(path: str) -> None:
     with pytest.raises(UsageError):

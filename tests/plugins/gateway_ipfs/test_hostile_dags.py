@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.dag import cid as cids
 from ralnode.dag import pb, unixfs, varint
 from ralnode.dag.pb import Link
@@ -60,7 +61,7 @@ async def test_a_file_larger_than_any_is_refused(client, node) -> None:
 
 
 async def test_what_is_too_deep_is_refused_and_ends_early(client, node) -> None:
-    root = nested(node, 300)
+    root = nested(node, READ_DEPTH_MAX + 2)
     assert (await client.ask(f"/ipfs/{root}{'/in' * 300}")).status == 400
     assert (await client.ask(f"/ipfs/{root}{'/in' * 250}/")).status == 200
     assert not (await client.ask(f"/ipfs/{root}?format=car")).is_whole
