@@ -85,7 +85,8 @@ def test_a_pool_of_0_2_is_upgraded_one_node_at_a_time_with_its_settings_keys_and
     files = {"docs": {"plan": b"second"}, "film": noise(1, 6_000_000), "photos": {"a.jpg": noise(2)}}
     attic.add("film", files["film"])
     attic.add("docs", {"plan": b"first", "deleted": b"deleted"})
-    attic.client.command("set", {"path": "docs", "settings": {"copies": 3, "keep_seconds": 90 * 86_400}})
+    attic.client.command("set", {"path": "docs", "settings": {"priority": 3, "keep_seconds": 90 * 86_400}})
+    (attic.folder / "in/docs/deleted").unlink()
     attic.add("docs", files["docs"], "--mirror")
     attic.client.command("token", {"action": "add", "name": "restic", "scopes": ["write"]})
     attic.client.command("link_add", {"path": "film"})
@@ -97,7 +98,7 @@ def test_a_pool_of_0_2_is_upgraded_one_node_at_a_time_with_its_settings_keys_and
         policy = ask("set", {"path": "docs"})["policy"]
         versions = [each for path in ("docs", "photos") for each in ask("log", {"path": path})["versions"]]
         return (
-            (policy["copies"], policy["keep_seconds"]),
+            (policy["priority"], policy["keep_seconds"]),
             [(each["path"], each["born_unix_ms"], each["ended_unix_ms"], each["root"]) for each in versions],
             [each["name"] for each in ask("token", {})["tokens"]],
             [each["id"] for each in ask("link_list", {})["links"]],
