@@ -5,7 +5,7 @@ import shutil
 import pytest
 from releases import FORMAT_2, release, wait_for, write_tree
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 def test_an_add_after_the_upgrade_keeps_older_files_and_outlives_an_unheard_removal(pool):

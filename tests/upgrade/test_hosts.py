@@ -5,7 +5,7 @@ import random
 import pytest
 from releases import FORMAT_2, release, wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 def test_files_of_a_pool_with_two_disks_in_one_machine_outlive_that_machine_after_the_upgrade(pool):

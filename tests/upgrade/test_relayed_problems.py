@@ -9,7 +9,7 @@ from ralnode.api import RalnodeError
 from ralnode.api.left_out import explain_failure
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_problems_reach_a_new_machine_through_an_old_one():
     with Pool() as pool:
         old, laptop, attic = map(pool.machine, ("old", "laptop", "attic"))

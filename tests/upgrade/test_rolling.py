@@ -48,6 +48,7 @@ def traffic(machines, files):
         running.result()
 
 
+@pytest.mark.release
 def test_a_pool_is_upgraded_one_node_at_a_time_while_it_writes_reads_and_repairs(pool):
     old = release(FORMAT_2)
     attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
@@ -132,6 +133,7 @@ def test_a_pool_of_0_2_is_upgraded_one_node_at_a_time_with_its_settings_keys_and
     compare([desk], files | {"docs": {"plan": b"second", "deleted": b"deleted"}})
 
 
+@pytest.mark.release
 def test_a_stopped_pool_of_format_1_ends_with_each_file_once(pool):
     old = release(FORMAT_1)
     attic, cellar, desk = machines = [pool.machine(name).start(old) for name in NAMES]
@@ -170,6 +172,7 @@ def test_a_stopped_pool_of_format_1_ends_with_each_file_once(pool):
     assert desk.read("photos") == {**photos, "c.jpg": b"c"}
 
 
+@pytest.mark.release
 def test_an_unchanged_cidv0_folder_of_format_1_is_not_doubled_when_added_again(pool):
     attic = pool.machine("attic")
     attic.start(release(FORMAT_1)).add("photos", {"2025/a.jpg": b"a"}, "--profile", "unixfs-v0-2015")
@@ -178,6 +181,7 @@ def test_an_unchanged_cidv0_folder_of_format_1_is_not_doubled_when_added_again(p
     compare([attic], {"photos": {"2025/a.jpg": b"a"}})
 
 
+@pytest.mark.release
 def test_a_setting_waits_for_the_last_upgrade_and_then_turns_an_old_release_away(pool):
     old = release(FORMAT_2)
     attic, cellar = pool.machine("attic").start(), pool.machine("cellar").start(old)
