@@ -80,6 +80,8 @@ class Unwatched:
 
     def deleted(self, node: Machine, keys: Sequence[BlockKey]) -> None: ...
 
+    def decided_to_let_go(self, node: Machine, keys: Sequence[BlockKey]) -> None: ...
+
     def letting_go(self, node: Machine, keys: Sequence[BlockKey]) -> None: ...
 
     def planned(self, node: Machine, planner: str, view: View, plan: Plan) -> None: ...
@@ -103,6 +105,8 @@ class Safety:
         """The copies that a status may still count: those seen within TRUTH_SECONDS."""
         self._awake_since: dict[NodeId, float] = {}
         """Of nodes that have stood still: nobody can ask them meanwhile."""
+        self._needed_when_decided: dict[tuple[NodeId, BlockKey], Mapping[Root, int]] = {}
+        """For each block that a node is letting go of, the copies that each file had to keep when the node decided so."""
         self._names = NameRules()
         self._written: dict[tuple[NodeId, int, int], bytes] = {}
         self._plans: dict[object, tuple[str, bytes]] = {}
@@ -176,23 +180,39 @@ class Safety:
                 ):
                     raise self._violation("S1", node, f"deletes the last copy of a block of {self._name_of(root)}")
 
+    def decided_to_let_go(self, machine: Machine, keys: Sequence[BlockKey]) -> None:
+        """Note how many copies must stay by what the node knows now. Its disk may be done only after further news."""
+        node = self._watched(machine)
+        needed = {root: self._copies_to_leave(node, root) for root in self._wanted()}
+        self._needed_when_decided.update(((node.id, key), needed) for key in keys)
+
     def letting_go(self, machine: Machine, keys: Sequence[BlockKey]) -> None:
-        """S2: what becomes cache here has copies on other disks, of machines that are on or off. Of a file that has come since this was
-        decided the node that added it has all blocks."""
+        """S2: a block that becomes cache here has enough copies on other disks, of machines that are on or off.
+
+        The copies are counted now. A wish for more of them counts only if the node knew of it when it decided.
+        """
         assert self.world is not None
         node, copies = self._watched(machine), Counter[BlockKey]()
         for other in self.nodes.values():
             if other is not node:
                 copies.update(other.disk.copies())
+        decided = {key: self._needed_when_decided.pop((node.id, key), None) for key in keys}
         for root in self._wanted():
-            known = node.engine.files.get(root)
-            is_new = known is None or root not in node.engine.table
-            least = 1 if is_new or self.world.has_lost or (known and known.copies == 1) else 2
-            for key in set(keys).intersection(self.world.contents.of(root).leaves):
-                if copies[key] < min(least, node.engine.least_copies):
+            needed = self._copies_to_leave(node, root)
+            for key in decided.keys() & self.world.contents.of(root).leaves:
+                then = decided[key]
+                if copies[key] < (needed if then is None else min(needed, then.get(root, 1))):
                     raise self._violation(
                         "S2", node, f"lets go of a block of {self._name_of(root)}, {copies[key]} copies are left"
                     )
+
+    def _copies_to_leave(self, node: Watched, root: Root) -> int:
+        """Return how many copies of a file's blocks must stay elsewhere. For a file that is new to the node, the one of its author does."""
+        assert self.world is not None
+        known = node.engine.files.get(root)
+        if known is None or root not in node.engine.table or self.world.has_lost:
+            return 1
+        return min(2, known.copies, node.engine.least_copies)
 
     def planned(self, node: Machine, planner: str, view: View, plan: Plan) -> None:
         """S8: equal views and planners, equal owners."""

@@ -56,6 +56,7 @@ class SimulatedFetches:
                 self._node.later(self._node.world.timings.list_seconds, self._find_evicted, effect)
             case ev.LetGo():
                 self._leaving[effect.number] = self._node.world.contents.keys_of(effect.keys)
+                self._node.world.watch.decided_to_let_go(self._node, self._leaving[effect.number])
                 self._node.later(self._node.world.timings.save_seconds, self._let_go, effect)
             case ev.DeleteBlocks():
                 self._leaving[effect.number] = self._node.world.contents.keys_of(effect.keys)

@@ -136,6 +136,7 @@ def test_s5_claiming_what_is_not_there_is_noticed(four: Cluster) -> None:
 def test_s2_letting_go_of_what_others_lack_is_noticed(four: Cluster) -> None:
     node = four["n1"]
     mine = [key for key in four.world.contents.of(film(four).root).leaves if node.disk.held(key) is Held.COPY]
+    four.safety.decided_to_let_go(node, mine)
     with broken("S2"):
         four.safety.letting_go(node, mine)
 
