@@ -24,7 +24,6 @@ from ralnode.api import (
     UnavailableError,
     UsageError,
 )
-from ralnode.api.limits import READ_DEPTH_MAX
 from ralnode.cli.client import NodeClient, UnixConnection
 from ralnode.cli.hashing import built_of
 from ralnode.cli.packing import pack, survey
@@ -247,9 +246,12 @@ async def test_a_folder_with_a_name_that_leads_out_is_refused(
         await frames_of(client, "/v1/read", ref="box")
 
 
-async def test_a_folder_without_an_end_is_refused(client: NodeClient, shelf: dict[str, FakeReading]) -> None:
+async def test_a_folder_without_an_end_is_refused(
+    client: NodeClient, shelf: dict[str, FakeReading], monkeypatch
+) -> None:
+    monkeypatch.setattr("ralnode.node.control.treewriter.READ_DEPTH_MAX", 256)  # the fake folders recurse
     deepest = shelf["box"]
-    for _ in range(READ_DEPTH_MAX):
+    for _ in range(300):
         inner = type(deepest)("d", "directory")
         deepest.children = {"d": inner}
         deepest = inner
