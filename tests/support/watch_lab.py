@@ -24,13 +24,13 @@ class Lab:
         self.watcher = None
         self.start(is_new=True)
 
-    def start(self, is_new=False, **settings):
+    def start(self, is_new=False, restores=False, **settings):
         self.stop()
         self.folder = replace(self.folder, **settings)
         self.path = self.folder.path
         # To a wall clock that stands in 1970 every file is fresh, however slow the test machine is.
         self.watcher = FolderWatcher(
-            self.folder, self.node, is_new=is_new, clock=Clock(lambda: self.seconds, lambda: 0)
+            self.folder, self.node, is_new=is_new, restores=restores, clock=Clock(lambda: self.seconds, lambda: 0)
         )
 
     def stop(self):

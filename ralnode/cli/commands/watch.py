@@ -64,6 +64,8 @@ def add(
 ) -> None:
     """Watch a folder, or change what a watched one leaves out.
 
+    Repeating it also stores the folder's files again that were removed from the pool.
+
     For the service, use sudo: that gives it read-only access, and restarts it if the folder is in a home.
 
     \b

@@ -45,6 +45,14 @@ class Backlog:
     def __contains__(self, path: bytes) -> bool:
         return path in self._waiting
 
+    def covers(self, path: bytes) -> bool:
+        """Tell whether a path waits here, or is left out by itself or with a directory above it."""
+        if path in self._waiting:
+            return True
+        while path and path not in self._skipped.get(parent := split_local(path)[0], ()):
+            path = parent
+        return bool(path)
+
     def update(self, found: Findings, now: float, wall_ns: int) -> None:
         """Take in a scan."""
         stale = [path for path in found.examined if path in self._waiting]

@@ -24,12 +24,24 @@ _HUNG_SECONDS: Final = 60.0
 
 
 class FolderWatcher:
-    """`run` until it is cancelled. `is_new`: the user has only just asked for this folder, so all of it is wanted."""
+    """`run` until it is cancelled. `is_new`: the user has only just asked for this folder, so all of it is wanted.
 
-    def __init__(self, folder: WatchedFolder, node: Host, *, is_new: bool = False, clock: Clock | None = None) -> None:
+    If it `restores`, it stores those files again that it finds removed from the pool after its first scan.
+    """
+
+    def __init__(
+        self,
+        folder: WatchedFolder,
+        node: Host,
+        *,
+        is_new: bool = False,
+        restores: bool = False,
+        clock: Clock | None = None,
+    ) -> None:
         self.folder = folder
         self._node = node
         self._is_new = is_new
+        self._restores = restores
         self._clock = clock or Clock()
         self._thread = Workers("watch")
         self._woken = asyncio.Event()
@@ -48,7 +60,8 @@ class FolderWatcher:
 
     def left_out(self) -> list[LeftOut]:
         """List what is not in the pool, problems first, then by path."""
-        found = [*self._session.backlog.left_out(), *self._session.never_copied] if self._session else []
+        session = self._session
+        found = [*session.backlog.left_out(), *session.never_copied, *session.removed] if session else []
         return sorted(found, key=lambda each: (not each.reason.is_problem, each.path))
 
     async def save_is_new(self) -> None:
@@ -111,7 +124,11 @@ class FolderWatcher:
             publisher = await self._load(disk)
             self._end_session()
             self._session = Session(publisher, disk, self._clock, self._woken.set)
-        return await self._session.step()
+        seconds = await self._session.step()
+        if self._restores and await self._session.restore_removed():
+            self._restores = False
+            return 0
+        return seconds
 
     def _find_disk(self) -> Disk:
         """Identify the disk. Raises RefusedError if another user has redirected the folder with a link. Blocking."""

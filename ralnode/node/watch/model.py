@@ -78,6 +78,7 @@ class Reason(StrEnum):
     REFUSED = "refused"
     DISK_MISSING = "disk missing"
     NEVER_COPIED = "never copied"
+    REMOVED = "removed"
     HIDDEN = "hidden"
     EXCLUDED = "excluded"
 

@@ -72,7 +72,8 @@ class FolderRegistry:
             folder = await self._apply(params, old.folder if old else None)
             if old is None or old.folder.path != folder.path:
                 await self._check_place(folder)
-            watcher = FolderWatcher(folder, self._node, is_new=old is None)
+            restores = old is not None and not params.moved_from
+            watcher = FolderWatcher(folder, self._node, is_new=old is None, restores=restores)
             if params.dry_run:
                 return watcher
             await watcher.save_is_new()

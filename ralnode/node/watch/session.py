@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import os
+import shlex
 import time
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from ralnode.api import LocalError
+from ralnode.api.filenames import escape_path
 from ralnode.api.filesystem import mounts
 from ralnode.node.add.birth import birth_ns
 from ralnode.node.add.excludes import Excludes
@@ -19,6 +21,7 @@ from ralnode.node.watch.events import ChangeFeed
 from ralnode.node.watch.model import FolderState, LeftOut, Reason, WatchedFolder
 from ralnode.node.watch.originals import Originals
 from ralnode.node.watch.publisher import Publisher, is_empty
+from ralnode.node.watch.removals import Removals
 from ralnode.node.watch.scanner import Scanner
 
 RESCAN_SECONDS: Final = 300.0
@@ -61,6 +64,8 @@ class Session:
         self.state = FolderState()
         self.backlog = Backlog()
         self.never_copied: Sequence[LeftOut] = ()
+        self.removed: Sequence[LeftOut] = ()
+        """The files that were removed from the pool, and are neither excluded nor waiting."""
         self.scanning_since: float | None = None
         """When the part of a scan that is under way began."""
         self._publisher = publisher
@@ -71,6 +76,8 @@ class Session:
         self.feed = ChangeFeed(clock.seconds, wake)
         self._scanner = Scanner(self._folder, self._saved, self._index, self.feed, excludes)
         self._originals = Originals(self._folder, publisher.node, publisher.disk)
+        self._removals = Removals(publisher)
+        self._compare_at = clock.seconds()
         self._gone: set[bytes] = set()
         self._scan_seconds = 0.0
         self._scanned_at = clock.seconds()
@@ -103,6 +110,18 @@ class Session:
         if b"" in gone:  # a folder that is made in its place is no empty mount point
             self._saved.identity = []
             await self._save()
+
+    async def restore_removed(self) -> bool:
+        """Have the files stored again that were removed from the pool. Return False if it is too early to know them."""
+        if self._scanner.is_first or self._saved.is_adopting:
+            return False
+        await self._removals.find()
+        self._count()
+        if self.removed:
+            await self._removals.forget([each.path for each in self.removed])
+            self._scanner.queue[b""] = None
+            self.state = replace(self.state, is_scanning=True)
+        return True
 
     def _queue_timed_scans(self) -> None:
         now, pause = self._clock.seconds(), _POLL_SECONDS if self.feed.failure else RESCAN_SECONDS
@@ -144,6 +163,7 @@ class Session:
             return
         failures = {each.path: each for each in await self._publisher.publish(batch)}
         self.feed.drain()
+        self._removals.invalidate()
         for path in (each.path for each in batch):
             if path in failures:
                 self.backlog.postpone(failures[path], self._clock.seconds())
@@ -161,6 +181,9 @@ class Session:
             self._saved.is_adopting = False
             self._publisher.untouched.names.clear()
             await self._save()
+        if now >= self._compare_at and await self._removals.find():
+            self._compare_at = now + (self._clock.seconds() - now) / _SCAN_SHARE
+            self._count()
         if now > self._confirm_at:
             before, self.never_copied = self.never_copied, await self._originals.confirm_gone()
             self._confirm_at = (
@@ -177,6 +200,7 @@ class Session:
     async def _mark_gone(self, paths: Collection[bytes]) -> None:
         if paths:
             await self._run(partial(self._index.mark_gone, self._folder.index_key, paths))
+            self._removals.invalidate()
             self._confirm_at = max(self._may_confirm_at, min(self._confirm_at, self._clock.seconds() + SETTLE_SECONDS))
 
     async def _save(self) -> None:
@@ -184,7 +208,13 @@ class Session:
 
     def _count(self) -> None:
         waiting_count, counts = self.backlog.counts()
-        counts.update(each.reason for each in self.never_copied)
+        detail = (
+            "it was removed from the pool. Delete it here too, exclude it, or store it again with: "
+            f"ralnode watch add {shlex.quote(escape_path(self._folder.local(b'')))}"
+        )
+        removed = (path for path in self._removals.paths if not self.backlog.covers(path))
+        self.removed = [LeftOut(path, Reason.REMOVED, detail) for path in removed]
+        counts.update(each.reason for each in (*self.never_copied, *self.removed))
         self.state = FolderState(self._scanner.is_first, waiting_count, counts, polling_reason=self.feed.failure)
 
 

@@ -176,7 +176,13 @@ class Life:
         ]
         assert set(self.pool.values()) == self.live
         assert {name: self.pool.get(name) for name in named} == named, self.log[-30:]
-        assert self.lab.left_out() == dict.fromkeys(self.pipes, "special"), self.log[-30:]
+        removed = {name for name, reason in self.lab.left_out().items() if reason == "removed"}
+        absent = {name for name, file in self.disk.items() if file.content not in self.live}
+        assert removed <= absent, self.log[-30:]
+        if not any("(" in path for path in self.pool):  # else a file may have been replaced under another name
+            assert absent - self.pool.keys() <= removed, self.log[-30:]
+        others = {name: reason for name, reason in self.lab.left_out().items() if name not in removed}
+        assert others == dict.fromkeys(self.pipes, "special"), self.log[-30:]
         engine = self.lab.node.engine
         await until(
             lambda: engine.is_listed() and all(LINKED not in states(self.lab.node, each) for each in engine.files.all())

@@ -48,6 +48,8 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
     machine.client.command("rm", {"path": "Pictures/a"})
     new = shutil.move(old, machine.folder / os.fsdecode(b"Fot\xf6s"))
     assert machine.json("watch", "move", old, new)["id"] == added["id"]
+    wait_for(lambda: "1 watched item is not stored" in machine.status()["sentence"], 30, explain=machine.log)
+    assert b"/a: it was removed from the pool" in machine.run("watch", "left-out")
     write_tree(new, {".later": b"l", "b": b"b"})
     ask(machine, "add", new, clear_excludes=True, hidden=False)
     with pytest.raises(RefusedError, match="--force"):
@@ -62,7 +64,7 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
     shutil.rmtree(new)
     machine.kill()
     assert set(folders(machine.start())) == {""}
-    assert set(machine.read("Pictures")) == {".env", "big", "x.tmp", "b"}
+    assert set(machine.read("Pictures")) == {"a", ".env", "big", "x.tmp", "b"}
 
 
 def test_bad_requests_change_nothing(machine):
