@@ -27,6 +27,8 @@ from ralnode.cliapi import CommandPlugin
 
 COMPLETION_VARIABLE: Final = "_RALNODE_COMPLETE"
 PLUGIN_COMMANDS: Final = "ralnode.cli.plugin_commands"
+READER_FLAG: Final = "--watch-reader"
+"""For ralnode-reader.service, followed by the folder with the grants."""
 INTERRUPTED: Final = 130
 BROKEN_PIPE: Final = 141
 """As shells show a program that SIGPIPE ended."""
@@ -215,6 +217,8 @@ def root(
 
 def entry() -> Any:
     """Run the command line as a process of its own, and end it."""
+    if sys.argv[1:2] == [READER_FLAG] and len(sys.argv) == 3:  # it runs as root, so no plugin may take its place
+        sys.exit(load("ralnode.node.watch.reader.server", "main")(Path(sys.argv[2])))
     gc.set_threshold(YOUNG_OBJECTS_MAX)
     code = main()
     if hoist(sys.argv[1:]).word in RESERVED:  # a plugin's command may leave a file for the collector to close

@@ -10,8 +10,11 @@ from pathlib import Path
 import pytest
 
 from ralnode.api.limits import STOP_SECONDS
+from ralnode.cli.install.layout import Layout
+from ralnode.cli.main import READER_FLAG
 from ralnode.node.control.socket_path import SYSTEM_SOCKET
 from ralnode.node.identity.joining import CREDENTIAL
+from ralnode.node.watch.reader.client import GRANTS_VARIABLE, SOCKET_VARIABLE
 from ralnode_service_notify.relay import RELAY_VARIABLE
 
 UNITS = Path(__file__).parents[2] / "systemd"
@@ -127,6 +130,23 @@ def test_the_relay_is_where_the_nodes_look_and_is_as_closed_as_they_are(tmp_path
         done = verify(name, tree)
         assert (done.returncode, done.stderr) == (0, "")
     test_a_broken_into_node_could_do_little("ralnode-notify@.service")
+
+
+@needs_analyze
+def test_the_reader_is_where_the_nodes_look_and_has_no_network(tmp_path: Path) -> None:
+    layout, names = Layout(), ("ralnode-reader.service", "ralnode-reader.socket", "ralnode-watch-upgrade.service")
+    grants = str(layout.reader_grants(layout.config)).replace("ralnode.", "%N.")
+    environment = f"Environment={SOCKET_VARIABLE}={layout.reader_socket} {GRANTS_VARIABLE}={grants}"
+    assert environment in settings("ralnode.service")
+    assert {f"ListenStream={layout.reader_socket}", "SocketUser=ralnode", "SocketMode=0600"} <= set(settings(names[1]))
+    command = f"ExecStart=/usr/bin/ralnode {READER_FLAG} {layout.config_dir}"
+    assert {command, "PrivateNetwork=yes", "RestrictAddressFamilies=none"} <= set(settings(names[0]))
+    tree = installed(names[0], tmp_path)
+    for name in names[1:]:
+        shutil.copy(UNITS / name, tree / "etc/systemd/system")
+    for name in names:
+        done = verify(name, tree)
+        assert (done.returncode, done.stderr) == (0, "")
 
 
 @needs_analyze

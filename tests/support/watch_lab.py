@@ -22,6 +22,7 @@ class Lab:
         self.folder = WatchedFolder(str(base), self.path, **settings)
         self.seconds = 0.0
         self.watcher = None
+        self.reader = None
         self.start(is_new=True)
 
     def start(self, is_new=False, restores=False, **settings):
@@ -30,7 +31,12 @@ class Lab:
         self.path = self.folder.path
         # To a wall clock that stands in 1970 every file is fresh, however slow the test machine is.
         self.watcher = FolderWatcher(
-            self.folder, self.node, is_new=is_new, restores=restores, clock=Clock(lambda: self.seconds, lambda: 0)
+            self.folder,
+            self.node,
+            is_new=is_new,
+            restores=restores,
+            reader=self.reader,
+            clock=Clock(lambda: self.seconds, lambda: 0),
         )
 
     def stop(self):

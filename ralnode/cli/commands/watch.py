@@ -5,19 +5,21 @@ from __future__ import annotations
 import os
 import shlex
 import sys
+import time
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 from rich.console import Group, RenderableType
 
-from ralnode.api import NotFoundError, RefusedError, UsageError
+from ralnode.api import NotFoundError, RalnodeError, RefusedError, UsageError
 from ralnode.cli import left_out
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.excluding import check_patterns
+from ralnode.cli.install import access, acl_upgrade, units
 from ralnode.cli.install.grants import Service
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.output import grid, plain, show
@@ -27,6 +29,10 @@ from ralnode.node.commands.jsonable import from_jsonable
 from ralnode.node.commands.watching import FolderLine, FoldersAnswer, UnwatchParams, WatchParams
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
+
+_UPGRADE_SECONDS: Final = 120.0
+"""`finish-upgrade` waits this long for the node to scan and copy; systemd then runs it again later."""
+_UPGRADE_PAUSE_SECONDS: Final = 5.0
 
 Folder = Annotated[str, typer.Argument(metavar="FOLDER", help="A folder on this machine.")]
 
@@ -61,20 +67,38 @@ def add(
     hidden: Annotated[
         bool | None, typer.Option("--hidden/--no-hidden", help="Store hidden files.", show_default="yes, if it is new")
     ] = None,
+    private_keys: Annotated[
+        bool | None,
+        typer.Option(
+            "--private-keys/--no-private-keys",
+            help="Store .ssh, .gnupg, .netrc, .pgpass and private keys in PEM format.",
+            show_default="no, if it is new",
+        ),
+    ] = None,
+    other_users: Annotated[
+        bool | None,
+        typer.Option(
+            "--other-users/--no-other-users",
+            help="Store files that do not belong to the folder's owner.",
+            show_default="no for the service, else those that the node may read",
+        ),
+    ] = None,
 ) -> None:
     """Watch a folder, or change what a watched one leaves out.
 
     Repeating it also stores the folder's files again that were removed from the pool.
 
-    For the service, use sudo: that gives it read-only access, and restarts it if the folder is in a home.
+    For the service, use sudo. It then reads the folder as the folder's owner, so no permission changes.
 
     \b
     Examples:
       ralnode watch add ~/Pictures
       ralnode watch add ~/code --to laptop/code --exclude node_modules
+      sudo ralnode watch add /srv/family --other-users
     """
     check_patterns(exclude or (), [local_path(folder)])
-    _watch(ctx, WatchParams(_absolute(folder), to, tuple(exclude or ()), clear_excludes, hidden))
+    params = WatchParams(_absolute(folder), to, tuple(exclude or ()), clear_excludes, hidden)
+    _watch(ctx, replace(params, private_keys=private_keys, other_users=other_users))
 
 
 @app.command("list")
@@ -118,36 +142,116 @@ def remove(
     known = _folders_to_change(ctx)
     path, service = _as_listed(known, _absolute(folder)), _service(known)
     # Access outlasts the watching after an interrupted command, or once sources_dir has changed.
-    if any(each.path == path for each in known.folders) or not (service and service.has_grant(Path(path))):
+    has_access = service is not None and (Path(path) in service.grants() or service.has_acls(Path(path)))
+    if any(each.path == path for each in known.folders) or not has_access:
         path = _send(ctx, "remove", UnwatchParams(path, force)).path
     if service:
-        _warn(service.revoke(Path(path)))
-        service.update_sandbox()
+        _end_access(service, Path(path))
     if force:
         _warn(["keep the folder: files that were not copied yet are only there"])
     show(ctx, {"removed": path}, lambda _: plain(f"no longer watching {path}; what was stored stays"))
 
 
+@app.command("finish-upgrade", hidden=True)
+def finish_upgrade() -> None:
+    """Replace the ACLs that release 0.2.0 set in watched folders; for ralnode-watch-upgrade.service.
+
+    Exits with code 75 if a folder still needs its ACLs.
+
+    \b
+    Examples:
+      sudo ralnode watch finish-upgrade
+    """
+    if os.geteuid() != 0:
+        raise RefusedError("this needs root. Nothing was changed. Run: sudo ralnode watch finish-upgrade")
+    layout, end = Layout(), time.monotonic() + _UPGRADE_SECONDS
+    while True:
+        done, waiting = acl_upgrade.upgrade_all([Service(layout, config) for config in layout.configs])
+        for line in done:
+            typer.echo(clean(line))
+        if not waiting:
+            return
+        if time.monotonic() > end:
+            _warn(waiting)
+            raise typer.Exit(os.EX_TEMPFAIL)
+        time.sleep(_UPGRADE_PAUSE_SECONDS)
+
+
 def _watch(ctx: typer.Context, params: WatchParams) -> None:
     known = _folders_to_change(ctx)
     path, service = _as_listed(known, params.path), _service(known)
-    old = next((each for each in known.folders if each.path == path), None)
-    if old is None:
+    if all(each.path != path for each in known.folders):
         _check_folder(path)
         if params.to is None and not params.moved_from:
             params = replace(params, to=Path(params.path).name)
     params = replace(params, path=path, moved_from=params.moved_from and _as_listed(known, params.moved_from))
-    if service and Path(path).is_dir():
-        _send(ctx, "add", replace(params, dry_run=True))
-        typer.echo(f"giving the service read-only access to {clean(path)}", err=True)
-        _warn(service.grant(Path(path)))
-    line = _send(ctx, "add", params)
-    if service:
-        if params.moved_from and params.moved_from != path:
-            _warn(service.revoke(Path(params.moved_from)))
-        service.update_sandbox(Path(path) if old and old.state == "missing" else None)
+    line = _watch_as_service(ctx, service, known, params) if service else _send(ctx, "add", params)
     without = f", without {_leaves_out(line)}" if _leaves_out(line) else ""
     show(ctx, line, lambda _: plain(f"watching {line.path}; its files go to /{line.to}{without}"))
+
+
+def _watch_as_service(ctx: typer.Context, service: Service, known: FoldersAnswer, params: WatchParams) -> FolderLine:
+    """Grant the folder to the reader, and then have the node watch it."""
+    folder, moved_from = Path(params.path), Path(params.moved_from) if params.moved_from else None
+    old = next((each for each in known.folders if each.path == (params.moved_from or params.path)), None)
+    if obstacle := _why_no_reader(known, old, folder):
+        if params.private_keys is not None or params.other_users is not None:
+            raise RefusedError(f"{obstacle}, so what it may read cannot be changed. Nothing was changed")
+        _warn([f"{obstacle}, so what it may read stays as it is"])
+        return _send(ctx, "add", params)
+    _send(ctx, "add", replace(params, dry_run=True, private_keys=None, other_users=None))
+    grant = service.plan_grant(
+        folder,
+        private_keys=params.private_keys,
+        other_users=params.other_users,
+        moved_from=moved_from,
+        had_other_users=bool(old and old.includes_other_users),
+    )
+    params = replace(params, private_keys=grant.includes_private_keys, other_users=grant.includes_other_users)
+    with service.granting(folder, grant):
+        line = _send(ctx, "add", params)
+    typer.echo(f"the service reads {clean(params.path)} as {clean(grant.user)}; no permission was changed", err=True)
+    if not grant.includes_other_users and _has_other_users(folder, grant.uid):
+        _warn([f"it has files that do not belong to {grant.user}. To store those too, repeat this with --other-users"])
+    if moved_from and moved_from != folder:
+        service.record(moved_from, None)
+        if service.has_acls(moved_from):  # they have moved with it
+            access.write_acl_grants(service.config, {folder: []} | access.read_acl_grants(service.config))
+    if service.has_acls(folder):
+        units.systemctl("restart", "--no-block", units.WATCH_UPGRADE, may_fail=True)
+    return line
+
+
+def _why_no_reader(known: FoldersAnswer, old: FolderLine | None, folder: Path) -> str:
+    """Say why a folder cannot be granted to the reader now; empty if it can."""
+    if not known.has_reader:
+        return "the service's unit is not this release's, and gives it no reader"
+    if not folder.is_dir():
+        return f"{folder} is missing"
+    if old and old.follows_top_links and not old.read_as and access.has_links(folder):
+        return f"the service reads {folder} with its own rights, in order to follow the links in it"
+    return ""
+
+
+def _has_other_users(folder: Path, uid: int) -> bool:
+    """Tell whether an entry at the top of a folder belongs to somebody else than this user."""
+    try:
+        return any(each.lstat().st_uid != uid for each in folder.iterdir() if each.name != "lost+found")
+    except OSError:
+        return False
+
+
+def _end_access(service: Service, folder: Path) -> None:
+    service.record(folder, None)
+    if not service.has_acls(folder):
+        return
+    try:
+        _warn(acl_upgrade.upgrade_folder(service, folder))
+    except RalnodeError as error:
+        _warn([f"{folder} keeps its ACLs for now, and loses them later by itself: {error}"])
+        units.systemctl("restart", "--no-block", units.WATCH_UPGRADE, may_fail=True)
+    if acl_upgrade.update_bind_mounts(service):
+        units.restart(service.layout.unit_of(service.config))
 
 
 def _absolute(text: str) -> str:
@@ -200,7 +304,12 @@ def _warn(notes: Iterable[str]) -> None:
 
 
 def _leaves_out(line: FolderLine) -> str:
-    return ", ".join(line.excludes if line.includes_hidden else ("hidden files", *line.excludes))
+    kinds = {
+        "hidden files": line.includes_hidden,
+        "private keys": line.includes_private_keys,
+        "other users' files": line.includes_other_users,
+    }
+    return ", ".join([*(kind for kind, is_included in kinds.items() if not is_included), *line.excludes])
 
 
 def _format(answer: FoldersAnswer) -> RenderableType:
@@ -214,7 +323,7 @@ def _format(answer: FoldersAnswer) -> RenderableType:
     notes = [f"! {line.problem}" for line in answer.folders if line.problem]
     if any(line.state == "missing" for line in answer.folders):
         notes.append("If you have moved a folder: ralnode watch move OLD NEW")
-    if any(line.left_out_count for line in answer.folders):
+    if any(line.left_out_count or line.withheld_count for line in answer.folders):
         notes.append("To see what is left out, and why: ralnode watch left-out")
     return Group(table, *map(plain, notes))
 

@@ -17,6 +17,7 @@ from ralnode.cli.install import account
 from ralnode.cli.install.configfile import read_settings
 from ralnode.cli.install.layout import USER, Layout
 from ralnode.node.identity.data_dir import NODE_FILE
+from ralnode.node.watch.reader.grants import read_grants
 
 _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
 """By the units' ProtectHome= and PrivateTmp=."""
@@ -47,8 +48,8 @@ def remembered_folder(data_dir: Path) -> Path | None:
         return None
 
 
-def read_grants(config: Path) -> dict[Path, list[Path]]:
-    """Read the folders that root has opened to a unit, each with the parents opened for it. Raises ConfigError.
+def read_acl_grants(config: Path) -> dict[Path, list[Path]]:
+    """Read the folders that 0.2.0 opened to a unit with ACLs, each with its opened parents. Raises ConfigError.
 
     They are kept beside the configuration, since the service can write its own list of watched folders.
     """
@@ -61,9 +62,17 @@ def read_grants(config: Path) -> dict[Path, list[Path]]:
         raise ConfigError(f"cannot read {file}: {error}. Delete it, and repeat `sudo ralnode watch add`") from error
 
 
-def write_grants(config: Path, grants: dict[Path, list[Path]]) -> None:
-    table = {str(folder): list(map(str, above)) for folder, above in grants.items()}
-    atomic_write(config.with_suffix(".folders"), json.dumps(table, indent=1).encode(), 0o644)
+def write_acl_grants(config: Path, grants: dict[Path, list[Path]]) -> None:
+    """Replace that list. An empty one is removed, so that ralnode-watch-upgrade.service no longer starts."""
+    file, table = config.with_suffix(".folders"), {str(each): list(map(str, above)) for each, above in grants.items()}
+    if grants:
+        atomic_write(file, json.dumps(table, indent=1).encode(), 0o644)
+    else:
+        file.unlink(missing_ok=True)
+
+
+def forget_acl_grant(config: Path, folder: Path) -> None:
+    write_acl_grants(config, {each: above for each, above in read_acl_grants(config).items() if each != folder})
 
 
 def watched_paths(config: Path) -> list[Path]:
@@ -76,6 +85,11 @@ def watched_paths(config: Path) -> list[Path]:
         paths.append(folder.resolve())
         paths += sorted(target for link, target in _links_in(folder).items() if _may_expose(link, target))
     return [path for path in dict.fromkeys(paths) if str(path).isprintable()]
+
+
+def has_links(folder: Path) -> bool:
+    """Tell whether a `sources_dir` is or has symbolic links that the node follows. The reader would follow none."""
+    return folder != folder.resolve() or any(each.is_symlink() for each in folder.glob("[!.]*"))
 
 
 def _links_in(folder: Path) -> dict[Path, Path]:
@@ -91,7 +105,7 @@ def _may_expose(link: Path, target: Path) -> bool:
 def unreadable_notes(layout: Layout) -> Iterator[str]:
     """Name each watched folder that the service cannot read whole, with the command that lets it. Needs root."""
     for config in layout.configs:
-        paths = watched_paths(config)
+        paths, granted = watched_paths(config), read_grants(layout.reader_grants(config))
         data_dir = configured_path(config, "data_dir") or layout.state_dir(layout.unit_of(config))
         if not paths and (folder := remembered_folder(data_dir)) and is_hidden(folder):
             yield f"the node watches {folder}, which is hidden from it. If you want that stored, set sources_dir in {config}"
@@ -104,7 +118,15 @@ def unreadable_notes(layout: Layout) -> Iterator[str]:
         for path in paths:
             if not path.exists():
                 yield f"the watched folder {path} does not exist. Once it does, restart {layout.unit_of(config)}"
-            elif commands := [*entry_commands(layout, path), *_read_commands(layout, path)]:
+            elif path in granted or not (commands := [*entry_commands(layout, path), *_read_commands(layout, path)]):
+                continue
+            elif not has_links(paths[0]):
+                socket = f" --socket {layout.control_socket(config)}" if config != layout.config else ""
+                yield (
+                    f"the service cannot read all of {path}, and stores only what it can read. To have it read as its "
+                    f"owner, run this while the service runs: sudo ralnode{socket} watch add {shlex.quote(str(path))}"
+                )
+            else:
                 yield (
                     f"the service cannot read all of {path}, and stores only what it can read. To let it (setfacl is "
                     f"in the package acl): {' && '.join(commands)} && sudo systemctl restart {layout.unit_of(config)}"
@@ -120,11 +142,6 @@ def closed_parents(layout: Layout, path: Path) -> list[Path]:
     """List the folders above `path` that the service must pass and cannot."""
     above = [] if is_hidden(path) else [each for each in reversed(path.parents) if each.is_dir()]
     return [each for each in above if not _passes(layout, each, ["test", "-x", "."])]
-
-
-def is_readable(layout: Layout, path: Path) -> bool:
-    """Tell whether the service's user can reach a folder and read all in it that is not hidden."""
-    return not closed_parents(layout, path) and not _read_commands(layout, path)
 
 
 def _read_commands(layout: Layout, path: Path) -> list[str]:

@@ -1,7 +1,8 @@
-"""Gives one user read access to a tree through POSIX ACLs, and takes it away. For root.
+"""Removes the POSIX ACLs with which `watch add` of release 0.2.0 let the service read a folder. For root.
 
-`setfacl -R` is not used: it may be missing, follows a directory that is swapped for a link meanwhile, and widens the mask,
-which opens private files to their group.
+That release gave the user `ralnode` read access to each file and directory, and gave each directory a default ACL. It kept
+no list of them, so they are recognised by their form. `setfacl -R` is not used: it may be missing, and follows a directory
+that is swapped for a link meanwhile.
 """
 
 from __future__ import annotations
@@ -10,58 +11,43 @@ import os
 import stat
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import reduce
+from operator import or_
 from pathlib import Path
 from typing import Final
 
-from ralnode.node.add.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, read_acl, write_acl
+from ralnode.node.add.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, Acl, read_acl, write_acl
 from ralnode.node.identity.held_folder import hold_folder
 from ralnode.node.identity.identity import KEY_FILE
 
-_KEY_NAMES: Final = (".ssh", ".gnupg", ".netrc", ".pgpass")
-"""Their programs, like a node, refuse keys that another user may read."""
-
-
-def grant_tree(folder: Path, uid: int) -> None:
-    """Let a user read what is in a resolved folder, and what is created there. The caller tests the result."""
-    for path, mode in _walk(folder):
-        with suppress(OSError):  # read-only, or no ACLs
-            if stat.S_ISDIR(mode):
-                _grant(path, DEFAULT, uid, os.R_OK | os.X_OK)
-                _grant(path, ACCESS, uid, os.R_OK | os.X_OK)
-            elif not mode & stat.S_IROTH and not _is_private_key(path):
-                _grant(path, ACCESS, uid, os.R_OK)
+_BASE: Final = frozenset({OWNER, GROUP, OTHER})
+"""The entries that a plain mode has too."""
 
 
 def revoke_tree(folder: Path, uid: int) -> None:
-    """Remove a user's entries from all that is in a resolved folder. Raises OSError."""
-    for path, mode in _walk(folder, is_granting=False):
-        _revoke(path, ACCESS, uid)
-        if stat.S_ISDIR(mode):
-            _revoke(path, DEFAULT, uid)
-
-
-def grant_entry(folder: Path, uid: int) -> None:
-    """Let a user pass through a resolved folder without listing it. Raises OSError."""
-    with hold_folder(folder) as held:
-        _grant(held, ACCESS, uid, os.X_OK)
+    """Remove a user's read access from all that is in a resolved folder. Raises OSError."""
+    removed_defaults: dict[Path, Acl] = {}
+    for place, held, mode in _walk(folder):
+        _revoke_access(held, uid)
+        if stat.S_ISDIR(mode) and (default := _without(read_acl(held, DEFAULT), uid)) is not None:
+            if default in (_default_made_for(held), removed_defaults.get(place.parent)):
+                os.removexattr(held, DEFAULT)
+                removed_defaults[place] = default
+            else:  # the directory had a default ACL of its own before
+                write_acl(held, DEFAULT, default)
 
 
 def revoke_entry(folder: Path, uid: int) -> None:
-    """Undo `grant_entry`. Raises OSError."""
+    """Take back a user's right to pass through a resolved folder, unless it has more rights there. Raises OSError."""
     with hold_folder(folder) as held:
-        _revoke(held, ACCESS, uid)
+        if read_acl(held, ACCESS).get((NAMED_USER, uid)) == os.X_OK:
+            _revoke_access(held, uid)
 
 
-def _walk(folder: Path, *, is_granting: bool = True) -> Iterator[tuple[Path, int]]:
-    """Yield a held path and the mode of each directory and file.
-
-    If it `is_granting`, it skips the places of keys and, in a user's folder, what belongs to others.
-    """
+def _walk(folder: Path) -> Iterator[tuple[Path, Path, int]]:
+    """Yield the place, a held path and the mode of each directory and file, from the top down. Data folders are skipped."""
     with hold_folder(folder) as held:
-        owner = held.stat().st_uid if is_granting else 0
-        for _, directories, files, parent in os.fwalk(f"{held}/."):
-            for names in (directories, files) if is_granting else ():
-                names[:] = [name for name in names if name not in _KEY_NAMES]
+        for place, directories, files, parent in os.fwalk(f"{held}/."):
             if KEY_FILE in files and "node.json" in files:
                 directories.clear()
                 continue
@@ -69,40 +55,34 @@ def _walk(folder: Path, *, is_granting: bool = True) -> Iterator[tuple[Path, int
                 with suppress(FileNotFoundError):
                     descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
                     try:
-                        status = os.fstat(descriptor)
-                        if owner in (0, status.st_uid) and (name == "." or stat.S_ISREG(status.st_mode)):
-                            yield Path(f"/proc/self/fd/{descriptor}"), status.st_mode
+                        mode = os.fstat(descriptor).st_mode
+                        if name == "." or stat.S_ISREG(mode):
+                            yield Path(place, name), Path(f"/proc/self/fd/{descriptor}"), mode
                     finally:
                         os.close(descriptor)
 
 
-def _is_private_key(path: Path) -> bool:
-    """Recognize a PEM key. sshd, for one, does not start once an ACL has changed the mode of its host keys."""
-    with path.open("rb", buffering=0) as file:
-        return b"PRIVATE KEY-----" in file.read(256)
+def _revoke_access(path: Path, uid: int) -> None:
+    if (rest := _without(read_acl(path, ACCESS), uid)) is not None:
+        write_acl(path, ACCESS, rest)  # the kernel turns base entries back into a plain mode
 
 
-def _grant(path: Path, kind: str, uid: int, rights: int) -> None:
-    mode, old = path.stat().st_mode, read_acl(path, kind)
-    if kind == DEFAULT and mode & (stat.S_IWOTH | stat.S_ISVTX):  # a default ACL takes the place of the umask
+def _without(acl: Acl, uid: int) -> Acl | None:
+    """Return an ACL without a user's entry. Return None if it has none, or one with write access, which was never ours."""
+    rights = acl.get((NAMED_USER, uid))
+    if rights is None or rights & os.W_OK:
+        return None
+    rest = {key: each for key, each in acl.items() if key not in ((NAMED_USER, uid), MASK)}
+    if rest.keys() == _BASE:
+        return rest | {GROUP: rest[GROUP] & acl[MASK]}
+    used = reduce(or_, (each for key, each in rest.items() if key not in (OWNER, OTHER)))
+    return rest | {MASK: acl[MASK] & (used | ~rights)}
+
+
+def _default_made_for(directory: Path) -> Acl:
+    """Return the base entries that `watch add` gave to a directory without a default ACL."""
+    mode = directory.stat().st_mode
+    if mode & (stat.S_IWOTH | stat.S_ISVTX):
         mode &= ~0o022
-    group = read_acl(path, ACCESS).get(GROUP, 7) & mode >> 3
-    acl = old or {OWNER: mode >> 6 & 7, GROUP: group, OTHER: mode & 7}
-    mask = acl.get(MASK, acl[GROUP])
-    acl = {key: each if key in (OWNER, OTHER) else each & mask for key, each in acl.items()}
-    acl |= {(NAMED_USER, uid): acl.get((NAMED_USER, uid), 0) | rights, MASK: mask | rights}
-    if acl != old:
-        write_acl(path, kind, acl)
-
-
-def _revoke(path: Path, kind: str, uid: int) -> None:
-    acl = read_acl(path, kind)
-    if acl.pop((NAMED_USER, uid), None) is None:
-        return
-    if acl.keys() - {OWNER, GROUP, MASK, OTHER}:
-        write_acl(path, kind, acl)
-    elif kind == DEFAULT:
-        os.removexattr(path, kind)
-    else:
-        acl[GROUP] &= acl.pop(MASK)
-        write_acl(path, kind, acl)  # the kernel turns this back into a plain mode
+    group = read_acl(directory, ACCESS).get(GROUP, 7) & mode >> 3
+    return {OWNER: mode >> 6 & 7, GROUP: group, OTHER: mode & 7}

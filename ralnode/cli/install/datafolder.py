@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from ralnode.cli.install.access import configured_path, is_hidden, read_grants, watched_paths
+from ralnode.cli.install.access import configured_path, is_hidden, read_acl_grants, watched_paths
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.step import Step, writing
 
@@ -25,7 +25,7 @@ def steps(layout: Layout) -> Iterator[tuple[str, Step]]:
             place, head = layout.drop_in_dir(unit) / DROP_IN, _HEAD.format(config=config.relative_to(layout.root))
             stale = [each for each in stale if each != place]
             yield unit, writing(place, "\n".join([head, *lines, ""]))
-        if any(map(is_hidden, read_grants(config))):
+        if any(map(is_hidden, read_acl_grants(config))):
             stale = [each for each in stale if each != layout.drop_in_dir(unit) / _GRANTS_DROP_IN]
             yield unit, grants_step(layout, config)
     for place in stale:
@@ -33,9 +33,9 @@ def steps(layout: Layout) -> Iterator[tuple[str, Step]]:
 
 
 def grants_step(layout: Layout, config: Path) -> Step:
-    """Return the step that writes or removes the drop-in for the folders of `ralnode watch add`."""
+    """Return the step that writes or removes the drop-in for the folders that still have the ACLs of 0.2.0."""
     place = layout.drop_in_dir(layout.unit_of(config)) / _GRANTS_DROP_IN
-    binds = _read_only_binds(read_grants(config))
+    binds = _read_only_binds(read_acl_grants(config))
     lines = ["# Made by `ralnode watch`, which writes it again.", "[Service]", "ProtectHome=tmpfs", *binds, ""]
     return writing(place, "\n".join(lines)) if binds else removing(place)
 

@@ -78,7 +78,11 @@ def _check(disk: Disk, main: Disk, *, is_lost: bool) -> None:
             f"{disk.unit} is not running, so it cannot be drained. Nothing was changed. Mount its disk, run sudo "
             f"systemctl start {disk.unit}, then this again. If the disk is gone for good, add --lost"
         )
-    if not is_lost and (disk.options.sources_dir or access.read_grants(disk.config)):
+    if not is_lost and (
+        disk.options.sources_dir
+        or access.read_acl_grants(disk.config)
+        or disk.layout.reader_grants(disk.config).exists()
+    ):
         raise RefusedError(f"{disk.unit} watches folders. Nothing was changed. Let the main node watch them instead")
 
 
@@ -115,6 +119,7 @@ def _forget(main: Disk, node_id: str) -> None:
 def _remove_files(disk: Disk) -> None:
     layout, state = disk.layout, disk.layout.state_dir(disk.unit)
     disk.config.unlink()
+    layout.reader_grants(disk.config).unlink(missing_ok=True)
     for place in datafolder.made(layout):
         if place.parent == layout.drop_in_dir(disk.unit):
             datafolder.removing(place).do()

@@ -1,14 +1,25 @@
-"""Opens the folders of `ralnode watch add` to a service, read-only, and closes them again. For root."""
+"""Opens the folders of `ralnode watch add` to a service, by granting them to the reader. No permission changes. For root."""
 
 from __future__ import annotations
 
-from contextlib import suppress
-from dataclasses import dataclass
+import os
+import pwd
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Final
 
-from ralnode.api import LocalError, RefusedError
-from ralnode.cli.install import access, account, acl, datafolder, units
-from ralnode.cli.install.layout import USER, Layout
+from ralnode.api import LocalError
+from ralnode.api.filesystem import mounts
+from ralnode.cli.install import access, account, units
+from ralnode.cli.install.layout import Layout
+from ralnode.node.identity.held_folder import hold_folder
+from ralnode.node.watch.files import MissingError
+from ralnode.node.watch.reader.client import ReaderAddress, ReaderConnection
+from ralnode.node.watch.reader.grants import Grant, read_grants, write_grants
+
+_NO_GROUP: Final = 65534
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,58 +35,89 @@ class Service:
                 return cls(layout, config)
         return None
 
-    def has_grant(self, folder: Path) -> bool:
-        return folder in access.read_grants(self.config)
+    @property
+    def grants_file(self) -> Path:
+        return self.layout.reader_grants(self.config)
 
-    def grant(self, folder: Path) -> list[str]:
-        """Record a resolved folder and set its ACLs. Return notes for the user. Raises RalnodeError."""
-        if not str(folder).isprintable():
-            raise RefusedError(f"systemd cannot take the name {str(folder)!r}. Nothing was changed. Rename the folder")
-        grants, uid = access.read_grants(self.config), account.owner(self.layout).uid
-        shared = {each for above in grants.values() for each in above if each in folder.parents}
+    def grants(self) -> dict[Path, Grant]:
+        return read_grants(self.grants_file)
+
+    def has_acls(self, folder: Path) -> bool:
+        """Tell whether release 0.2.0 has set ACLs in a folder that are still there."""
+        return folder in access.read_acl_grants(self.config)
+
+    def plan_grant(
+        self,
+        folder: Path,
+        *,
+        private_keys: bool | None = None,
+        other_users: bool | None = None,
+        moved_from: Path | None = None,
+        had_other_users: bool = False,
+    ) -> Grant:
+        """Return the grant for a resolved folder. A flag that is None keeps its earlier value. Raises RalnodeError.
+
+        `had_other_users`: the node has stored the readable files of other users so far, and should go on.
+        """
         try:
-            closed = access.closed_parents(self.layout, folder)
-            access.write_grants(self.config, grants | {folder: sorted({*shared, *closed})})
-            for parent in closed:
-                with suppress(OSError):  # tested below
-                    acl.grant_entry(parent, uid)
-            acl.grant_tree(folder, uid)
+            with hold_folder(folder) as held:
+                status, is_empty = held.stat(), not any(held.iterdir())
         except OSError as error:
-            raise LocalError(f"cannot open {folder} to the service: {error}") from error
-        if access.is_readable(self.layout, folder):
-            return []
-        return [
-            f"the user {USER} cannot read all of {folder}: it has keys or other users' files, or its disk takes no ACLs and "
-            "needs other mount options. See: ralnode watch left-out"
-        ]
+            raise LocalError(f"cannot open {folder} to the service: {error.strerror}. Nothing was changed") from error
+        grant = self.grants().get(moved_from or folder)
+        if grant is None:
+            grant = replace(_for_owner(status), includes_other_users=had_other_users, mounts=[])
+            if self.has_acls(moved_from or folder):  # it goes on with all that the ACLs gave
+                grant = replace(grant, includes_other_users=True, overrides_permissions=not grant.uid, mounts=None)
+        elif moved_from or not is_empty:  # an empty one may be a mount point, which has another owner than its disk
+            owner = _for_owner(status)
+            grant = replace(grant, user=owner.user, uid=owner.uid, gid=owner.gid, groups=owner.groups)
+        if grant.mounts is not None:
+            below = {str(point.relative_to(folder)) for point, _ in mounts() if folder in point.parents}
+            grant = replace(grant, mounts=sorted(below.union(grant.mounts)))
+        if private_keys is not None:
+            grant = replace(grant, includes_private_keys=private_keys)
+        if other_users is not None:
+            grant = replace(grant, includes_other_users=other_users, overrides_permissions=other_users)
+        return grant
 
-    def revoke(self, folder: Path) -> list[str]:
-        """Undo `grant`, keeping the ACLs that another folder or unit needs. Return notes for the user."""
-        grants = access.read_grants(self.config)
-        if (parents := grants.pop(folder, None)) is None:
-            return []
-        access.write_grants(self.config, grants)
-        uid, configs = account.owner(self.layout).uid, self.layout.configs
-        needed = [path for each in configs for path in (*access.read_grants(each), *access.watched_paths(each))]
-        needed += filter(None, (access.configured_path(each, "data_dir") for each in configs))
-        if shared := [each for each in needed if each.is_relative_to(folder) or folder.is_relative_to(each)]:
-            return [f"the user {USER} keeps its ACLs in {folder}, since a node uses {shared[0]}"]
+    def record(self, folder: Path, grant: Grant | None) -> None:
+        """Save a folder's grant, or end it. The node follows within seconds. Raises RalnodeError."""
+        others = {path: each for path, each in self.grants().items() if path != folder}
         try:
-            for parent in parents:
-                if not any(each.is_relative_to(parent) for each in needed):
-                    acl.revoke_entry(parent, uid)
-            acl.revoke_tree(folder, uid)
+            write_grants(self.grants_file, others | ({folder: grant} if grant else {}))
         except OSError as error:
-            return [f"the ACLs for the user {USER} were not removed from {folder}: {error.strerror}"]
-        return []
+            raise LocalError(f"cannot write {self.grants_file}: {error.strerror}") from error
 
-    def update_sandbox(self, missing: Path | None = None) -> None:
-        """Restart the service if its bind mounts have changed, or if only a new one shows it the folder `missing`."""
-        step = datafolder.grants_step(self.layout, self.config)
-        if not step.is_done():
-            step.do()
-        elif not (missing and access.is_hidden(missing)):
-            return
+    @contextmanager
+    def granting(self, folder: Path, grant: Grant) -> Iterator[None]:
+        """Save a grant and test the reader with it. If that or the block fails, the earlier grant is put back."""
         if self.layout.is_running_system:
-            units.reload_units()
-            units.restart(self.layout.unit_of(self.config))
+            units.start_reader()
+        earlier = self.grants().get(folder)
+        self.record(folder, grant)
+        try:
+            self._test_reader(folder)
+            yield
+        except Exception:
+            self.record(folder, earlier)
+            raise
+
+    def _test_reader(self, folder: Path) -> None:
+        """Have the reader open a folder, asking as the node's user, since it answers nobody else. Raises ReaderError."""
+        address = ReaderAddress(self.layout.reader_socket, self.grants_file)
+        os.seteuid(account.owner(self.layout).uid)
+        try:
+            with closing(ReaderConnection(address, folder)) as reader, suppress(MissingError):
+                reader.reconnect()
+        finally:
+            os.seteuid(0)
+
+
+def _for_owner(folder: os.stat_result) -> Grant:
+    """Return a grant for a folder's owner, who need not have an account on this machine."""
+    try:
+        user = pwd.getpwuid(folder.st_uid)
+    except KeyError:
+        return Grant(f"uid {folder.st_uid}", folder.st_uid, _NO_GROUP, [])
+    return Grant(user.pw_name, user.pw_uid, user.pw_gid, os.getgrouplist(user.pw_name, user.pw_gid))

@@ -7,6 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from ralnode.node.control.socket_path import FILE_NAME
+from ralnode.node.watch.reader.grants import SUFFIX
+
 USER: Final = "ralnode"
 DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
 """The first line of a configuration whose unit is started and purged with the main one."""
@@ -74,6 +77,17 @@ class Layout:
     def runtime_dir(self, unit: str) -> Path:
         return self.at("/run") / unit.replace("@", "-", 1)
 
+    def control_socket(self, config: Path) -> Path:
+        return self.runtime_dir(self.unit_of(config)) / FILE_NAME
+
+    @property
+    def reader_socket(self) -> Path:
+        return self.at("/run/ralnode.reader")
+
+    def reader_grants(self, config: Path) -> Path:
+        """Return the file with the folders that the reader opens for a unit."""
+        return self.config_dir / f"{self.unit_of(config)}{SUFFIX}"
+
     def drop_in_dir(self, unit: str) -> Path:
         return self.at(f"/etc/systemd/system/{unit}.service.d")
 
@@ -103,6 +117,9 @@ class Layout:
             "ralnode@.service": self.at("/etc/systemd/system/ralnode@.service"),
             "ralnode-notify.socket": self.at("/etc/systemd/system/ralnode-notify.socket"),
             "ralnode-notify@.service": self.at("/etc/systemd/system/ralnode-notify@.service"),
+            "ralnode-reader.socket": self.at("/etc/systemd/system/ralnode-reader.socket"),
+            "ralnode-reader.service": self.at("/etc/systemd/system/ralnode-reader.service"),
+            "ralnode-watch-upgrade.service": self.at("/etc/systemd/system/ralnode-watch-upgrade.service"),
             "ralnode-offsite.service": self.at("/etc/systemd/system/ralnode-offsite.service"),
             "ralnode-offsite.timer": self.at("/etc/systemd/system/ralnode-offsite.timer"),
             "ralnode.tmpfiles": self.at("/etc/tmpfiles.d/ralnode.conf"),

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import typer
 
-from ralnode.api import RefusedError
+from ralnode.api import LocalError, RefusedError
 from ralnode.cli.install import datafolder, units
-from ralnode.cli.install.access import configured_path, read_grants
+from ralnode.cli.install.access import configured_path, read_acl_grants
+from ralnode.cli.install.acl_upgrade import remove_acls
 from ralnode.cli.install.grants import Service
 from ralnode.cli.install.layout import USER, Layout
 from ralnode.cli.install.step import Step, never
@@ -32,12 +33,15 @@ def removing(layout: Layout, *, purge_data: bool) -> list[Step]:
     if layout.is_running_system:
         steps.append(Step("stop the off-site copy and its timer", never, units.stop_offsite))
         steps.append(Step("stop the nodes, now and at every boot", never, units.stop_for_good))
+        steps.append(Step("stop the reader of watched folders", never, units.stop_reader))
     steps += [_file(place) for place in (*layout.texts().values(), layout.link)]
     steps += [datafolder.removing(place) for place in datafolder.made(layout)]
     if layout.is_running_system:
         steps.append(Step("reload systemd", never, units.reload_units))
     if purge_data:
-        steps += [_revoking(Service(layout, each), folder) for each in layout.configs for folder in read_grants(each)]
+        steps += [
+            _revoking(Service(layout, each), folder) for each in layout.configs for folder in read_acl_grants(each)
+        ]
         steps += [_folder(folder) for folder in purged_folders(layout)]
         steps.append(_folder(layout.at("/var/cache/ralnode-offsite")))
     # Last: until here this may be the program that runs.
@@ -46,7 +50,11 @@ def removing(layout: Layout, *, purge_data: bool) -> list[Step]:
 
 def _revoking(service: Service, folder: Path) -> Step:
     def revoke() -> None:
-        for note in service.revoke(folder):
+        try:
+            notes = remove_acls(service, folder)
+        except LocalError as error:
+            notes = [str(error)]
+        for note in notes:
             typer.echo(f"! {note}", err=True)
 
     return Step(f"end the service's access to {folder}", never, revoke)

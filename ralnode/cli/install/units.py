@@ -9,6 +9,7 @@ from ralnode.api import LocalError
 from ralnode.cli import system
 
 NODES: Final = ("ralnode.service", "ralnode@*.service")
+WATCH_UPGRADE: Final = "ralnode-watch-upgrade.service"
 
 
 def reload_units() -> None:
@@ -25,6 +26,7 @@ def running() -> list[str]:
 
 def restart_running() -> None:
     """A node that cannot start again says why in its own log."""
+    systemctl("try-restart", "ralnode-reader.service", may_fail=True)
     for unit in running():
         systemctl("try-restart", unit, may_fail=True)
 
@@ -71,6 +73,18 @@ def stop_offsite() -> None:
     """Stop and disable the off-site copy. An installation of an earlier release lacks its units."""
     systemctl("disable", "--now", "ralnode-offsite.timer", may_fail=True)
     systemctl("stop", "ralnode-offsite.service", may_fail=True)
+
+
+def start_reader() -> None:
+    """Open the socket of the reader of watched folders, also after it has failed too often."""
+    systemctl("reset-failed", "ralnode-reader.socket", "ralnode-reader.service", may_fail=True)
+    systemctl("start", "ralnode-reader.socket")
+
+
+def stop_reader() -> None:
+    """Stop the reader, and the removal of ACLs. An installation of an earlier release lacks their units."""
+    for unit in (WATCH_UPGRADE, "ralnode-reader.socket", "ralnode-reader.service"):
+        systemctl("stop", unit, may_fail=True)
 
 
 def enabled() -> list[str]:

@@ -18,6 +18,7 @@ from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.step import Plan, Step, never
 from ralnode.cli.install.usernodes import UserNode
 from ralnode.node.watch.folder_list import read_folders
+from ralnode.node.watch.model import WatchedFolder
 
 DATA_DIR: Final = ("node", "data_dir")
 
@@ -48,13 +49,15 @@ def carry_settings(layout: Layout, node: UserNode, target: Path, plan: Plan) -> 
 def _carry_folders(layout: Layout, node: UserNode, plan: Plan, *, is_trusted: bool) -> None:
     """Open the user's own watched folders to the service. The user wrote the list, so root must ask for any other."""
 
-    def grant(path: Path) -> None:
-        plan.notes += Service(layout, layout.config).grant(path)
+    def grant(folder: WatchedFolder) -> None:
+        service = Service(layout, layout.config)
+        service.record(folder.path, service.plan_grant(folder.path, had_other_users=folder.includes_other_users))
 
-    for path in (each.path for each in read_folders(node.folder) or () if not each.follows_top_links):
-        is_plain = path.is_dir() and path == path.resolve() and str(path).isprintable()
+    for folder in (each for each in read_folders(node.folder) or () if not each.follows_top_links):
+        path = folder.path
+        is_plain = path.is_dir() and path == path.resolve()
         if is_trusted and is_plain and node.folder.stat().st_uid in (0, path.stat().st_uid):
-            plan.steps.append(Step(f"give the service read-only access to {path}", never, partial(grant, path)))
+            plan.steps.append(Step(f"give the service read-only access to {path}", never, partial(grant, folder)))
         else:
             plan.notes.append(f"to let the service read {path}: sudo ralnode watch add {shlex.quote(str(path))}")
 

@@ -7,19 +7,34 @@ from __future__ import annotations
 
 import ctypes
 import struct
-from typing import Final
+from typing import Final, NamedTuple
 
 _STATX: Final = getattr(ctypes.CDLL(None), "statx", None)
 _AT_FDCWD: Final = -100
+_AT_EMPTY_PATH: Final = 0x1000
 _STATX_BTIME: Final = 0x800
-_ANSWER: Final = struct.Struct("=I76xqI164x")
-"""`stx_mask` and `stx_btime`. The layout is the same on every architecture."""
+_STATX_ATTR_MOUNT_ROOT: Final = 0x2000
+_ANSWER: Final = struct.Struct("=I4xQ64xqI164x")
+"""`stx_mask`, `stx_attributes` and `stx_btime`. The layout is the same on every architecture."""
+
+
+class ExtendedStatus(NamedTuple):
+    birth_ns: int = 0
+    is_mount: bool = False
+    """Something is mounted here. Linux reports this since 5.8, also for a bind mount of the same disk."""
 
 
 def birth_ns(path: bytes) -> int:
     """Return the birth time of a file or folder, following links, or 0 if it cannot be had. Blocking."""
+    return extended_status(path).birth_ns
+
+
+def extended_status(file: bytes | int) -> ExtendedStatus:
+    """Ask about a descriptor, or a path whose links are followed. What cannot be had keeps its default. Blocking."""
     answer = ctypes.create_string_buffer(_ANSWER.size)
-    if _STATX is None or _STATX(_AT_FDCWD, path, 0, _STATX_BTIME, answer):
-        return 0
-    mask, seconds, nanoseconds = _ANSWER.unpack(answer)
-    return int(seconds * 1_000_000_000 + nanoseconds) if mask & _STATX_BTIME else 0
+    where = (file, b"", _AT_EMPTY_PATH) if isinstance(file, int) else (_AT_FDCWD, file, 0)
+    if _STATX is None or _STATX(*where, _STATX_BTIME, answer):
+        return ExtendedStatus()
+    mask, attributes, seconds, nanoseconds = _ANSWER.unpack(answer)
+    born = seconds * 1_000_000_000 + nanoseconds if mask & _STATX_BTIME else 0
+    return ExtendedStatus(born, bool(attributes & _STATX_ATTR_MOUNT_ROOT))

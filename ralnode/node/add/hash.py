@@ -154,6 +154,8 @@ class _Opened:
     def _open(self) -> int:
         if self._lent is not None:
             return self._lent.open()
+        if self._item.opener is not None:
+            return self._item.opener()
         return os.open(self._item.local_path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:

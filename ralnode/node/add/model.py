@@ -114,6 +114,8 @@ class Item:
     """When that lineage began; 0 if unknown."""
     birth_ns: int = 0
     """When the file itself was created; 0 if unknown."""
+    opener: Callable[[], int] | None = field(default=None, compare=False)
+    """Returns a new descriptor of the file, in place of opening `local_path`. Raises OSError and LocalError."""
 
     @property
     def wire_path(self) -> str:

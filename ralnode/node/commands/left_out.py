@@ -42,7 +42,8 @@ async def left_out(node: Node, params: LeftOutParams) -> LeftOutPage:
         (path, each)
         for watcher in node.watchers
         for each in watcher.left_out()
-        if (params.all or each.reason.is_problem) and (path := watcher.folder.local(each.path)) >= start
+        if (params.all or each.reason.is_problem or each.reason.is_withheld)
+        and (path := watcher.folder.local(each.path)) >= start
     )
     folders, files, size = tuple(map(_summarize, node.watchers)), list[LeftOutFile](), 0
     for path, each in heapq.nsmallest(params.limit + 1, dict(found).items(), key=itemgetter(0)):

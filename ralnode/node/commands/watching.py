@@ -16,6 +16,8 @@ class WatchParams:
     hidden: bool | None = None
     moved_from: str | None = None
     dry_run: bool = False
+    private_keys: bool | None = None
+    other_users: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +39,14 @@ class FolderLine:
     waiting_count: int
     left_out_count: int
     excluded_count: int
-    """Left out on purpose: excludes, litter and hidden files."""
+    """Left out on purpose: excludes, litter, hidden files, and those of `withheld_count`."""
+    withheld_count: int = 0
+    """Private keys and other users' files that were not asked for."""
+    includes_private_keys: bool = True
+    includes_other_users: bool = True
+    read_as: str = ""
+    """The user as whom the reader opens its files; empty if the node reads them itself."""
+    follows_top_links: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,3 +56,11 @@ class FoldersAnswer:
     """Whether the user who asks may change the list."""
     pid: int
     """Of the node, by which its systemd unit is found."""
+    has_reader: bool = False
+    """Whether the node's unit gives it a reader."""
+
+
+@dataclass(frozen=True, slots=True)
+class LinkedAnswer:
+    uncopied_count: int | None
+    """The contents that the pool has whole only through links to this machine's files. None while that is unknown."""

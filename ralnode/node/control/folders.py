@@ -1,4 +1,4 @@
-"""`POST /v1/folders/{list,add,remove}`: the watched folders. These are no commands, so no peer, page or key reaches them.
+"""`POST /v1/folders/{list,add,remove,linked}`: the watched folders. These are no commands, so no peer, page or key reaches them.
 
 Only root and the node's own user change the list. A lent descriptor, as for `add --link`, would prove nothing about the
 files below a folder, or about those that come later.
@@ -15,19 +15,20 @@ from starlette.routing import Route
 
 from ralnode.api import RefusedError
 from ralnode.node.commands.jsonable import to_jsonable
-from ralnode.node.commands.watching import FolderLine, FoldersAnswer, UnwatchParams, WatchParams
+from ralnode.node.commands.watching import FolderLine, FoldersAnswer, LinkedAnswer, UnwatchParams, WatchParams
 from ralnode.node.control.app import read_params
 from ralnode.node.control.peer_user import is_owner
 from ralnode.node.node import Node
 from ralnode.node.settings.options import parse_request
 from ralnode.node.watch.folder import FolderWatcher
+from ralnode.node.watch.originals import count_linked_only
 from ralnode.node.watch.registry import FolderRegistry
 
 
 def folder_routes(node: Node, registry: FolderRegistry) -> list[Route]:
     async def show(request: Request) -> Response:
         lines = sorted(map(_describe, node.watchers), key=lambda line: line.path)
-        return _answer(FoldersAnswer(tuple(lines), is_owner(request), os.getpid()))
+        return _answer(FoldersAnswer(tuple(lines), is_owner(request), os.getpid(), registry.reader is not None))
 
     async def add(request: Request) -> Response:
         params = parse_request(WatchParams, await read_params(request), "watch add")
@@ -39,7 +40,10 @@ def folder_routes(node: Node, registry: FolderRegistry) -> list[Route]:
         _check_owner(request)
         return _answer(_describe(await registry.remove(params)))
 
-    actions = {"list": show, "add": add, "remove": remove}
+    async def linked(request: Request) -> Response:
+        return _answer(LinkedAnswer(await count_linked_only(node)))
+
+    actions = {"list": show, "add": add, "remove": remove, "linked": linked}
     return [Route(f"/v1/folders/{name}", action, methods=["POST"]) for name, action in actions.items()]
 
 
@@ -74,4 +78,9 @@ def _describe(watcher: FolderWatcher) -> FolderLine:
         waiting_count=state.waiting_count,
         left_out_count=left_out_count,
         excluded_count=sum(state.left_out.values()) - left_out_count,
+        withheld_count=sum(count for reason, count in state.left_out.items() if reason.is_withheld),
+        includes_private_keys=watcher.files.privacy.includes_private_keys,
+        includes_other_users=watcher.files.privacy.includes_other_users,
+        read_as=watcher.grant.user if watcher.grant else "",
+        follows_top_links=folder.follows_top_links,
     )

@@ -4,5 +4,6 @@
     what moved    what differs   when it's due  its blocks       its name
 
 `session.py` runs these in turn, and `folder.py` starts a new session after each gap.
+All of them reach the folder through `files.py`; under the service that leads to `reader/`.
 Nothing here writes to a watched folder or deletes a file from the pool.
 """

@@ -6,6 +6,7 @@ Each directory is watched as the scanner reaches it, so excluded and unreadable 
 from __future__ import annotations
 
 import asyncio
+import ctypes
 import errno
 import os
 from collections.abc import Callable
@@ -27,6 +28,7 @@ _LEFT: Final = int(flags.DELETE | flags.MOVED_FROM)
 _ARRIVED: Final = int(flags.CREATE | flags.MOVED_TO)
 _WRITTEN: Final = int(flags.MODIFY | flags.CLOSE_WRITE | flags.ATTRIB)
 _MASK: Final = _LEFT | _ARRIVED | _WRITTEN | flags.DELETE_SELF | flags.ONLYDIR | flags.EXCL_UNLINK
+_ADD_WATCH: Final = ctypes.CDLL(None, use_errno=True).inotify_add_watch
 _LIMITS: Final = {errno.ENOSPC: "max_user_watches", errno.EMFILE: "max_user_instances"}
 
 
@@ -67,12 +69,12 @@ class ChangeFeed:
             self._loop.remove_reader(inotify.fileno())
             inotify.close()
 
-    def watch(self, directory: bytes, local_path: bytes) -> None:
-        """Report the changes in a directory. If that cannot be read, the scanner will say so."""
+    def watch(self, directory: bytes, add: Callable[[bytes, int], int]) -> None:
+        """Report the changes in a directory; `add` is `FolderFiles.watch`. If it cannot be read, the scanner will say so."""
         if (inotify := self._inotify) is None:
             return
         try:
-            handle = inotify.add_watch(local_path, _MASK)
+            handle = add(directory, inotify.fileno())
         except OSError as error:
             if error.errno not in (errno.EACCES, errno.ENOENT, errno.ENOTDIR):
                 self.failure = _explain(error)
@@ -156,6 +158,13 @@ class ChangeFeed:
         self._loop.remove_reader(descriptor)
         self._loop.call_later(_PAUSE_SECONDS, self._listen)
         self.drain()
+
+
+def add_watch(inotify: int, place: bytes) -> int:
+    """Add a directory to an inotify instance, which may be another process's. The caller's rights count. Raises OSError."""
+    if (handle := int(_ADD_WATCH(inotify, place, int(_MASK)))) < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return handle
 
 
 def _explain(error: OSError) -> str:

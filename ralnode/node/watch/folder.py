@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from contextlib import suppress
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Final
 
-from ralnode.api import RalnodeError, RefusedError
+from ralnode.api import RalnodeError
 from ralnode.api.filenames import escape_path
 from ralnode.api.workers import Workers
 from ralnode.node.process.logs import logger
 from ralnode.node.upgrade.seeds import Untouched, load_seeds, renamed_tops
 from ralnode.node.watch.backlog import RETRY_SECONDS
+from ralnode.node.watch.files import DirectFiles, Disk, FolderFiles, MissingError
 from ralnode.node.watch.model import FolderState, LeftOut, Reason, SavedState, WatchedFolder
 from ralnode.node.watch.originals import Originals
-from ralnode.node.watch.publisher import Host, Publisher, is_empty
-from ralnode.node.watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, Disk, MissingError, Session, disk_at
+from ralnode.node.watch.publisher import Host, Publisher
+from ralnode.node.watch.reader.client import ReaderAddress, ReaderFiles
+from ralnode.node.watch.reader.grants import Grant, read_grants
+from ralnode.node.watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, Session
 
 _HUNG_SECONDS: Final = 60.0
 
@@ -27,6 +29,7 @@ class FolderWatcher:
     """`run` until it is cancelled. `is_new`: the user has only just asked for this folder, so all of it is wanted.
 
     If it `restores`, it stores those files again that it finds removed from the pool after its first scan.
+    It asks the `reader` for a folder that root has granted, and reads any other itself.
     """
 
     def __init__(
@@ -36,9 +39,13 @@ class FolderWatcher:
         *,
         is_new: bool = False,
         restores: bool = False,
+        reader: ReaderAddress | None = None,
         clock: Clock | None = None,
     ) -> None:
         self.folder = folder
+        self.reader = reader
+        self.grant: Grant | None = None
+        self.files: FolderFiles = DirectFiles(folder)
         self._node = node
         self._is_new = is_new
         self._restores = restores
@@ -92,6 +99,7 @@ class FolderWatcher:
 
     def close(self) -> None:
         self._end_session()
+        self.files.close()
         self._thread.stop()
 
     async def step(self) -> float:
@@ -109,6 +117,8 @@ class FolderWatcher:
             )
             self._failure = FolderState(is_scanning=False, problem=problem, is_missing=isinstance(error, MissingError))
             seconds = MOUNT_SECONDS if self._failure.is_missing else RETRY_SECONDS
+        if self.grant is not None:
+            await self._thread.run(self.files.release)
         self._log_news()
         return seconds
 
@@ -120,26 +130,30 @@ class FolderWatcher:
             disk = await self._thread.run(self._find_disk)
         finally:
             self._asked_at = None
-        if self._session is None or self._session.disk != disk or self._session.feed.has_gap:
+        session = self._session
+        if session is None or (session.files, session.disk) != (self.files, disk) or session.feed.has_gap:
             publisher = await self._load(disk)
             self._end_session()
-            self._session = Session(publisher, disk, self._clock, self._woken.set)
-        seconds = await self._session.step()
-        if self._restores and await self._session.restore_removed():
+            session = self._session = Session(publisher, disk, self._clock, self._woken.set)
+        seconds = await session.step()
+        if self._restores and await session.restore_removed():
             self._restores = False
             return 0
         return seconds
 
     def _find_disk(self) -> Disk:
-        """Identify the disk. Raises RefusedError if another user has redirected the folder with a link. Blocking."""
-        disk, path = disk_at(self.folder), self.folder.path
-        for each in () if self.folder.follows_top_links else (path, *path.parents):
-            if each.is_symlink() and each.lstat().st_uid not in (0, os.geteuid()):
-                raise RefusedError(
-                    f"{path} is not watched, since another user has made {each} a link. If the folder has moved, use "
-                    "`ralnode watch move`"
-                )
-        return disk
+        self.choose_files()
+        return self.files.disk()
+
+    def choose_files(self) -> None:
+        """Decide who reads the folder; root may change its grant at any time. Blocking. Raises ConfigError."""
+        grant = read_grants(self.reader.grants).get(self.folder.path) if self.reader else None
+        if grant != self.grant:
+            self.files.close()
+            self.grant = grant
+            self.files = (
+                ReaderFiles(self.reader, self.folder.path, grant) if self.reader and grant else DirectFiles(self.folder)
+            )
 
     async def _load(self, disk: Disk) -> Publisher:
         """Read what is known of the folder. Raises MissingError for an empty mount point."""
@@ -149,7 +163,7 @@ class FolderWatcher:
         if (
             (saved.identity or seeds)
             and saved.identity != disk.identity
-            and await run(partial(is_empty, folder.local(b"")))
+            and await run(partial(self.files.is_empty, b""))
         ):
             raise MissingError(
                 f"the watched folder {folder.path} is empty: is its disk mounted? If so, put any file into it. "
@@ -164,7 +178,7 @@ class FolderWatcher:
         )
         await run(partial(index.update, folder.index_key, state=asdict(saved)))
         self._is_new = False
-        return Publisher(folder, saved, untouched, self._node, self._thread)
+        return Publisher(folder, self.files, saved, untouched, self._node, self._thread)
 
     def _end_session(self) -> None:
         if self._session is not None:

@@ -18,15 +18,18 @@ from ralnode.names.rows import is_within
 from ralnode.node.watch.model import WatchedFolder
 
 FILE: Final = "watched.json"
+_PRIVACY_FIELDS: Final = ("includes_private_keys", "includes_other_users")
+"""These are saved beside the folders, because release 0.2.0 refuses a folder with a field that it does not know."""
 
 
 def read_folders(data_dir: Path) -> list[WatchedFolder] | None:
     """Read the list; None if there is none yet. Raises ConfigError, since a node without it would seem healthy."""
     try:
-        return list(map(_decode, json.loads((data_dir / FILE).read_bytes())["folders"]))
+        document = json.loads((data_dir / FILE).read_bytes())
+        return [_decode(each | document.get("privacy", {}).get(each["id"], {})) for each in document["folders"]]
     except FileNotFoundError:
         return None
-    except (OSError, ValueError, TypeError, KeyError) as error:
+    except (OSError, ValueError, TypeError, KeyError, AttributeError) as error:
         raise ConfigError(
             f"cannot read the list of watched folders, {data_dir / FILE}: {error}. Correct it, or delete it and repeat "
             "`ralnode watch add` for each folder. Stored files do not depend on it"
@@ -45,7 +48,9 @@ def _decode(table: dict[str, Any]) -> WatchedFolder:
 
 def write_folders(data_dir: Path, folders: Iterable[WatchedFolder]) -> None:
     """Replace the list durably. Raises LocalError."""
-    text = json.dumps({"folders": [asdict(each) for each in folders]}, default=str, indent=1)
+    tables = [asdict(each) for each in folders]
+    privacy = {each["id"]: {name: each.pop(name) for name in _PRIVACY_FIELDS} for each in tables}
+    text = json.dumps({"folders": tables, "privacy": privacy}, default=str, indent=1)
     try:
         atomic_write(data_dir / FILE, text.encode())
     except OSError as error:

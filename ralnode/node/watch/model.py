@@ -30,6 +30,9 @@ class WatchedFolder:
     follows_top_links: bool = False
     has_seeds: bool = False
     """An earlier release watched it: see `upgrade/seeds.py`."""
+    includes_private_keys: bool = True
+    includes_other_users: bool = True
+    """Both hold while the node reads the folder itself. The reader goes by its grant."""
 
     @property
     def index_key(self) -> str:
@@ -79,13 +82,21 @@ class Reason(StrEnum):
     DISK_MISSING = "disk missing"
     NEVER_COPIED = "never copied"
     REMOVED = "removed"
+    NEW_MOUNT = "new mount"
+    PRIVATE_KEY = "private key"
+    OTHER_USER = "other user"
     HIDDEN = "hidden"
     EXCLUDED = "excluded"
 
     @property
     def is_problem(self) -> bool:
         """Tell whether the owner expects such a file to be stored."""
-        return self not in (Reason.HIDDEN, Reason.EXCLUDED)
+        return self not in (Reason.HIDDEN, Reason.EXCLUDED) and not self.is_withheld
+
+    @property
+    def is_withheld(self) -> bool:
+        """Tell whether the file is left out for privacy. That is no problem, but the owner may not know of it."""
+        return self in (Reason.PRIVATE_KEY, Reason.OTHER_USER)
 
 
 @dataclass(frozen=True, slots=True)

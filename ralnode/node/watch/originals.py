@@ -5,6 +5,7 @@ This finds the files that left the disk too early, and those on the disk that ca
 
 from __future__ import annotations
 
+import asyncio
 import shlex
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -14,6 +15,7 @@ from typing import Final
 
 from ralnode.api import Held, NotFoundError, Root
 from ralnode.api.workers import Workers
+from ralnode.core.blocktable import BlockTable
 from ralnode.core.keysets import distinct
 from ralnode.core.rows import ABSENT, LINKED
 from ralnode.names.looking import ReadTransaction
@@ -80,10 +82,7 @@ class Originals:
         """Return the contents that have a block in this state here. Those whose blocks are unknown count as absent."""
         table, roots = self.node.engine.table, {each.digest for each in entries if each.kind == FILE}
         found = {root for root in roots if root not in table} if state == ABSENT else set()
-        if table.count(state):
-            keys, files = table.leaves(table.roots.numbers_of(roots))
-            found.update(table.roots.at(distinct(files[table.held_of(keys) == state])))
-        return found
+        return found | _having(table, roots, state)
 
     async def _incomplete(self, roots: set[Root]) -> dict[Root, str]:
         """Return the contents that a file of the pool has and that lack a block, each with the path of such a file."""
@@ -98,6 +97,30 @@ class Originals:
             linked = [key for key, held in zip(keys, await storage.held(keys), strict=True) if held is Held.LINKED]
             return not linked or None in await storage.get_many([linked[0], linked[-1]])
         return True
+
+
+async def count_linked_only(node: Host) -> int | None:
+    """Count the contents, old versions included, that have linked blocks here and are not whole without them.
+
+    This covers `add --link` as well as watched folders. Return None while the node does not know all its blocks.
+    """
+    table = node.engine.table
+    if not node.engine.is_listed():
+        return None
+    roots, count = [each.root for each in node.engine.files.all()] if table.count(LINKED) else [], 0
+    for start in range(0, len(roots), _PAGE_ENTRIES):
+        linked = _having(table, {root for root in roots[start : start + _PAGE_ENTRIES] if root in table}, LINKED)
+        count += len(linked - await node.namespace.copies.whole(linked))
+        await asyncio.sleep(0)
+    return count
+
+
+def _having(table: BlockTable, roots: set[Root], state: int) -> set[Root]:
+    """Return those of the contents that have a block in this state here."""
+    if not table.count(state):
+        return set()
+    keys, files = table.leaves(table.roots.numbers_of(roots))
+    return set(table.roots.at(distinct(files[table.held_of(keys) == state])))
 
 
 def _live_paths(roots: Iterable[Root], names: ReadTransaction) -> dict[Root, str]:

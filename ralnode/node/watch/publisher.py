@@ -5,7 +5,6 @@ A kill between the commit and the record is harmless: the file is read again, an
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
@@ -33,7 +32,9 @@ from ralnode.node.blocks.index import DagIndex
 from ralnode.node.blocks.listing import all_keys
 from ralnode.node.tree.access import NamespaceAccess
 from ralnode.node.upgrade.seeds import Untouched
+from ralnode.node.watch.files import FolderFiles
 from ralnode.node.watch.model import DISPLACED, Candidate, LeftOut, Reason, SavedState, WatchedFolder
+from ralnode.node.watch.privacy import WithheldError
 from ralnode.node.watch.reconcile import LocalFile, Move, Reconciler
 from ralnode.node.watch.scanner import digest_of
 from ralnode.node.write.transaction import WritePath
@@ -62,6 +63,7 @@ class Publisher:
     """One per watched folder. `disk` is the thread for calls that may hang with that folder's disk."""
 
     folder: WatchedFolder
+    files: FolderFiles
     saved: SavedState
     untouched: Untouched
     node: Host
@@ -106,7 +108,9 @@ class Publisher:
 
     async def _store(self, path: str, group: Sequence[Candidate], *, is_small: bool) -> list[LeftOut]:
         size_bytes = sum(each.item.stamp.size_bytes + ENTRY_BYTES for each in group)
-        is_copied = is_small and await self.node.writes.admission.fits_here(size_bytes + _SPARE_BYTES)
+        is_copied = not self.files.can_link or (
+            is_small and await self.node.writes.admission.fits_here(size_bytes + _SPARE_BYTES)
+        )
         options = AddOptions(path, link=not is_copied, skips_failed=True, notes_small_files=False)
         added = await self.node.ingest.add_items([each.item for each in group], options)
         failures = [_failure(item, error) for item, error in added.failed.items()]
@@ -164,7 +168,7 @@ class Publisher:
             move = self._find_move(now, twins.get(_identity(now), [])) if is_new else None
             if move and before and before.presence is Presence.HERE and not is_coarse(before.birth_ns):
                 move = replace(move, replaces=_identity(before) in on_disk)
-            files.append(LocalFile(file, now, before, move, item.kind == DIRECTORY and is_empty(item.local_path)))
+            files.append(LocalFile(file, now, before, move, item.kind == DIRECTORY and self.files.is_empty(now.path)))
         return sorted(files, key=lambda each: (each.now.kind == DIRECTORY, each.move is None))
 
     def _find_move(self, now: IndexEntry, twins: list[IndexEntry]) -> Move | None:
@@ -180,14 +184,21 @@ class Publisher:
 
     def _has_left(self, entry: IndexEntry) -> bool:
         try:
-            inode = os.lstat(self.folder.local(entry.path)).st_ino
-        except OSError as error:
+            inode = self.files.lstat(entry.path).st_ino
+        except (OSError, WithheldError) as error:
             return isinstance(error, FileNotFoundError | NotADirectoryError)
         return entry.presence is not Presence.HERE and entry.kind != DIRECTORY and inode != entry.stamp.inode
 
     def _vacated(self, path: bytes) -> Iterator[str]:
-        while (path := split_local(path)[0]) and not os.path.lexists(self.folder.local(path)):
+        while (path := split_local(path)[0]) and not self._exists(path):
             yield self.saved.pool_path(self.folder, path)
+
+    def _exists(self, path: bytes) -> bool:
+        try:
+            self.files.lstat(path)
+        except (OSError, WithheldError) as error:
+            return not isinstance(error, FileNotFoundError | NotADirectoryError)
+        return True
 
     def _name_tops(self, files: list[LocalFile], names: ReadTransaction) -> list[LocalFile]:
         """Keep a directory apart from another machine's folder of its name, unless they have a file in common."""
@@ -222,26 +233,12 @@ class Publisher:
         return files
 
     async def _mention_links(self, links: Sequence[Item]) -> None:
-        def leading_out() -> list[Item]:
-            top = os.path.realpath(self.folder.local(b"")) + b"/"
-            ends = ((item, os.path.realpath(item.local_path)) for item in links)
-            return [item for item, end in ends if os.path.exists(end) and not (end + b"/").startswith(top)]
-
-        if links and (found := await self.disk.run(leading_out)):
+        if links and (found := await self.disk.run(lambda: list(filter(self.files.leads_out, links)))):
             more = f"; likewise {len(found) - 1:,} more" if len(found) > 1 else ""
             self.node.say(
                 "warning",
                 f"{found[0].pool_path} in {self.folder.path} is stored as a link, without what it leads to{more}",
             )
-
-
-def is_empty(directory: bytes) -> bool:
-    """Tell whether a directory can be read and has no entries. Blocking."""
-    try:
-        with os.scandir(directory) as entries:
-            return next(entries, None) is None
-    except OSError:
-        return False
 
 
 def _displaced(local: LocalFile) -> Iterator[IndexEntry]:
@@ -265,6 +262,8 @@ def _dag_folders(parents: set[str], names: ReadTransaction) -> list[str]:
 
 def _failure(item: Item, error: LocalError) -> LeftOut:
     path = b"/".join(item.path)
+    if isinstance(error, WithheldError):
+        return LeftOut(path, error.reason, str(error))
     if isinstance(error, FileChangedError) or isinstance(error.__cause__, FileNotFoundError | NotADirectoryError):
         return LeftOut(path, Reason.BUSY, "it changed while it was read; it is stored when the writing pauses")
     return LeftOut(path, Reason.UNREADABLE, getattr(error.__cause__, "strerror", None) or str(error))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import secrets
 from collections.abc import Sequence
 from contextlib import suppress
@@ -18,6 +19,7 @@ from ralnode.node.node import Node
 from ralnode.node.watch.folder import FolderWatcher
 from ralnode.node.watch.folder_list import check_apart, parse_target, read_folders, real_path, write_folders
 from ralnode.node.watch.model import WatchedFolder
+from ralnode.node.watch.reader.client import ReaderAddress
 from ralnode.node.watch.sources import identify_sources, is_sources
 from ralnode.node.write.checks import check_not_hidden
 
@@ -29,6 +31,7 @@ class FolderRegistry:
     """Call `start` on an open node, and `close` before that closes. Every change is durable on return."""
 
     def __init__(self, node: Node) -> None:
+        self.reader = ReaderAddress.from_environment(os.environ)
         self._node = node
         self._saved: dict[str, WatchedFolder] = {}
         """By id. The folder of `sources_dir` stays while that is unset, so that it can resume."""
@@ -46,7 +49,7 @@ class FolderRegistry:
             if forgets_flags and folder.id.startswith(_FLAG_PREFIX):
                 await self._forget(folder)
             elif not is_sources(folder):
-                self._node.watchers.append(FolderWatcher(folder, self._node))
+                self._node.watchers.append(self._watcher_for(folder))
         earlier = self._configured or data.sources()
         if forgets_flags or len(flags) == 1:
             await asyncio.to_thread(data.declare_sources, "" if forgets_flags else str(flags[0]))
@@ -73,7 +76,9 @@ class FolderRegistry:
             if old is None or old.folder.path != folder.path:
                 await self._check_place(folder)
             restores = old is not None and not params.moved_from
-            watcher = FolderWatcher(folder, self._node, is_new=old is None, restores=restores)
+            watcher = self._watcher_for(folder, is_new=old is None, restores=restores)
+            await asyncio.to_thread(watcher.choose_files)
+            _check_granted(watcher, params)
             if params.dry_run:
                 return watcher
             await watcher.save_is_new()
@@ -102,6 +107,9 @@ class FolderRegistry:
             await self._forget(folder, watcher)
             return watcher
 
+    def _watcher_for(self, folder: WatchedFolder, *, is_new: bool = False, restores: bool = False) -> FolderWatcher:
+        return FolderWatcher(folder, self._node, is_new=is_new, restores=restores, reader=self.reader)
+
     async def _add_sources(self, path: Path, *, is_inherited: bool) -> None:
         if self._node.watchers and (same := await self._find(str(path))):
             self._node.say("warning", f"{path} is already watched, and still goes to /{same.folder.to} in the pool")
@@ -112,7 +120,7 @@ class FolderRegistry:
             await asyncio.to_thread(check_apart, folder, [each.folder for each in self._node.watchers])
         except RefusedError as error:
             self._node.say("warning", f"two watched folders overlap, and both are stored: {error}")
-        watcher = FolderWatcher(folder, self._node, is_new=folder.id not in self._saved and not folder.has_seeds)
+        watcher = self._watcher_for(folder, is_new=folder.id not in self._saved and not folder.has_seeds)
         with suppress(LocalError):  # the watcher tries again, and reports it
             await watcher.save_is_new()
         if known and known.id != folder.id:
@@ -125,10 +133,10 @@ class FolderRegistry:
         added = {}
         for path in paths:
             if await self._find(str(path)) is None:
-                folder = await self._apply(WatchParams(str(path)), None)
+                folder = await self._apply(WatchParams(str(path), private_keys=True), None)
                 folder = replace(folder, id=_FLAG_PREFIX + folder.id)
                 await self._check_place(folder)
-                watcher = FolderWatcher(folder, self._node, is_new=True)
+                watcher = self._watcher_for(folder, is_new=True)
                 self._node.watchers.append(watcher)
                 await watcher.save_is_new()
                 added[folder.id] = folder
@@ -139,7 +147,10 @@ class FolderRegistry:
         """Return a folder's settings after a request."""
         path = await asyncio.to_thread(real_path, _absolute(params.path))
         folder = old or WatchedFolder(
-            secrets.token_hex(8), path, parse_target(Path(params.path).name if params.to is None else params.to)
+            secrets.token_hex(8),
+            path,
+            parse_target(Path(params.path).name if params.to is None else params.to),
+            includes_private_keys=False,
         )
         if params.to is not None and parse_target(params.to) != folder.to:
             raise RefusedError(
@@ -151,6 +162,10 @@ class FolderRegistry:
             folder = replace(folder, path=path)
         kept = [each for each in folder.excludes if not params.clear_excludes and each not in params.excludes]
         check_syntax(params.excludes)
+        if params.private_keys is not None:
+            folder = replace(folder, includes_private_keys=params.private_keys)
+        if params.other_users is not None:
+            folder = replace(folder, includes_other_users=params.other_users)
         hidden = folder.includes_hidden if params.hidden is None else params.hidden
         return replace(folder, excludes=(*kept, *params.excludes), includes_hidden=hidden)
 
@@ -203,6 +218,17 @@ class FolderRegistry:
             await asyncio.wait([task])
         watcher.close()
         self._node.watchers.remove(watcher)
+
+
+def _check_granted(watcher: FolderWatcher, params: WatchParams) -> None:
+    """Raise RefusedError if a request asks for something else than the folder's grant, which only root can change."""
+    if (grant := watcher.grant) and (
+        params.private_keys not in (None, grant.includes_private_keys)
+        or params.other_users not in (None, grant.includes_other_users)
+    ):
+        raise RefusedError(
+            f"root decides which files of {watcher.folder.path} are read. Nothing was changed. Use: sudo ralnode watch add"
+        )
 
 
 def _absolute(text: str) -> Path:

@@ -109,7 +109,7 @@ def _live_versions(table: Table, entries: Sequence[IndexEntry]) -> set[Id]:
     for version in (each.version for each in entries if each.version != NO_VERSION):
         numbers.setdefault(version.writer, []).append(version.number)
     query = (
-        "SELECT r.number FROM writers w CROSS JOIN rows r ON r.writer = w.id "
+        "SELECT r.number FROM writers w CROSS JOIN rows r ON r.writer = w.id "  # noqa: S608 - constants
         f"WHERE w.writer = ? AND r.ended = {NEVER} AND r.number IN "
     )
     return {

@@ -9,18 +9,18 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from ralnode.api import UsageError
-from ralnode.api.filesystem import file_system_type
 from ralnode.api.paths import check_path
 from ralnode.core.files import HIDDEN
 from ralnode.dag.tree import DEPTH_MAX
-from ralnode.node.add.birth import birth_ns
-from ralnode.node.add.excludes import IGNORE_FILE, Excludes, is_data_folder, is_litter
+from ralnode.node.add.excludes import IGNORE_FILE, Excludes, is_litter
 from ralnode.node.add.file_index import FileIndex, IndexEntry, Presence, join_local, split_local
 from ralnode.node.add.lineage import is_coarse
-from ralnode.node.add.model import DIRECTORY, FILE, SYMLINK, Item
-from ralnode.node.add.tree import local_item, stamp_of
+from ralnode.node.add.model import DIRECTORY, FILE, Item
+from ralnode.node.add.tree import stamp_of
 from ralnode.node.watch.events import ChangeFeed
+from ralnode.node.watch.files import FolderFiles
 from ralnode.node.watch.model import Candidate, LeftOut, Reason, SavedState, WatchedFolder
+from ralnode.node.watch.privacy import WithheldError
 
 _POOL_MOUNT: Final = "fuse.rclone"
 _CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
@@ -50,22 +50,24 @@ class _Directory(NamedTuple):
     excludes: Excludes
 
 
-class _SkipError(Exception):
-    """Leaves an entry out. Its arguments are the reason and the detail."""
-
-
 class Scanner:
     """Lives as long as its feed."""
 
     def __init__(
-        self, folder: WatchedFolder, saved: SavedState, index: FileIndex, feed: ChangeFeed, excludes: Excludes
+        self,
+        folder: WatchedFolder,
+        files: FolderFiles,
+        saved: SavedState,
+        index: FileIndex,
+        feed: ChangeFeed,
+        excludes: Excludes,
     ) -> None:
         self.queue: dict[bytes, None] = {b"": None}
         """Directories to list, with all below them."""
         self.is_first = True
         """Until the queue has been empty once."""
         self._folder = folder
-        self._prefix = folder.local(b"") + b"/"
+        self._files = files
         self._saved = saved
         self._index = index
         self._feed = feed
@@ -114,7 +116,7 @@ class Scanner:
         except (FileNotFoundError, NotADirectoryError):
             found.missing.append(directory)
             return 0
-        except (OSError, UsageError, _SkipError) as error:
+        except (OSError, UsageError, WithheldError) as error:
             found.left_out.append(_left_out(directory, error))
             return 0
         found.listed.add(directory)
@@ -126,17 +128,14 @@ class Scanner:
         return len(names)
 
     def _enter(self, directory: bytes, parent: _Directory | None, found: Findings) -> list[bytes]:
-        place = self._folder.local(directory)
-        if is_data_folder(place):
-            raise _SkipError(Reason.EXCLUDED, "it is the data folder of a node")
-        self._feed.watch(directory, place)  # before the listing, so that nothing falls between the two
-        status, names = os.stat(place), sorted(os.listdir(place))
+        self._feed.watch(directory, self._files.watch)  # before the listing, so that nothing falls between the two
+        status, names = self._files.enter(directory)
         if parent is not None:
             self._check_mount(directory, is_mounted=status.st_dev != parent.device, is_empty=not names)
             self._compare(directory, status, self._index.get(self._folder.index_key, directory), found)
         excludes = parent.excludes if parent else self._given
         if IGNORE_FILE in names:
-            excludes = excludes.entering(directory, place)
+            excludes = excludes.with_file(directory, self._files.read_ignore_file(directory))
         self._known[directory] = _Directory(status.st_dev, status.st_ino, status.st_mode, excludes)
         return names
 
@@ -144,23 +143,20 @@ class Scanner:
         name, mounts = os.fsdecode(directory), self._saved.mounts
         if (
             is_mounted
-            and not self._is_followed(directory)
-            and file_system_type(self._folder.path / name) == _POOL_MOUNT
+            and not self._files.is_followed(directory)
+            and self._files.file_system_type(directory) == _POOL_MOUNT
         ):
-            raise _SkipError(
+            raise WithheldError(
                 Reason.SPECIAL, "an rclone mount may be the pool itself; exclude it, or watch it separately"
             )
         if is_mounted and name not in mounts:
             mounts.append(name)
         elif not is_mounted and name in mounts:
             if is_empty:
-                raise _SkipError(
+                raise WithheldError(
                     Reason.DISK_MISSING, "is its disk mounted? If that has gone for good, remove the empty folder"
                 )
             mounts.remove(name)
-
-    def _is_followed(self, path: bytes) -> bool:
-        return self._folder.follows_top_links and b"/" not in path and os.path.islink(self._folder.local(path))
 
     def _examine(self, path: bytes, entry: IndexEntry | None, found: Findings, *, recurses: bool) -> None:
         try:
@@ -173,36 +169,36 @@ class Scanner:
                 self._compare(path, status, entry, found)
         except (FileNotFoundError, NotADirectoryError):
             found.missing += [path] if entry is not None and entry.presence is Presence.HERE else []
-        except (OSError, _SkipError) as error:
+        except (OSError, WithheldError) as error:
             found.left_out.append(_left_out(path, error))
 
     def _stat(self, path: bytes) -> os.stat_result:
-        """Return the status of an entry that is meant to be stored. Raises _SkipError and OSError."""
-        place = self._prefix + path
+        """Return the status of an entry that is meant to be stored. Raises WithheldError and OSError."""
         try:
-            status = os.lstat(place)
-        except OSError as error:
+            status = self._files.lstat(path)
+        except (OSError, WithheldError) as error:
             if not isinstance(error, FileNotFoundError | NotADirectoryError):
                 self._check_wanted(path, is_folder=True)
             raise
-        if not (stat.S_ISLNK(status.st_mode) and self._is_followed(path)):
+        if not (stat.S_ISLNK(status.st_mode) and self._files.is_followed(path)):
             self._check_wanted(path, is_folder=stat.S_ISDIR(status.st_mode))
             return status
+        place = self._folder.local(path)
         self._check_wanted(path, is_folder=not os.path.isfile(place))
         try:
             return os.stat(place)
         except FileNotFoundError:
-            raise _SkipError(Reason.DISK_MISSING, "the link leads nowhere; is its disk mounted?") from None
+            raise WithheldError(Reason.DISK_MISSING, "the link leads nowhere; is its disk mounted?") from None
 
     def _check_wanted(self, path: bytes, *, is_folder: bool) -> None:
         parent, name = split_local(path)
         is_excluded = self._known[parent].excludes.match(path, is_folder=is_folder)
         if is_excluded:
-            raise _SkipError(Reason.EXCLUDED, "it matches an exclude")
+            raise WithheldError(Reason.EXCLUDED, "it matches an exclude")
         if is_excluded is None and self._folder.includes_hidden and is_litter(name):
-            raise _SkipError(Reason.EXCLUDED, "it is litter that a system makes by itself")
+            raise WithheldError(Reason.EXCLUDED, "it is litter that a system makes by itself")
         if is_excluded is None and not self._folder.includes_hidden and name.startswith(b"."):
-            raise _SkipError(Reason.HIDDEN, "its name begins with a dot")
+            raise WithheldError(Reason.HIDDEN, "its name begins with a dot")
 
     def _compare(self, path: bytes, status: os.stat_result, entry: IndexEntry | None, found: Findings) -> None:
         if entry is not None and entry.presence is not Presence.HERE:
@@ -224,7 +220,7 @@ class Scanner:
         if not (self.is_first and is_coarse(status.st_ctime_ns)):
             return False
         if status.st_dev not in self._types:
-            self._types[status.st_dev] = file_system_type(self._folder.path / os.fsdecode(path))
+            self._types[status.st_dev] = self._files.file_system_type(path)
         return self._types[status.st_dev] in _CARD_TYPES
 
     def _is_another(self, candidate: Candidate, entry: IndexEntry) -> bool:
@@ -236,18 +232,18 @@ class Scanner:
 
     def _describe(self, path: bytes, status: os.stat_result) -> Candidate:
         """Make a candidate of an entry that the pool can take."""
-        place, parts = self._prefix + path, tuple(path.split(b"/"))
+        parts = path.split(b"/")
         try:
             if check_path(self._saved.pool_path(self._folder, path)).startswith(HIDDEN):
                 raise ValueError(f"names that begin with {HIDDEN} belong to ralnode")
             if len(parts) >= DEPTH_MAX:
                 raise ValueError(f"folders are more than {DEPTH_MAX} deep")
-            item = local_item(place, parts, status)
+            item, birth_ns = self._files.describe(path, status)
         except UsageError:
-            raise _SkipError(Reason.SPECIAL, "it is a pipe, a socket or a device") from None
+            raise WithheldError(Reason.SPECIAL, "it is a pipe, a socket or a device") from None
         except ValueError as error:
-            raise _SkipError(Reason.BAD_NAME, str(error)) from None
-        return Candidate(path, item, 0 if item.kind == SYMLINK else birth_ns(place))
+            raise WithheldError(Reason.BAD_NAME, str(error)) from None
+        return Candidate(path, item, birth_ns)
 
 
 def digest_of(item: Item) -> bytes:
@@ -263,6 +259,6 @@ def is_within_any(path: bytes, tops: Collection[bytes]) -> bool:
 
 
 def _left_out(path: bytes, error: Exception) -> LeftOut:
-    if isinstance(error, _SkipError):
-        return LeftOut(path, *error.args)
+    if isinstance(error, WithheldError):
+        return LeftOut(path, error.reason, str(error))
     return LeftOut(path, Reason.UNREADABLE, getattr(error, "strerror", None) or str(error))

@@ -2,25 +2,22 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 import time
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
-from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from ralnode.api import LocalError
 from ralnode.api.filenames import escape_path
-from ralnode.api.filesystem import mounts
-from ralnode.node.add.birth import birth_ns
 from ralnode.node.add.excludes import Excludes
 from ralnode.node.watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECONDS, Backlog
 from ralnode.node.watch.events import ChangeFeed
-from ralnode.node.watch.model import FolderState, LeftOut, Reason, WatchedFolder
+from ralnode.node.watch.files import Disk
+from ralnode.node.watch.model import FolderState, LeftOut, Reason
 from ralnode.node.watch.originals import Originals
-from ralnode.node.watch.publisher import Publisher, is_empty
+from ralnode.node.watch.publisher import Publisher
 from ralnode.node.watch.removals import Removals
 from ralnode.node.watch.scanner import Scanner
 
@@ -44,22 +41,11 @@ class Clock:
     wall_ns: Callable[[], int] = time.time_ns
 
 
-class Disk(NamedTuple):
-    """What is at the folder's path. When any of it changes, watching starts over."""
-
-    device: int
-    identity: list[int]
-    mounts_below: list[Path]
-
-
-class MissingError(LocalError):
-    """The folder, or its disk, is not there."""
-
-
 class Session:
     """A stretch of watching without a gap, on one disk."""
 
     def __init__(self, publisher: Publisher, disk: Disk, clock: Clock, wake: Callable[[], None]) -> None:
+        self.files = publisher.files
         self.disk = disk
         self.state = FolderState()
         self.backlog = Backlog()
@@ -74,7 +60,7 @@ class Session:
         self._clock = clock
         excludes = Excludes.of(self._folder.excludes)
         self.feed = ChangeFeed(clock.seconds, wake)
-        self._scanner = Scanner(self._folder, self._saved, self._index, self.feed, excludes)
+        self._scanner = Scanner(self._folder, self.files, self._saved, self._index, self.feed, excludes)
         self._originals = Originals(self._folder, publisher.node, publisher.disk)
         self._removals = Removals(publisher)
         self._compare_at = clock.seconds()
@@ -140,7 +126,7 @@ class Session:
             partial(self._scanner.scan, dirty, gone, BATCH_FILES if self.state.waiting_count < _WAITING_MAX else 0)
         )
         self._scan_seconds += self._clock.seconds() - began if found.listed else 0
-        if await self._run(partial(disk_at, self._folder)) != self.disk or b"" in found.missing:
+        if await self._run(self.files.disk) != self.disk or b"" in found.missing:
             feed.has_gap = True  # what seems to be missing has only been unmounted
             return
         if top := next((each for each in found.left_out if not each.path), None):
@@ -216,22 +202,3 @@ class Session:
         self.removed = [LeftOut(path, Reason.REMOVED, detail) for path in removed]
         counts.update(each.reason for each in (*self.never_copied, *self.removed))
         self.state = FolderState(self._scanner.is_first, waiting_count, counts, polling_reason=self.feed.failure)
-
-
-def disk_at(folder: WatchedFolder) -> Disk:
-    """Identify what is at a folder's path. Blocking. Raises LocalError."""
-    try:
-        status, top = os.stat(folder.local(b".")), folder.path.resolve()
-    except (FileNotFoundError, NotADirectoryError):
-        raise MissingError(
-            f"the watched folder {folder.path} is missing: is its disk mounted? What was stored stays"
-        ) from None
-    except OSError as error:
-        raise LocalError(f"cannot read the watched folder {folder.path}: {error.strerror}") from error
-    if not status.st_nlink and is_empty(folder.local(b"")):  # a service or container sees it through a bind mount
-        raise MissingError(
-            f"the watched folder {folder.path} was deleted. If there is a new one, restart the service or container. "
-            "What was stored stays"
-        )
-    below = [point for point, _ in mounts() if point.is_relative_to(top)]
-    return Disk(status.st_dev, [status.st_ino, birth_ns(folder.local(b""))], below)

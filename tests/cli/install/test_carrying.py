@@ -11,6 +11,7 @@ import pytest
 from ralnode.api import ConfigError, LocalError, RefusedError, UnavailableError
 from ralnode.cli.install import access, datafolder
 from ralnode.cli.install.carrying import Choice, hold_service, plan_nodes
+from ralnode.cli.install.grants import Service
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.install.placing import placing
 from ralnode.cli.install.program import Program
@@ -218,5 +219,5 @@ def test_only_the_users_own_watched_folders_are_opened_to_the_service(machine: M
     write_folders(machine.annas, folders)
     assert f"sudo ralnode watch add {folders[1].path}" in machine.install()
     assert read_folders(machine.state) == folders
-    (drop_in,) = datafolder.made(machine.layout)
-    assert "photos" in drop_in.read_text() and "otto" not in drop_in.read_text()
+    assert list(Service(machine.layout, machine.layout.config).grants()) == [folders[0].path]
+    assert not datafolder.made(machine.layout)

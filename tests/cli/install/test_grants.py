@@ -1,82 +1,150 @@
-"""The service gets to read a watched folder, nobody else gains anything, and all of it can be undone."""
+"""Root opens folders to the reader, and the ACLs of release 0.2.0 go once nothing needs them."""
 
 import os
-import subprocess
+import tempfile
+from dataclasses import asdict, replace
+from pathlib import Path
 
 import pytest
+from reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
+from released_acls import grant, grant_tree
 
-from ralnode.cli.install import access, acl, datafolder
+from ralnode.api import LocalError
+from ralnode.cli.install import access, acl, acl_upgrade, datafolder
 from ralnode.cli.install.grants import Service
 from ralnode.cli.install.layout import Layout
+from ralnode.node.add.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, read_acl, write_acl
 from ralnode.node.add.tree import scan
+from ralnode.node.commands.watching import FolderLine
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
 
-def test_access_is_read_only_covers_later_files_and_is_taken_back(tmp_path, monkeypatch):
-    def may(right, name, uid=900, gid=900):
-        return subprocess.run(["test", right, name], cwd=folder, user=uid, group=gid, extra_groups=[]).returncode == 0
-
-    layout, folder = Layout(tmp_path), tmp_path / "home/100% mine"
-    monkeypatch.setattr(access, "_HIDDEN", (str(tmp_path),))
-    layout.config_dir.mkdir(parents=True)
-    layout.at("/etc/passwd").write_text("ralnode:x:900:900::/:/bin/false\n")
-    folder.mkdir(0o750, parents=True)
-    (folder / ".ssh").mkdir(0o700)
-    for name in ("private", "../outside", ".ssh/key"):
-        (folder / name).touch(0o600)
-    (folder / "link").symlink_to("../outside")
-    service = Service(layout, layout.config)
-    assert service.grant(folder) == []
-    (folder / "later").touch()
-    (folder / "later private").touch(0o600)
-    assert may("-r", "private") and may("-r", "later")
-    assert not (may("-w", "private") or may("-w", ".") or may("-r", "link") or may("-r", ".ssh/key"))
-    service.grant(folder)
-    assert may("-r", "later private") and not may("-r", "later private", 901, 0)
-
-    service.update_sandbox()
-    (drop_in,) = datafolder.made(layout)
-    assert f'BindReadOnlyPaths="-{tmp_path}/home/100%% mine"' in drop_in.read_text()
-    assert [step.is_done() for _, step in datafolder.steps(layout)] == [True], "install keeps it"
-
-    assert service.revoke(folder) == []
-    service.update_sandbox()
-    assert not datafolder.made(layout) and not may("-r", "later")
-    assert not any("acl" in name for each in (folder, *folder.iterdir()) for name in os.listxattr(each))
-    assert (folder / "private").stat().st_mode & 0o777 == 0o600
+@pytest.fixture
+def service():
+    with tempfile.TemporaryDirectory() as root:
+        Path(root).chmod(0o755)
+        layout = Layout(Path(root))
+        for folder in (layout.config_dir, layout.at("/run")):
+            folder.mkdir(parents=True)
+        layout.at("/etc/passwd").write_text(f"ralnode:x:{NODE}:{NODE}::/:/bin/false\n")
+        yield Service(layout, layout.config)
 
 
-def test_a_private_file_is_stored_as_private_after_a_grant(tmp_path):
+@pytest.fixture
+def reader(service):
+    made = ReaderProcess(service.layout.reader_socket, service.grants_file, NODE)
+    yield made
+    made.stop()
+
+
+@pytest.fixture
+def folder(tmp_path):
+    write_as(ANNA, tmp_path, {"letters/private": b"p", "letters/in/private": b"p"})
+    return tmp_path / "letters"
+
+
+def permissions(folder):
+    return {
+        each: (each.stat().st_mode, read_acl(each, ACCESS), each.is_dir() and read_acl(each, DEFAULT))
+        for each in (folder, *folder.rglob("*"))
+    }
+
+
+def test_a_grant_names_the_owner_and_keeps_its_flags(service, folder):
+    first = service.plan_grant(folder)
+    assert (first.uid, first.includes_private_keys, first.includes_other_users, first.mounts) == (
+        ANNA,
+        False,
+        False,
+        [],
+    )
+    service.record(folder, service.plan_grant(folder, private_keys=True, other_users=True))
+    asked = replace(first, includes_private_keys=True, includes_other_users=True, overrides_permissions=True)
+    assert service.plan_grant(folder) == asked
+    assert service.plan_grant(folder, private_keys=False, other_users=False) == first
+    moved = folder.rename(folder.with_name("moved"))
+    assert service.plan_grant(moved, moved_from=folder) == asked
+    folder.mkdir()
+    assert service.plan_grant(folder) == asked, "an empty mount point does not change the owner"
+    service.record(folder, None)
+    assert not service.grants_file.exists()
+
+
+def test_a_link_is_not_granted(service, folder):
+    folder.with_name("link").symlink_to(folder)
+    with pytest.raises(LocalError, match="a link"):
+        service.plan_grant(folder.with_name("link"))
+
+
+def test_the_acls_go_only_after_the_reader_has_scanned_and_no_linked_block_needs_them(
+    service, reader, folder, monkeypatch
+):
+    def advance():
+        return " ".join(acl_upgrade.upgrade_all([service])[1])
+
+    line = asdict(FolderLine("1", str(folder), "letters", (), True, "up to date", "", 0, 0, 0))
+    answers = {"list": {"folders": [line], "may_change": True, "pid": 1, "has_reader": True}}
+    monkeypatch.setattr(acl_upgrade, "_ask", lambda _service, action: answers[action])
+    monkeypatch.setattr(access, "_HIDDEN", (str(folder.parent),))
+    line["excludes"] = []
+    before = permissions(folder.parent)
+    grant_tree(folder, NODE)
+    grant(folder.parent, ACCESS, NODE, os.X_OK)
+    access.write_acl_grants(service.config, {folder: [folder.parent]})
+    with_acls = permissions(folder.parent)
+
+    assert "cannot be reached" in advance() and not service.grants(), "the node goes on with the ACLs"
+    reader.start()
+    assert "has not scanned" in advance()
+    given = service.grants()[folder]
+    assert (given.includes_other_users, given.includes_private_keys, given.overrides_permissions) == (
+        True,
+        False,
+        False,
+    )
+    line.update(read_as="anna", state="scanning")
+    assert "has not scanned" in advance()
+    line.update(state="up to date")
+    for count, reason in ((None, "still listing"), (2, "no copy yet")):
+        answers["linked"] = {"uncopied_count": count}
+        assert reason in advance()
+    assert permissions(folder.parent) == with_acls and datafolder.made(service.layout)
+
+    answers["linked"] = {"uncopied_count": 0}
+    assert not advance()
+    assert permissions(folder.parent) == before
+    assert not datafolder.made(service.layout) and not list(service.layout.config_dir.glob("*.folders"))
+
+
+def test_acls_that_watch_add_did_not_set_stay(folder):
+    write_as(ANNA, folder, {"shared": b"s", "executable": b"x", "writable": b"w", "team/plan": b"p"})
+    base = {OWNER: 6, GROUP: 0, OTHER: 0}
+    write_acl(folder / "shared", ACCESS, base | {(NAMED_USER, OTTO): 6, MASK: 6})
+    write_acl(folder / "executable", ACCESS, base | {(NAMED_USER, OTTO): 1, MASK: 1})
+    write_acl(folder / "writable", ACCESS, base | {(NAMED_USER, NODE): 6, MASK: 6})
+    write_acl(folder / "team", DEFAULT, {OWNER: 7, GROUP: 7, OTHER: 0})
+    write_acl(folder / "in", DEFAULT, {OWNER: 7, GROUP: 0, OTHER: 0, (NAMED_USER, OTTO): 5, MASK: 5})
+    before = permissions(folder)
+    grant_tree(folder, NODE)
+    acl.revoke_tree(folder, NODE)
+    assert permissions(folder) == before
+
+
+@pytest.mark.parametrize("mode", [0o700, 0o755, 0o2775, 0o1777])
+def test_acls_that_later_files_have_inherited_go_too(folder, mode):
+    folder.chmod(mode)
+    grant_tree(folder, NODE)
+    write_as(ANNA, folder, {".ssh/deep/key": b"k", "later": b"l"})
+    acl.revoke_tree(folder, NODE)
+    assert not any("acl" in name for each in permissions(folder) for name in os.listxattr(each))
+    assert [each.stat().st_mode & 0o7777 for each in (folder, folder / "later")] == [mode, 0o600]
+
+
+def test_a_private_file_with_an_acl_is_stored_as_private(tmp_path):
     tmp_path.chmod(0o700)
     (tmp_path / "diary").touch(0o600)
     (tmp_path / "shared").touch(0o640)
-    acl.grant_tree(tmp_path, 900)
+    grant_tree(tmp_path, NODE)
     assert (tmp_path / "diary").stat().st_mode & 0o777 == 0o640
     assert [item.mode for item in scan(tmp_path, hidden=False)] == [0o700, 0o600, 0o640]
-
-
-@pytest.mark.parametrize(
-    ("name", "text"), [("ssh_host_key", "-----BEGIN OPENSSH PRIVATE KEY-----\n"), (".pgpass", "*"), (".netrc", "*")]
-)
-def test_keys_keep_the_mode_that_their_programs_demand(tmp_path, name, text):
-    (tmp_path / name).touch(0o600)
-    (tmp_path / name).write_text(text)
-    acl.grant_tree(tmp_path, 900)
-    assert (tmp_path / name).stat().st_mode & 0o777 == 0o600
-
-
-@pytest.mark.parametrize("mode", [0o777, 0o1777, 0o1775])
-def test_new_files_in_a_shared_folder_are_not_writable_by_others(tmp_path, mode):
-    tmp_path.chmod(mode)
-    acl.grant_tree(tmp_path, 900)
-    (tmp_path / "later").touch()
-    assert (tmp_path / "later").stat().st_mode & 0o777 == 0o644
-    assert tmp_path.stat().st_mode & 0o7777 == mode
-
-
-def test_access_that_a_key_folder_has_inherited_is_taken_back(tmp_path):
-    acl.grant_tree(tmp_path, 900)
-    (tmp_path / ".ssh").mkdir()
-    acl.revoke_tree(tmp_path, 900)
-    assert not any("acl" in name for name in os.listxattr(tmp_path / ".ssh"))

@@ -7,7 +7,6 @@ import random
 import shutil
 
 from home_nodes import until
-from inotify_simple import INotify
 from watch_lab import watch_lab
 
 from ralnode.node.watch.folder import FolderWatcher
@@ -162,7 +161,7 @@ async def test_without_inotify_it_scans_and_says_so_once(lab, monkeypatch):
     def exhausted(*_):
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr(INotify, "add_watch", exhausted)
+    monkeypatch.setattr("ralnode.node.watch.files.add_watch", exhausted)
     for name in "abc":
         lab.write(name, b"")
         await lab.wait(11)

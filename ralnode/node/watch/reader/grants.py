@@ -1,0 +1,61 @@
+"""The folders that root has opened to a service, in `/etc/ralnode/UNIT.readers`. The service cannot write that file."""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import ConfigError
+from ralnode.api.files import atomic_write
+from ralnode.node.watch.privacy import Privacy
+
+SUFFIX: Final = ".readers"
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """As whom one folder is read, and which of its entries."""
+
+    user: str
+    """The name of the folder's owner, for messages."""
+    uid: int
+    gid: int
+    groups: list[int]
+    includes_private_keys: bool = False
+    includes_other_users: bool = False
+    overrides_permissions: bool = False
+    """Other users' files are read even where the folder's owner may not read them."""
+    mounts: list[str] | None = None
+    """The mount points below the folder that may be entered, relative to it. None allows all."""
+
+    @property
+    def privacy(self) -> Privacy:
+        return Privacy(self.includes_private_keys, self.includes_other_users)
+
+
+def read_grants(file: Path, *, must_be_roots: bool = False) -> dict[Path, Grant]:
+    """Read the grants of one unit; none if there is no file. Blocking. Raises ConfigError."""
+    try:
+        with file.open("rb") as opened:
+            status = os.fstat(opened.fileno())
+            if must_be_roots and (status.st_uid or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)):
+                raise ValueError("others than root may write it")
+            return {Path(folder): Grant(**table) for folder, table in json.load(opened).items()}
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError, TypeError, AttributeError) as error:
+        raise ConfigError(f"cannot use {file}: {error}. Delete it, and repeat `sudo ralnode watch add`") from error
+
+
+def write_grants(file: Path, grants: Mapping[Path, Grant]) -> None:
+    """Replace the grants of one unit. Raises OSError."""
+    if grants:
+        table = {str(folder): asdict(grant) for folder, grant in grants.items()}
+        atomic_write(file, json.dumps(table, indent=1).encode(), 0o644)
+    else:
+        file.unlink(missing_ok=True)
