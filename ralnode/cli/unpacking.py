@@ -18,6 +18,7 @@ from types import TracebackType
 from typing import Final
 
 from ralnode.api import LocalError, PeerError, UnavailableError, UsageError
+from ralnode.cli.sparse import append_sparse
 from ralnode.node.control.frames import Entry, Frame, Tag, Unreadable
 
 PART_SUFFIX: Final = ".ralnode-part"
@@ -205,9 +206,7 @@ class Unpacker:
 
     def _write(self, data: bytes) -> None:
         assert self._file is not None
-        view = memoryview(data)
-        while view:
-            view = view[os.write(self._file, view) :]
+        append_sparse(self._file, data)
         self._advanced(len(data))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -179,3 +180,29 @@ def test_a_caller_without_a_tally_gets_all_or_nothing(tmp_path: Path) -> None:
     with pytest.raises(UnavailableError, match="gone"):
         unpack([*TREE, *torn("x")], tmp_path / "t", lambda _: None)
     assert names(tmp_path) == []
+
+
+SPARSE = bytes(1 << 20) + b"data" * 2000 + bytes(4 << 20) + b"x" + bytes((1 << 20) + 5)
+
+
+def in_pieces(data: bytes, piece_bytes: int) -> list[Frame]:
+    pieces = [Frame(Tag.DATA, data[at : at + piece_bytes]) for at in range(0, len(data), piece_bytes)]
+    return [Entry("", "file", len(data), mtime_ns=10**18).encode(), *pieces, Frame(Tag.FILE_END)]
+
+
+@pytest.mark.parametrize("piece_bytes", [1 << 20, 10_001])
+def test_blocks_of_zeros_become_holes(tmp_path: Path, piece_bytes: int) -> None:
+    tally = Tally()
+    unpack(in_pieces(SPARSE, piece_bytes), tmp_path / "image", lambda _: None, tally=tally)
+    found = (tmp_path / "image").stat()
+    assert (tmp_path / "image").read_bytes() == SPARSE and tally.size_bytes == len(SPARSE)
+    assert found.st_blocks * 512 < len(SPARSE) / 10 and found.st_mtime_ns == 10**18
+
+
+def test_zeros_are_written_where_a_file_cannot_be_extended(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: int) -> None:
+        raise OSError(errno.EPERM, "Operation not permitted")
+
+    monkeypatch.setattr(os, "ftruncate", refuse)
+    unpack(in_pieces(SPARSE, 1 << 20), tmp_path / "image", lambda _: None)
+    assert (tmp_path / "image").read_bytes() == SPARSE
