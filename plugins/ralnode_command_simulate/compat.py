@@ -15,6 +15,7 @@ from ralnode.api import Planner, UsageError
 from ralnode.api.files import atomic_write
 from ralnode.api.measures import wanted_bytes
 from ralnode.cliapi.planners import planning_rounds
+from ralnode.cliapi.process import owned_by_caller
 from ralnode.cliapi.terminal import TextConsole, to_jsonable
 from ralnode_command_simulate.comparing import Comparison
 from ralnode_command_simulate.scene import File, Scene
@@ -45,7 +46,8 @@ def write_report(out: Path, report: RenderableType) -> None:
         f'<rect width="100%" height="100%" fill="white"/>\n{"".join(rows)}</svg>\n'
     )
     head = '<!doctype html>\n<meta charset="utf-8"><title>Planners compared</title>\n'
-    atomic_write(out, (picture if out.suffix.lower() == ".svg" else head + picture).encode(), 0o644)
+    with owned_by_caller(out):
+        atomic_write(out, (picture if out.suffix.lower() == ".svg" else head + picture).encode(), 0o644)
 
 
 def with_old_keys(found: Comparison, scenes: Sequence[Scene], files: Sequence[File], seed: int) -> dict[str, Any]:

@@ -22,6 +22,7 @@ from ralnode.cliapi.content import (
     hash_path,
 )
 from ralnode.cliapi.node import ask_and_show, node_client
+from ralnode.cliapi.process import owned_by_caller
 from ralnode.cliapi.terminal import Meter, clean, count, global_options, refuse_given, show
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025, Profile
@@ -192,7 +193,8 @@ def _write(output: Path, text: str) -> None:
     part = output.with_name(f".{output.name}.part")
     try:
         part.write_text(text, encoding="utf-8")
-        part.replace(output)
+        with owned_by_caller(output):
+            part.replace(output)
     except OSError as error:
         part.unlink(missing_ok=True)
         raise LocalError(f"cannot write {output}: {error.strerror}") from error

@@ -8,20 +8,21 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from ralnode.api import Context, RalnodeError
 from ralnode_service_notify.incidents import LIVE, Due, one_line
 from ralnode_service_notify.ledger import Ledger
 from ralnode_service_notify.model import PARTLY_SENT, DeliveryError, Message, NotifyOptions
-from ralnode_service_notify.relay import DELIVERY_SECONDS_MAX, deliver
+from ralnode_service_notify.relay import deliver
 from ralnode_service_notify.targets import Target
 
 _RETRY_SECONDS_MAX: Final = 900.0
-_CLAIM_SECONDS_MAX: Final = 2 * DELIVERY_SECONDS_MAX
-"""After this, a claim's node has been restarted or cannot write."""
+_CLAIM_SECONDS_MAX: Final = 50.0
+"""If a claim is not renewed for so long, its node has been restarted or cannot write. Machines of 0.2.0 assume the same."""
 _TURNS_MAX: Final = 4
 """Machines beyond so many share the last turn, and their claims decide."""
 _ASK_SECONDS_MAX: Final = 10.0
@@ -37,6 +38,8 @@ class Courier:
         self._ledger = ledger
         self._id = target_id
         self._target: Target = ledger.targets[target_id]
+        self._undelivered: tuple[Mapping[str, str | None], str] | None = None
+        """What the last message was to tell, and its id, until it has arrived."""
         self.heartbeat_failure = ""
         """Of this machine only: every machine calls a heartbeat URL by itself."""
 
@@ -47,7 +50,7 @@ class Courier:
         while True:
             await asyncio.sleep(self._options.step_seconds)
             if due() is None:
-                pause_seconds = self._options.settle_seconds
+                pause_seconds, self._undelivered = self._options.settle_seconds, None
             elif not await self._take_turn(due):
                 await asyncio.sleep(pause_seconds)
                 pause_seconds = min(2 * pause_seconds, _RETRY_SECONDS_MAX)
@@ -68,16 +71,22 @@ class Courier:
         await self._wait_for_claim(me)
         if due() is None:
             return True
-        claim = f"{me} {secrets.token_hex(4)}"
+        claim = _new_claim(me)
         if not await self._ledger.set_claim(self._id, claim):
             return not await self._can_another_record() and await self._deliver(due())
         await asyncio.sleep(self._options.step_seconds)
         await self._refresh()
         if self._ledger.claim(self._id) != claim:
             return True
-        is_done = await self._deliver(due())
+        delivery = asyncio.create_task(self._deliver(due()))
+        try:
+            while not (await asyncio.wait([delivery], timeout=_CLAIM_SECONDS_MAX / 3))[0]:
+                await self._ledger.set_claim(self._id, _new_claim(me))
+        finally:
+            delivery.cancel()
+            await asyncio.wait([delivery])
         await self._ledger.set_claim(self._id, None)
-        return is_done
+        return delivery.result()
 
     async def _wait_for_claim(self, me: str) -> None:
         """Wait while another machine that is online has a claim, but not for a claim that has stood too long."""
@@ -111,8 +120,12 @@ class Courier:
         if due is None:
             return True
         before = self._ledger.failure(self._id)
-        failure = await self._send(due.message, before) if due.message else None
+        if self._undelivered is None or self._undelivered[0] != due.changes:
+            self._undelivered = due.changes, secrets.token_hex(16)
+        failure = await self._send(replace(due.message, id=self._undelivered[1]), before) if due.message else None
         is_told = not failure or PARTLY_SENT in failure
+        if is_told:
+            self._undelivered = None
         await self._ledger.record(self._id, due.changes if is_told else {}, failure if due.message else before or None)
         return is_told
 
@@ -128,3 +141,7 @@ class Courier:
         if message.title:
             self._node.note("info", f"notified {self._target.address}: {message.title.removeprefix('ralnode: ')}")
         return None
+
+
+def _new_claim(node_id: str) -> str:
+    return f"{node_id} {secrets.token_hex(4)}"

@@ -53,6 +53,8 @@ class Message:
     health: str = ""
     problems: tuple[str, ...] = ()
     """All that are open."""
+    id: str = ""
+    """Stays the same when one machine tries again, so that a mail program can tell a duplicate."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,24 +17,27 @@ from typing import BinaryIO, Final
 from ralnode.api import UsageError
 from ralnode.api.workers import Workers
 from ralnode_service_notify.model import DeliveryError, Message
-from ralnode_service_notify.sending import send
+from ralnode_service_notify.sending import MAIL_ANSWER_SECONDS, send
 from ralnode_service_notify.targets import Target, parse
 
 RELAY_VARIABLE: Final = "NOTIFY_RELAY"
-DELIVERY_SECONDS_MAX: Final = 25.0
-"""Shorter than a node waits for a peer's answer to `notify test`."""
+DELIVERY_SECONDS_MAX: Final = MAIL_ANSWER_SECONDS + 30
+"""Shorter than RuntimeMaxSec in ralnode-notify@.service."""
+BRIEF_SECONDS_MAX: Final = 25.0
+"""For tests and heartbeats. Shorter than a node waits for a peer's answer to `notify test`."""
 _LINE_BYTES_MAX: Final = 256 * 1024
 _NO_RELAY: Final = "without ralnode-notify.socket the service reaches only private addresses"
 
 
 async def deliver(target: Target, message: Message) -> None:
     """Send a message. Raises DeliveryError."""
+    seconds_max = BRIEF_SECONDS_MAX if message.event in ("test", "heartbeat") else DELIVERY_SECONDS_MAX
     thread = Workers("notify")  # a daemon: a silent server must not hold up the node's stop
     try:
-        async with asyncio.timeout(DELIVERY_SECONDS_MAX):
+        async with asyncio.timeout(seconds_max):
             await thread.run(lambda: _deliver(target, message, os.environ.get(RELAY_VARIABLE, "")))
     except TimeoutError:
-        raise DeliveryError(f"it took more than {DELIVERY_SECONDS_MAX:.0f} s") from None
+        raise DeliveryError(f"it took more than {seconds_max:.0f} s, and may still arrive") from None
     finally:
         thread.stop()
 

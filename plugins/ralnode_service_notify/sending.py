@@ -1,11 +1,12 @@
 """Delivers one message over HTTP or SMTP. Blocking.
 
-Certificates are always verified and redirects never followed. Of a server's answer only its status code is used, since
-the rest may quote the URL.
+Certificates are always verified and redirects never followed. Of a server's answer only its status code is passed on,
+since the rest may quote the URL.
 """
 
 from __future__ import annotations
 
+import html
 import http.client
 import json
 import smtplib
@@ -24,7 +25,19 @@ from ralnode_service_notify.model import PARTLY_SENT, DeliveryError, Message
 from ralnode_service_notify.targets import Target
 
 SILENT_SECONDS: Final = 10.0
-"""For connecting, and for each answer."""
+"""For connecting, and for each answer before a message is handed over."""
+MAIL_ANSWER_SECONDS: Final = 600.0
+"""For the answer to a mail, as RFC 5321, 4.5.3.2.6 asks. A server that scans it has it already, so a retry would repeat it."""
+HTTP_ANSWER_SECONDS: Final = 120.0
+"""Likewise for a webhook, which may answer only when its work is done."""
+_BODY_BYTES_MAX: Final = 1024
+_REFUSING_BODIES: Final = {
+    b"OK (not found)": "the monitor does not know this URL",
+    b"OK (rate limited)": "the monitor ignored the call, since it gets too many",
+}
+"""Healthchecks sends these with status 200."""
+_CHAT_UNITS_MAX: Final = 2000
+"""Discord refuses longer content. Counted in UTF-16."""
 _NTFY_STYLES: Final = {"problem": (4, "warning"), "resolved": (3, "white_check_mark")}
 """Priority (3 is the default) and tag, from docs.ntfy.sh/publish."""
 _HTTP_REASONS: Final = {
@@ -56,11 +69,26 @@ def _request(target: Target, message: Message) -> None:
     )
     with closing(connection):
         connection.request("POST" if body else "GET", path, body, headers)
+        if body:
+            connection.sock.settimeout(HTTP_ANSWER_SECONDS)
         with connection.getresponse() as response:
-            status = response.status
+            status, answer = response.status, b""
+            with suppress(OSError, http.client.HTTPException):  # the status stands without a body
+                answer = response.read(_BODY_BYTES_MAX)
     if not 200 <= status < 300:
         advice = f": {_HTTP_REASONS[status]}" if status in _HTTP_REASONS else ""
         raise DeliveryError(f"the server answered with status {status}{advice}")
+    _check_accepted(answer)
+
+
+def _check_accepted(answer: bytes) -> None:
+    """Raise DeliveryError if the body of a successful response says that the request was thrown away."""
+    if reason := _REFUSING_BODIES.get(answer.strip()):
+        raise DeliveryError(reason)
+    with suppress(ValueError, RecursionError):
+        table = json.loads(answer)
+        if isinstance(table, dict) and table.get("ok") is False:
+            raise DeliveryError("the server answered that it did not accept the request: check the URL")
 
 
 def _http_content(target: Target, message: Message) -> tuple[str, bytes | None]:
@@ -74,14 +102,27 @@ def _http_content(target: Target, message: Message) -> tuple[str, bytes | None]:
         path, more = f"{root}/", {"topic": topic, "priority": priority, "tags": [tag]}
     else:
         more = {name: getattr(message, name) for name in ("event", "machine", "health", "problems")}
+        more |= _chat_fields(message)
     return path, json.dumps({**table, **more}).encode()
+
+
+def _chat_fields(message: Message) -> dict[str, str]:
+    """Return the message as `text` for Slack and Mattermost, and as `content` for Discord.
+
+    A zero-width space keeps a name from mentioning people or hiding a link.
+    """
+    text = f"{message.title}\n{message.text}".replace("@", "@\u200b").replace("](", "]\u200b(")
+    content = text.encode("utf-16-le", "replace")[: 2 * _CHAT_UNITS_MAX].decode("utf-16-le", "ignore")
+    return {"text": html.escape(text, quote=False), "content": content}
 
 
 def _mail(target: Target, message: Message) -> None:
     mail = EmailMessage(SMTP.clone(cte_type="7bit"))
     mail["From"], mail["To"] = target.sender, ", ".join(target.recipients)
     mail["Subject"] = message.title.replace("=?", "= ?")  # else it would be decoded, as an encoded word of RFC 2047
-    mail["Date"], mail["Message-ID"] = formatdate(localtime=True), make_msgid(domain=target.sender.partition("@")[2])
+    domain = target.sender.partition("@")[2]
+    mail["Date"] = formatdate(localtime=True)
+    mail["Message-ID"] = f"<{message.id}@{domain}>" if message.id else make_msgid(domain=domain)
     mail["Auto-Submitted"] = "auto-generated"
     mail.set_content(message.text)
     with closing(_mail_server(target)) as server:
@@ -89,8 +130,13 @@ def _mail(target: Target, message: Message) -> None:
             server.starttls(context=client_context())
         if target.user:
             server.login(target.user, target.password)
+        server.ehlo_or_helo_if_needed()
+        connection = server.sock
+        assert connection is not None
+        connection.settimeout(MAIL_ANSWER_SECONDS)
         refused = server.send_message(mail, target.sender, target.recipients)
         with suppress(OSError):  # the mail is accepted already
+            connection.settimeout(SILENT_SECONDS)
             server.quit()
     if refused:
         raise DeliveryError(f"{PARTLY_SENT} {', '.join(refused)}")
@@ -118,8 +164,8 @@ def _reason(error: Exception) -> str:
             return "the server offers no STARTTLS, or no sign-in"
         case socket.gaierror():
             return "its host name cannot be resolved"
-        case TimeoutError():
-            return f"it did not answer within {SILENT_SECONDS:.0f} s"
+        case TimeoutError() | smtplib.SMTPServerDisconnected(__context__=TimeoutError()):
+            return "it did not answer in time"
         case OSError(strerror=str(text)):
             return text
     return "the server broke off, or speaks another protocol"

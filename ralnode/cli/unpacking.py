@@ -18,6 +18,7 @@ from types import TracebackType
 from typing import Final
 
 from ralnode.api import LocalError, PeerError, UnavailableError, UsageError
+from ralnode.cli.ownership import Owner, owner_for
 from ralnode.cli.sparse import append_sparse
 from ralnode.node.control.frames import Entry, Frame, Tag, Unreadable
 
@@ -50,7 +51,7 @@ def unpack(
 
     Raises UsageError when `target` exists (with `force` a file or link is replaced by a file or link), LocalError when
     the disk fails. Whatever goes wrong, nothing is left behind. `mode_refused(path)` is called for each entry whose
-    permissions the file system does not keep.
+    permissions the file system does not keep. Under sudo, `owner_for` decides who owns the result.
 
     Whoever asked the node to keep going passes a `tally`, and finds there what it could not read. The folder is then written
     without those entries, or not at all if no file is left.
@@ -59,7 +60,7 @@ def unpack(
     check_target(target, force=force)
     part = target.parent / f".{target.name[:60]}.{secrets.token_hex(4)}{PART_SUFFIX}"
     try:
-        with Unpacker(part, advanced, mode_refused, counted) as unpacker:
+        with Unpacker(part, advanced, mode_refused, counted, owner_for(target)) as unpacker:
             for frame in frames:
                 unpacker.take(frame)
             top = unpacker.whole()
@@ -95,7 +96,9 @@ class Unpacker:
         advanced: Callable[[int], None],
         mode_refused: Callable[[str], None],
         tally: Tally,
+        owner: Owner | None,
     ) -> None:
+        self._owner = owner
         self._tally = tally
         self._part = part
         self._mode_refused = mode_refused
@@ -141,6 +144,7 @@ class Unpacker:
         elif frame.tag == Tag.FILE_END and self._file is not None:
             if self._mtime_ns:
                 os.utime(self._file, ns=(self._mtime_ns, self._mtime_ns))
+            self._hand_over(self._file)
             self._tally.file_count += 1
             self._tally.size_bytes += os.lseek(self._file, 0, os.SEEK_CUR)
             os.close(self._file)
@@ -169,6 +173,7 @@ class Unpacker:
             self._folders.append((entry.path, os.open(name, _FOLDER, dir_fd=parent)))
         elif entry.kind == "symlink":
             os.symlink(entry.target, name, dir_fd=parent)
+            self._hand_over(name, parent)
             self._tally.file_count += 1
         else:
             usual = 0o777 if entry.is_executable else 0o666
@@ -191,7 +196,13 @@ class Unpacker:
         """Close the innermost folder. It gets its mode only now, since that may forbid writing."""
         path, folder = self._folders[-1]
         self._set_mode(folder, path, self._folder_modes.pop(path))
+        self._hand_over(folder)
         os.close(self._folders.pop()[1])
+
+    def _hand_over(self, entry: int | str, parent: int | None = None) -> None:
+        """Give a finished entry to its owner. The top folder comes last, so nobody can change the tree while it is written."""
+        if self._owner is not None:
+            self._owner.give(entry, dir_fd=parent)
 
     def _set_mode(self, descriptor: int, path: str, mode: int | None) -> None:
         if mode is None:

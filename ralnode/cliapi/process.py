@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 import secrets
 
+from ralnode.cli.ownership import owned_by_caller
 from ralnode.cli.system import environment, program, run
 from ralnode.node.identity.join_code import JoinCode
 from ralnode.node.process.notify import Notifier
 
-__all__ = ["environment", "new_join_code", "notify_ready", "program", "run"]
+__all__ = ["environment", "new_join_code", "notify_ready", "owned_by_caller", "program", "run"]
 
 
 def new_join_code() -> str:

@@ -20,6 +20,10 @@ class Inbox(socketserver.ThreadingTCPServer):
         super().__init__(("127.0.0.1", 0), handler)
         self.where = f"127.0.0.1:{self.server_address[1]}"
         self.got, self.refused, self.status, self.starttls, self.tls = [], [], 200, starttls, None
+        self.body = b""
+        self.may_answer = threading.Event()
+        """While it is cleared, the server keeps a message but does not confirm it."""
+        self.may_answer.set()
         if certificate:
             self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             self.tls.load_cert_chain(*certificate)
@@ -36,6 +40,7 @@ class Inbox(socketserver.ThreadingTCPServer):
         """Clients hang up on a certificate that they do not trust."""
 
     def __exit__(self, *_):
+        self.may_answer.set()
         self.shutdown()
         self.server_close()
 
@@ -56,9 +61,11 @@ class Http(BaseHTTPRequestHandler):
         body, status = self.rfile.read(int(self.headers.get("content-length", 0))), self.server.status
         request = Request(self.command, self.path, self.headers["authorization"], json.loads(body) if body else None)
         (self.server.got if status == 200 else self.server.refused).append(request)
+        self.server.may_answer.wait()
         self.send_response(status, f"about {self.path}")
         self.send_header("Location", "/elsewhere")
         self.end_headers()
+        self.wfile.write(self.server.body)
 
     def do_GET(self):
         self.do_POST()
@@ -101,7 +108,8 @@ class Smtp(socketserver.StreamRequestHandler):
                 assert data.isascii()
                 message = email.message_from_bytes(data, policy=email.policy.default)
                 self.server.got.append(Mail(login, is_encrypted, recipients, message))
-                self.say("250 taken")
+                self.server.may_answer.wait()
+                self.say("250 taken" if self.server.status == 200 else "451 try again")
             else:
                 recipients += [line.partition("<")[2].rstrip(">")] * (verb == "RCPT")
                 self.say("221 bye" if verb == "QUIT" else "250 fine")

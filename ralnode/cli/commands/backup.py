@@ -21,6 +21,7 @@ from ralnode.cli.context import global_options, load_config, load_plugins, node_
 from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show
+from ralnode.cli.ownership import owned_by_caller
 from ralnode.cli.passphrase import read_passphrase
 from ralnode.cli.pathargument import file_path, local_path
 from ralnode.cli.text import clean, files
@@ -126,7 +127,8 @@ def _write(target: Path, payload: bytes, *, force: bool) -> None:
             f"{target} already exists. Nothing was written. Choose another name, or overwrite it with --force"
         )
     try:
-        atomic_write(target, payload)
+        with owned_by_caller(target):
+            atomic_write(target, payload)
     except OSError as error:
         raise LocalError(f"cannot write {target}: {error.strerror}. Nothing was written") from error
 

@@ -58,6 +58,9 @@ def command(
     get the permissions that they were added with. If -o names a folder that exists, it is saved inside that folder, as
     with cp. A folder is never replaced or updated; for a regular copy, see `ralnode offsite`.
 
+    Under sudo, what is saved belongs to you if you could write to that folder yourself. A replaced file keeps its owner.
+    Blocks of zeros become holes.
+
     If some files of a folder cannot be read, the others are saved, those are listed with the reason, and the exit code is 69.
     After any other failure nothing is left behind. No file is ever saved in part.
 

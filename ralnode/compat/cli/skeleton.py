@@ -11,6 +11,7 @@ import typer
 
 from ralnode.api import RefusedError, UsageError
 from ralnode.api.files import atomic_write
+from ralnode.cli.ownership import owned_by_caller
 
 _PLANNER: Final = '''"""Planner `{name}`: every node keeps everything, as far as it has room."""
 
@@ -69,8 +70,12 @@ def write_planner(words: Sequence[str], folder: Path) -> None:
     if taken := next(filter(Path.exists, texts), None):
         raise RefusedError(f"{taken} is there already; nothing was written. Choose another name, or --into FOLDER")
     title = "".join(word.capitalize() for word in name.split("_")) + "Planner"
-    folder.mkdir(mode=0o755, parents=True, exist_ok=True)
+    for each in (*reversed(folder.parents), folder):
+        if not each.is_dir():
+            with owned_by_caller(each):
+                each.mkdir(mode=0o755)
     for path, text in texts.items():
-        atomic_write(path, text.format(name=name, title=title).encode(), 0o644, may_replace=False)
+        with owned_by_caller(path):
+            atomic_write(path, text.format(name=name, title=title).encode(), 0o644, may_replace=False)
         typer.echo(path)
     typer.echo(f"try it:  ralnode run --plugins-dir {folder} --planner {name}")

@@ -4,6 +4,7 @@ import io
 import json
 import socket
 import ssl
+import threading
 
 import pytest
 from certificates import make_certificate
@@ -65,6 +66,7 @@ def test_ntfy_a_webhook_and_a_heartbeat_each_get_their_own_request(inbox):
     send(parse(f"http://{inbox.where}/ping?status=up", is_heartbeat=True), Message("heartbeat"))
     words = {"title": MESSAGE.title, "message": MESSAGE.text}
     facts = {"event": "problem", "machine": "attic", "health": "repairing", "problems": ["Küche is offline"]}
+    facts |= dict.fromkeys(("text", "content"), f"{MESSAGE.title}\n{MESSAGE.text}")
     assert inbox.got == [
         Request("POST", "/sub/", "Bearer tk_1", words | {"topic": "topic", "priority": 4, "tags": ["warning"]}),
         Request("POST", "/hook?key=1", "Basic bWU6YS9i", words | facts),
@@ -83,9 +85,61 @@ def test_a_refusal_names_its_status_alone_and_no_redirect_is_followed(inbox, sta
 
 
 def test_a_silent_server_is_given_up(monkeypatch):
-    monkeypatch.setattr(sending, "SILENT_SECONDS", 0.05)
+    monkeypatch.setattr(sending, "HTTP_ANSWER_SECONDS", 0.05)
     with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(DeliveryError, match="did not answer"):
         send(parse(f"http://127.0.0.1:{silent.getsockname()[1]}/"), MESSAGE)
+
+
+@pytest.mark.parametrize(
+    ("body", "reason"),
+    [
+        (b"OK (not found)", "does not know this URL"),
+        (b"OK (rate limited)\n", "too many"),
+        (b'{"ok": false, "msg": "SECRET"}', "did not accept"),
+    ],
+)
+def test_a_refusal_with_status_200_is_a_failure(inbox, body, reason):
+    target = parse(f"http://{inbox.where}/ping", is_heartbeat=True)
+    for inbox.body in (b"OK", b'{"ok": true}', b"[" * 5000, b"\xff"):
+        send(target, Message("heartbeat"))
+    inbox.body = body
+    with pytest.raises(DeliveryError, match=reason) as caught:
+        send(target, Message("heartbeat"))
+    assert "SECRET" not in str(caught.value)
+
+
+def test_names_mention_nobody_in_a_chat_and_a_long_message_fits_discord(inbox):
+    text = "<!channel> @everyone [a](http://b) " + "\U0001f600" * 3000
+    send(parse(f"http://{inbox.where}/"), Message("problem", "title", text))
+    sent = inbox.got[0].json
+    assert sent["message"] == text and len(sent["content"].encode("utf-16-le")) <= 2 * 2000
+    assert "<" not in sent["text"] and not any(each in sent["text"] + sent["content"] for each in ("@everyone", "]("))
+
+
+@pytest.mark.parametrize(("handler", "url"), [(Smtp, "smtp+plain://{}?to=a@x.test"), (Http, "http://{}/")])
+def test_a_server_may_take_longer_to_confirm_a_message_than_to_greet(handler, url, monkeypatch):
+    connect = socket.create_connection
+
+    def impatient_once_connected(*arguments):
+        connection = connect(*arguments)
+        if handler is Smtp:
+            connection.recv(1, socket.MSG_PEEK)
+        connection.settimeout(0.01)
+        return connection
+
+    monkeypatch.setattr(socket, "create_connection", impatient_once_connected)
+    with Inbox(handler) as slow:
+        slow.may_answer.clear()
+        threading.Timer(0.2, slow.may_answer.set).start()
+        send(parse(url.format(slow.where)), MESSAGE)
+    assert len(slow.got) == 1
+
+
+def test_a_mail_server_that_never_confirms_is_named_as_silent(monkeypatch):
+    monkeypatch.setattr(sending, "MAIL_ANSWER_SECONDS", 0.05)
+    with Inbox(Smtp) as silent, pytest.raises(DeliveryError, match="did not answer"):
+        silent.may_answer.clear()
+        send(parse(f"smtp+plain://{silent.where}?to=a@x.test"), MESSAGE)
 
 
 def test_tls_needs_a_certificate_that_the_machine_trusts(certificate, tmp_path):

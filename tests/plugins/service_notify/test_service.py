@@ -9,6 +9,7 @@ from inboxes import Inbox, Smtp
 
 from ralnode.api import Facts, LocalError, RalnodeError, UsageError
 from ralnode.node.commands.registry import run
+from ralnode_service_notify import courier
 
 pytestmark = pytest.mark.slow
 
@@ -80,6 +81,25 @@ async def test_a_mail_that_one_recipient_refuses_is_not_repeated_to_the_other(ho
             await until(lambda: ledger.told(added["id"]), 60)
             assert "refused mail to nobody@x.test" in ledger.failure(added["id"])
     assert [each.message["subject"] for each in mails.got] == ["ralnode: desk is offline"]
+
+
+async def test_a_slow_mail_keeps_its_claim_and_a_retry_keeps_its_message_id(home, monkeypatch):
+    monkeypatch.setattr(courier, "_CLAIM_SECONDS_MAX", 0.6)
+    with Inbox(Smtp) as mails:
+        mails.may_answer.clear()
+        mails.status = 451
+        async with home.node("attic") as attic:
+            async with home.node("desk") as desk:
+                await until(lambda: know_each_other(attic, desk))
+                added = await run(attic, "notify_add", {"url": f"smtp+plain://{mails.where}?to=a@x.test"})
+            ledger, claims = attic.services.running("notify")._ledger, set()
+            await until(lambda: claims.add(ledger.claim(added["id"])) or len(claims - {""}) > 2, 60)
+            assert len(mails.got) <= 1
+            mails.may_answer.set()
+            await until(lambda: ledger.failure(added["id"]), 60)
+            mails.status = 200
+            await until(lambda: ledger.told(added["id"]), 60)
+    assert len(mails.got) > 1 and len({each.message["message-id"] for each in mails.got}) == 1
 
 
 async def test_a_node_that_cannot_write_sends_once_and_only_if_no_other_can(home, inbox, monkeypatch):
