@@ -15,9 +15,10 @@ from interop_recipes import filled, recipe
 from page_status import node, status
 from releases import FORMAT_2, ROOT, Pool, release, wait_for, write_tree
 
-from ralnode.api import Health
+from ralnode.api import Health, LocalError
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.problems import NAMES_MISSING, Problem
+from ralnode.cli.offsite import restic
 from ralnode.cli.offsite.doubts import reason_not_to_count, reason_not_to_start
 
 needs_tools = pytest.mark.skipif(
@@ -36,6 +37,8 @@ UNTIDY = {
     "home/" + "n" * 255: b"long",
     "home/plan.txt": b"first",
     "home/gone.txt": b"soon deleted",
+    "kept/.ralignore": b"/2019",
+    "kept/2019/a.jpg": b"stored before it was excluded",
     "-note.txt": b"at the top",
     **{f"home/many/{number}": b"%d" % number for number in range(260)},  # more than a page of a listing
 }
@@ -67,6 +70,8 @@ class Owner:
         (command,) = [value.removeprefix("/usr/bin/") for key, value in settings if key == "ExecStart"]
         given = [f". {value}" for key, value in settings if key == "EnvironmentFile"]
         given += [value for _, value in settings if value.startswith("RESTIC_")]
+        # The unit has a /tmp of its own.
+        given += [value.replace("=/tmp", f"={self.folder}/tmp") for _, value in settings if "=/tmp" in value]
         return self.shell(machine, "set -a", *given, *(lines or [f"{command} --json"]), **words)
 
     def do(self, machine, *lines, **words):
@@ -102,7 +107,7 @@ def test_after_every_node_is_deleted_both_states_come_back_from_the_copy_alone(t
     (source / "home/link").symlink_to("plan.txt")
     with Pool() as pool:
         nas, attic = pool.machine("nas", gateway="webdav").start(), pool.machine("attic").start()
-        attic.run("add", *source.iterdir(), "--hidden", "--wait")
+        attic.run("add", *source.iterdir(), "--hidden", "--no-ralignore", "--wait")
         pool.settle(2)
         owner.set_up(nas)
         first, earlier = json.loads(owner.do(nas)), contents(source)
@@ -184,8 +189,9 @@ def test_a_snapshot_that_may_lack_files_is_not_tagged_or_counted(tmp_path, misha
         assert owner.attempt(nas).returncode in (69, 74)
         copy = nas.status()["offsite"]
         assert copy["success_unix_ms"] == 0 and reason in copy["failure"]
-        assert owner.tags(nas) == [["incomplete"]]
-        assert not os.path.ismount(tmp_path / ".cache/ralnode/offsite/pool")
+        (snapshot,) = json.loads(owner.do(nas, "restic snapshots --json"))
+        assert (snapshot["tags"], snapshot["paths"]) == (["incomplete"], [f"{tmp_path}/tmp/ralnode-offsite"])
+        assert not os.path.ismount(tmp_path / "tmp/ralnode-offsite")
 
 
 @pytest.mark.slow
@@ -227,14 +233,14 @@ def test_a_killed_run_does_not_block_the_next(tmp_path, victims):
         pool.settle(1)
         owner.set_up(nas)
         try:
-            owner.attempt(nas, "setsid -w ralnode offsite run >/dev/null 2>&1")
+            owner.attempt(nas, "unset OFFSITE_MOUNT_IN; setsid -w ralnode offsite run >/dev/null 2>&1")
             if victims == "$PPID":
                 wait_for(lambda: not nas.client.command("token")["tokens"], 30)
             assert os.path.ismount(place / "pool") == (victims == "0")
             owner.do(nas, f"flock {place}/lock true")
             fake.unlink()
             owner.do(nas, "restic init")
-            assert json.loads(owner.do(nas))["file_count"] == 1
+            assert json.loads(owner.do(nas, "OFFSITE_MOUNT_IN= ralnode offsite run --json"))["file_count"] == 1
             assert not os.path.ismount(place / "pool") and not nas.client.command("token")["tokens"]
         finally:
             subprocess.run(["fusermount3", "-uzq", place / "pool"])
@@ -335,3 +341,39 @@ def test_a_change_in_one_folder_does_not_excuse_a_snapshot_that_lacks_another():
     after = replace(before, entries=(kept, replace(changed, size_bytes=1)))
     assert "the mount showed" in reason_not_to_count(before, after, kept.size_bytes - 1)
     assert reason_not_to_count(before, after, kept.size_bytes) == ""
+
+
+@pytest.fixture
+def repository(tmp_path, monkeypatch):
+    monkeypatch.setenv("RESTIC_REPOSITORY", str(tmp_path / "repository"))
+    monkeypatch.setenv("RESTIC_PASSWORD", "secret")
+    monkeypatch.setenv("RESTIC_CACHE_DIR", str(tmp_path / "cache"))
+    subprocess.run(["restic", "init", "--quiet"], check=True, stdout=subprocess.DEVNULL)
+    return tmp_path / "repository"
+
+
+@pytest.mark.slow
+@needs_tools
+def test_a_snapshot_is_tagged_once_another_backup_has_left_the_repository(repository, tmp_path, monkeypatch):
+    snapshot = restic.back_up(write_tree(tmp_path / "pool", {"a": b"a"}), read_all=False)
+    with subprocess.Popen(["restic", "backup", "--stdin", "--quiet"], stdin=subprocess.PIPE) as other:
+        wait_for(lambda: any(len(each.name) == 64 for each in (repository / "locks").iterdir()))
+        with monkeypatch.context() as impatient, pytest.raises(LocalError, match="has locked"):
+            impatient.setattr(restic, "LOCK_WAIT_SECONDS", 0)
+            restic.mark_complete(snapshot)
+        monkeypatch.setattr(restic, "sleep", lambda _: other.communicate(b"its data"))
+        assert restic.mark_complete(snapshot)
+        assert other.returncode == 0
+
+
+@pytest.mark.slow
+@needs_tools
+@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("setpriv"), reason="needs root and setpriv")
+def test_a_repository_that_the_units_root_cannot_enter_is_named(repository, tmp_path, monkeypatch):
+    os.chown(repository, 4711, 4711)
+    repository.chmod(0o700)
+    script = f'#!/bin/sh\nexec setpriv --bounding-set=-all --inh-caps=-all {shutil.which("restic")} "$@"\n'
+    (write_tree(tmp_path, {"bin/restic": script.encode()}) / "bin/restic").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
+    with pytest.raises(LocalError, match="permission"):
+        restic.prepare()

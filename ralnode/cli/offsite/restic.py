@@ -16,7 +16,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from time import monotonic, sleep
 from typing import Any, Final
+
+import typer
 
 from ralnode.api import ConfigError, LocalError, UnavailableError
 from ralnode.cli import system
@@ -28,14 +31,20 @@ _NEEDED: Final = (
     ("RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD", "RESTIC_PASSWORD_COMMAND"),
 )
 _PATHS: Final = ("RESTIC_REPOSITORY_FILE", "RESTIC_PASSWORD_FILE", "RESTIC_CACHE_DIR", "RESTIC_CACERT")
+_LOCKED: Final = "another program has locked the repository"
 _REASONS: Final = {
     b"wrong password": "the password does not open the repository",
     b"no space left on device": "the disk of the repository, or of restic's cache, is full",
     b"read-only file system": "the disk of the repository is read-only here",
-    b"repository is already locked": "another program has locked the repository",
+    b"repository is already locked": _LOCKED,
+    b"permission denied (publickey": "the SSH server refused the key",
+    b"permission denied": "restic has no permission for the repository or its password file; the service needs them owned by root",
     b"unable to open config file": "the repository cannot be found or reached",
 }
 """restic's words, and ours for the status. Its own may hold an address with a secret."""
+LOCK_WAIT_SECONDS: Final = 6 * 3600.0
+"""How long a finished snapshot waits for its tag, which needs the repository to itself. Another backup may take hours."""
+_LOCK_PAUSE_SECONDS_MAX: Final = 300.0
 _LAST_WORDS_SECONDS: Final = 5.0
 """A program that restic started, such as ssh, may keep its stderr open for good."""
 
@@ -79,11 +88,26 @@ def back_up(folder: Path, *, read_all: bool) -> Snapshot:
 
 def mark_complete(snapshot: Snapshot) -> str:
     """Give it the tag `complete`, and return the id that it has then. Raises LocalError."""
-    _run("tag", "--set=complete", snapshot.id)
-    for each in _run("snapshots", "--tag=complete"):  # `tag` succeeds even if it could not write
+    _run_when_unlocked("tag", "--set=complete", snapshot.id)
+    for each in _run_when_unlocked("snapshots", "--tag=complete"):  # `tag` succeeds even if it could not write
         if each.get("original", "").startswith(snapshot.id):
             return str(each["short_id"])
     raise LocalError("restic could not tag the snapshot as complete")
+
+
+def _run_when_unlocked(*words: str) -> list[dict[str, Any]]:
+    """Call `_run`, and repeat that while another program holds a lock. restic's own --retry-lock needs version 0.16."""
+    deadline, pause_seconds = monotonic() + LOCK_WAIT_SECONDS, 2.0
+    while True:
+        try:
+            return _run(*words)
+        except LocalError as error:
+            if str(error) != _LOCKED or monotonic() >= deadline:
+                raise
+        typer.echo(f"{_LOCKED}; trying again in {pause_seconds:.0f} s", err=True)
+        sleep(pause_seconds)
+        pause_seconds = min(2 * pause_seconds, _LOCK_PAUSE_SECONDS_MAX)
+        _run("unlock")  # removes only the locks of programs that have died
 
 
 def _run(*words: str, cwd: Path | None = None) -> list[dict[str, Any]]:
@@ -125,7 +149,7 @@ def _overheard(reasons: list[str]) -> Iterator[int]:
     def pass_on() -> None:
         with os.fdopen(source, "rb") as lines:
             for line in lines:
-                reasons[:] = [ours for theirs, ours in _REASONS.items() if theirs in line][:1] or reasons
+                reasons[:] = [ours for theirs, ours in _REASONS.items() if theirs in line.lower()][:1] or reasons
                 with suppress(OSError):
                     os.write(sys.stderr.fileno(), line)
 

@@ -20,6 +20,8 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.offsite import restic
 from ralnode.cli.offsite.doubts import reason_not_to_count, reason_not_to_start
 
+_MOUNT_VARIABLE: Final = "OFFSITE_MOUNT_IN"
+"""Names a private folder for the mount point. Its path must stay the same, or restic reads every file again."""
 _CHECKING_SECONDS_MAX: Final = 60.0
 """A node checks for a moment after a start or a large change."""
 _MOUNT_SECONDS_MAX: Final = 120.0
@@ -30,6 +32,8 @@ _LOOK_SECONDS: Final = 0.2
 def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> restic.Snapshot:
     """Copy the pool, and record the outcome in it. `ralnode` starts this program for the same node. Raises RalnodeError."""
     place = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "ralnode" / "offsite"
+    parent = os.environ.get(_MOUNT_VARIABLE)
+    mount_point = Path(parent, "ralnode-offsite").absolute() if parent else place / "pool"
     with _alone(place) as lock:
         last = client.ask(OffsiteStatus, "offsite", {"action": "begin"})
         try:
@@ -39,8 +43,8 @@ def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> 
                 raise UnavailableError(reason)
             # A change that keeps a file's size and time is found only by reading it.
             read_all = read_all or _month(last.success_unix_ms) != _month(before.unix_ms)
-            with _mounted(ralnode, place / "pool", lock):
-                snapshot = restic.back_up(place / "pool", read_all=read_all)
+            with _mounted(ralnode, mount_point, lock):
+                snapshot = restic.back_up(mount_point, read_all=read_all)
             if not snapshot.file_count:
                 raise UnavailableError("the mount showed no files")
             if reason := reason_not_to_count(before, _settled_status(client), snapshot.size_bytes):
