@@ -23,6 +23,13 @@ from ralnode.cliapi.terminal import clean, count, global_options
 from ralnode_command_mount.rclone import PoolMount
 
 _LOOK_SECONDS: Final = 0.2
+_CAN_LOSE_CHANGES: Final = """\
+Warning: a writable mount can lose changes, and the program that writes gets no error.
+  - A file that is replaced and deleted at once can return with old content, so git can lose commits.
+  - An edit can undo another machine's change to that file, or mix the two versions.
+  - fsync stores nothing, so a crash can lose what was saved.
+  - If the pool is full or refuses a file, the write still succeeds, and mv deletes its source.
+Keep repositories and databases on a local disk. Store files with `ralnode add`, and mount with --read-only."""
 _UNIT: Final = """\
 [Unit]
 Description=The ralnode pool at {folder}
@@ -62,6 +69,9 @@ def command(
     It has no symbolic links and no permissions of single files, and a file is stored only when it is closed.
     Written files pass through ~/.cache/ralnode, which keeps up to 1 GiB of those that the pool already has.
 
+    Without --read-only it can lose changes, and the program that writes gets no error. Keep repositories and databases on a
+    local disk, and store files with `ralnode add`.
+
     \b
     Examples:
       ralnode mount ~/pool
@@ -69,6 +79,8 @@ def command(
       ralnode mount /mnt/pool --unit | sudo tee /etc/systemd/system/ralnode-mount.service
     """
     target = target.absolute()
+    if not read_only:
+        typer.echo(_CAN_LOSE_CHANGES, err=True)
     if unit:
         options = global_options(ctx)
         words = [
