@@ -1088,14 +1088,15 @@ class Engine:
 
     def _copies_listed(self, event: ev.CopiesListed, now: Instant) -> list[Effect]:
         """Whatever was interrupted has left copies of no file. Should the table of names have been lost, the others still have it: until
-        it is back every copy stays one."""
+        it is back every copy stays one. The same holds while interior nodes are missing, even those of trash: a copy that seems to
+        be of no file may be the last one of such a version."""
         others = self._membership.live_others()
         is_whole = (
             len(self._files)
             and not self._files.is_lost
             and (not others or any(self._marks.get(node) == self._files.mark for node in others))
         )
-        if not self._knows_blocks_in_use() or not is_whole:
+        if self._listing.is_busy or self._interiors.count or not is_whole:
             self._look_at = now.seconds + _RETRY_SECONDS
             return []
         unused = self._table.of_no_file(event.keys)
@@ -1299,7 +1300,7 @@ class Engine:
             self._documents[_ABSENCES] = dagcbor.encode([[node, seconds] for node, seconds in sorted(absences.items())])
         effects += self._fetch(now)
         effects += self._let_unused_go()
-        if now.seconds >= self._look_at and not self._listing.is_checking:
+        if now.seconds >= self._look_at and not self._listing.is_checking and not self._interiors.count:
             self._look_at = now.seconds + _LOOK_SECONDS
             effects.append(ev.ListCopies())
         if now.seconds >= self._rounds.wake_at:
