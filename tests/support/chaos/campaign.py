@@ -13,7 +13,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from entrances import ENTRANCES
-from releases import FORMAT_2, release
+from releases import release
 
 from chaos import shim
 from chaos.faults import FAULTS, UPGRADE
@@ -72,8 +72,8 @@ def divide(count, first_seed, per_pool, only=""):
 
 def run(plans, at_once):
     """Run every plan, also after a complaint, and return the Tally."""
-    if any(LAYOUTS[plan.layout].old for plan in plans):
-        release(FORMAT_2)  # a trial has no network to install it from
+    for layout in {LAYOUTS[plan.layout] for plan in plans if LAYOUTS[plan.layout].old}:
+        release(layout.release)  # a trial has no network to install it from
     top = Path(tempfile.mkdtemp(prefix="ral-chaos-", dir="/tmp"))  # short, for unix sockets
     library, tally, began = shim.build(top), Tally(), time.monotonic()
     waiting, running = list(plans), {}

@@ -4,6 +4,7 @@ A fault is a generator. It breaks something, yields a description, and mends it 
 yields for as long as its node has not recovered.
 """
 
+import errno
 import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -12,7 +13,8 @@ from functools import partial
 from releases import CURRENT
 
 from chaos import damage
-from chaos.shim import Disk
+from chaos.nodes import DISK_TIMEOUT_SECONDS
+from chaos.shim import HANG, Disk
 
 SILENCE_SECONDS = 15
 """Until a silent node is suspected (6 probes of a second among four nodes), or news have spread (10 s if gossip is lost)."""
@@ -60,6 +62,12 @@ def _fail_disk(state, _trial, node, _dice):
     node.shim.disk = Disk.SOUND
 
 
+def _fail_calls(error, _trial, node, _dice):
+    node.shim.fail(error)
+    yield node.name
+    node.shim.lift()
+
+
 def _cut(trial, node, dice):
     """Block one direction between a node and one or all other hosts, for connections, datagrams or both."""
     others = [each for each in trial.nodes if each.host != node.host]
@@ -91,7 +99,6 @@ def damage_database(name, how, trial, node, dice):
             shutil.copy(file, kept)
     node.is_index_suspect = name == "index.db"
     node.is_table_suspect |= name == "names.db"
-    node.was_index_damaged |= node.is_index_suspect
     yield f"{node.name}, {how(node.data / name, dice)}"
     yield from _restart(trial, [node])
     if node.is_index_suspect:  # a wrong row shows only when its block is read, so this stands for the monthly scrub
@@ -119,7 +126,7 @@ def _restart(trial, nodes):
     for node in nodes:
         node.launch()
     yield
-    while not all(trial.auditor.statuses[node.name] or node.shim.disk for node in nodes):
+    while not all(trial.auditor.statuses[node.name] or node.shim.is_faulty for node in nodes):
         yield
 
 
@@ -130,6 +137,11 @@ FAULTS = (
     Fault("EIO on reads and writes", 3, "disk", partial(_fail_disk, Disk.ALL_FAILS), DISK_SECONDS),
     Fault("read-only disk", 3, "disk", partial(_fail_disk, Disk.READ_ONLY), DISK_SECONDS),
     Fault("full disk", 3, "disk", partial(_fail_disk, Disk.FULL), DISK_SECONDS),
+    Fault("hung disk", 3, "disk", partial(_fail_calls, HANG), DISK_SECONDS + DISK_TIMEOUT_SECONDS),
+    *(
+        Fault(f"passing {name}", 1, "disk", partial(_fail_calls, getattr(errno, name)), DISK_SECONDS)
+        for name in ("EMFILE", "ENOMEM", "EACCES")
+    ),
     Fault("one-way partition", 7, "link", _cut, UNREACHABLE_SECONDS, is_for_old=True),
     Fault("days pass", 4, "date", _pass_days, is_for_old=True, is_lasting=False),
     *(

@@ -7,28 +7,30 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPException
 
-from releases import CURRENT, FORMAT_2, Machine, release
+from releases import CURRENT, FORMAT_2, V0_2, Machine, release
 
 from chaos.folders import DataFolder
 from chaos.shim import Disk, Shim
 from ralnode.cli.client import UnixConnection
 
 _ANSWER_SECONDS = 3
+DISK_TIMEOUT_SECONDS = 5
 
 
 @dataclass(frozen=True)
 class Layout:
-    """Node names, whose first letter is the host. Those in `old` begin with the previous release."""
+    """Node names, whose first letter is the host. Those in `old` begin with the earlier `release`."""
 
     names: tuple[str, ...]
     old: tuple[str, ...] = ()
+    release: str = V0_2
 
 
 LAYOUTS = {
     "shared": Layout(("a1", "a2", "b", "c")),
-    "mixed": Layout(("a", "b", "c"), old=("c",)),  # no shared host: the release counts nodes
+    "mixed": Layout(("a", "b", "c"), old=("c",)),
     "plain": Layout(("a", "b", "c")),
-    "old": Layout(("a", "b", "c"), old=("a", "b", "c")),
+    "old": Layout(("a", "b", "c"), old=("a", "b", "c"), release=FORMAT_2),
 }
 
 
@@ -38,13 +40,12 @@ class Node(Machine):
     def __init__(self, folder, layout, code, library):
         super().__init__(folder, code, None, "", set())
         self.host, self.disk, self.shim = self.name[0], DataFolder(self.data), Shim(folder / "shim")
-        self.program = release(FORMAT_2) if self.name in layout.old else CURRENT
+        self.program = release(layout.release) if self.name in layout.old else CURRENT
         transport, gossip, page, s3, webdav = _ports(layout.names.index(self.name))
         self.peer_ports, self.door_ports = {"tcp": transport, "udp": gossip}, {"page": page, "s3": s3, "webdav": webdav}
         self.is_frozen = False
         self.is_index_suspect = False
         """The index was damaged, and the node has not verified its blocks since."""
-        self.was_index_damaged = False
         self.is_table_suspect = False
         """The table of names was damaged, and the pool has not been green since."""
         self._log_start = 0
@@ -86,12 +87,14 @@ class Node(Machine):
 
     @property
     def is_available(self):
-        return self.is_running and not self.is_frozen and self.shim.disk is not Disk.ALL_FAILS
+        can_read = self.shim.disk is not Disk.ALL_FAILS and not self.shim.has_struck
+        return self.is_running and not self.is_frozen and can_read
 
     def launch(self):
         """Start the process without waiting for it."""
-        host = "" if self.is_old else f'host = "{self.host}"'
-        self.config.write_text(f"[node]\n{host}{self._node_table}{self._other_tables}")
+        host = "" if self.is_old and self._layout.release == FORMAT_2 else f'host = "{self.host}"'
+        timeout = "" if self.is_old else f'disk_timeout = "{DISK_TIMEOUT_SECONDS}s"'
+        self.config.write_text(f"[node]\n{host}\n{timeout}{self._node_table}{self._other_tables}")
         with (self.folder / "log").open("ab") as log:
             self._log_start = log.tell()
             self.process = subprocess.Popen(**self._invocation("run"), stdin=subprocess.DEVNULL, stdout=log, stderr=log)

@@ -217,7 +217,6 @@ class Trial:
                 longest = max(self._false_green_seconds[each.fault.name], self.auditor.false_green_seconds)
                 self._false_green_seconds[each.fault.name] = longest
         self._active = [each for each in self._active if self._goes_on(each)]
-        self._rebuild_indexes()
         self._restart_exited()
         self._restart_read_only()
         if now >= self._next_request_at:
@@ -235,24 +234,10 @@ class Trial:
             self.note(f"mended: {active.fault.name} on {active.node.name}")
         return next(active.steps, StopIteration) is not StopIteration
 
-    def _rebuild_indexes(self):
-        """Do as a node advises that has come upon the damage to its index."""
-        for node in self.nodes:
-            is_due = node.was_index_damaged and node.process and not (node.is_frozen or node.shim.disk)
-            if is_due and "ralnode rebuild-index" in node.new_log():
-                self.note(f"{node.name} has its index rebuilt: {node.new_log()[-300:]!r}")
-                self.auditor.counts["indexes rebuilt by command"] += 1
-                node.kill()
-                if (done := node.attempt("rebuild-index")).returncode:
-                    raise Complaint(f"rebuild-index has failed on {node.name}: {done.stderr.decode()}")
-                node.was_index_damaged = False
-                node.launch()
-                self.auditor.restart_clocks()
-
     def _restart_exited(self):
         """Do as systemd does, for a node that gave up on its disk. No other fault may end a node."""
         for node in self.nodes:
-            if node.process and not node.is_running and not node.shim.disk:
+            if node.process and not node.is_running and not node.shim.is_faulty:
                 if node.name not in self._disk_faults_seen:
                     raise Complaint(f"{node.name} has exited with {node.process.returncode}: {node.new_log()[-600:]!r}")
                 self.note(f"{node.name} has exited with {node.process.returncode}, and is started again")
@@ -263,7 +248,7 @@ class Trial:
     def _restart_read_only(self):
         """Do as the status advises once the disk is mended: a store that failed to write stays read-only."""
         for node in self.nodes:
-            if node.name in self._disk_faults_seen and not node.shim.disk and self.is_spare(node):
+            if node.name in self._disk_faults_seen and not node.shim.is_faulty and self.is_spare(node):
                 (me,) = (each for each in self.auditor.statuses[node.name]["nodes"] if each["is_me"])
                 if me["read_only_reason"]:
                     self.note(f"{node.name} is restarted, since it is read-only: {me['read_only_reason']}")
