@@ -1,14 +1,19 @@
 """The preloaded library of the chaos tests causes the faults that it is asked for."""
 
+import errno
 import os
 import shutil
 import socket
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
-from chaos.shim import Disk, Shim, build
+from chaos import writeback
+from chaos.shim import HANG, Disk, Scope, Shim, build
+from releases import wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler")]
 
@@ -27,6 +32,16 @@ print(*map(attempt, [
     lambda: os.pwritev(os.open(path, os.O_RDWR), [b"longer than before"], 0),
     lambda: sqlite3.connect(path + ".db").execute("CREATE TABLE t(c)"),
 ]))
+"""
+RETRY_FSYNC = """
+import contextlib, os
+file = os.open(os.environ["CHAOS_FOLDER"] + "/file", os.O_RDWR)
+for page in (0, 1, 3):
+    os.pwrite(file, b"n", page * 4096)
+with contextlib.suppress(OSError):
+    os.fsync(file)
+os.pwrite(file, b"x", 4097)
+os.fsync(file)
 """
 USE_NETWORK = """
 import asyncio, socket, sys, uvloop
@@ -52,7 +67,7 @@ def shim(tmp_path):
 @pytest.fixture
 def run(library, shim, tmp_path):
     def run(script, *arguments):
-        environment = os.environ | shim.environment(library, tmp_path)
+        environment = os.environ | shim.environment(library, tmp_path) | {"CHAOS_JOURNAL": f"{tmp_path}.journal"}
         return subprocess.check_output([sys.executable, "-c", script, *map(str, arguments)], env=environment, text=True)
 
     return run
@@ -72,6 +87,46 @@ def test_the_disk_fails(shim, run, tmp_path, disk, results):
     (tmp_path / "file").write_text("content")
     shim.disk = disk
     assert run(USE_DISK).strip() == results
+
+
+@pytest.mark.parametrize(
+    ("fault", "results"),
+    [
+        ((errno.EMFILE,), "EMFILE EMFILE EMFILE refused"),
+        ((errno.ENOSPC,), "ok ok ENOSPC refused"),
+        ((errno.ENOMEM, Scope.ONCE, "open", "file", 2), "ok ENOMEM ok ok"),
+        ((errno.EACCES, Scope.FILE, "open", "file", 2), "ok EACCES EACCES ok"),
+        ((errno.EIO, Scope.DISK, "write", "file", 2), "ok ok EIO refused"),
+    ],
+)
+def test_a_chosen_call_fails_and_then_all_in_its_scope(shim, run, tmp_path, fault, results):
+    (tmp_path / "file").write_text("content")
+    shim.fail(*fault)
+    assert run(USE_DISK).strip() == results
+    assert shim.has_struck
+
+
+def test_a_call_hangs_until_the_fault_is_lifted(shim, run, tmp_path):
+    (tmp_path / "file").write_text("content")
+    shim.fail(HANG, Scope.DISK, "write", "file", 1)
+    with ThreadPoolExecutor() as threads:
+        running = threads.submit(run, USE_DISK)
+        try:
+            wait_for(lambda: shim.has_struck)
+            assert (tmp_path / "file").read_text() == "content"
+        finally:
+            shim.lift()
+        assert running.result().strip() == "ok ok ok ok"
+
+
+def test_a_failed_fsync_loses_its_pages_although_the_next_one_succeeds(shim, run, tmp_path):
+    (tmp_path / "file").write_bytes(b"o" * 3 * 4096)
+    shim.record(writes=True)
+    shim.fail(errno.EIO, Scope.ONCE, "sync", "file", 1)
+    run(RETRY_FSYNC)
+    assert (tmp_path / "file").read_bytes()[::4096] == b"nnon"
+    assert writeback.drop_cache(Path(f"{tmp_path}.journal").read_bytes(), tmp_path) == ["file"]
+    assert (tmp_path / "file").read_bytes()[::4096] == b"ono\0"
 
 
 def test_blocked_ports_get_nothing(shim, run):

@@ -59,13 +59,14 @@ def all_cases(trace):
 def one_for_each_call(calls, seed):
     """Choose one case for each call. The calls of one kind on one file take the errors and scopes in turn.
 
-    A sync always gets a single EIO as well, because that is how Linux reports a lost write.
+    A sync also gets EIO twice, to tempt the same process and the next one into trusting a second try.
     """
     dice, unused, chosen = Random(seed), defaultdict(list), []
     for cases in calls:
         faults = unused[cases[0].call, cases[0].file, len(cases)]
         faults += [] if faults else dice.sample(range(len(cases)), len(cases))
-        chosen += dict.fromkeys([cases[faults.pop()], *(cases[:1] if cases[0].call == "sync" else ())])
+        lost_writes = (each for each in cases if (each.call, each.error) == ("sync", "EIO") and each.scope != "file")
+        chosen += dict.fromkeys([cases[faults.pop()], *lost_writes])
     return chosen
 
 

@@ -89,6 +89,8 @@ class Runner:
             has_struck = self._start_under_fault(case)
         else:
             has_struck = self._request_under_fault(case)
+        if (case.call, case.scope) == ("sync", "disk"):  # the next process then finds what was never synced
+            self._node.kill()
         self._shim.lift()
         if has_struck:
             self._recover(case)
