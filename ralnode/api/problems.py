@@ -15,7 +15,9 @@ WATCH_KINDS: Final = (WATCH_MISSING, WATCH_FAILED, NEVER_COPIED, LEFT_OUT, SCANN
 READ_ONLY: Final = "disk refuses writes"
 UNREADABLE: Final = "disk refuses reads"
 DISK_FILLED: Final = "disk full"
-DISK_KINDS: Final = (READ_ONLY, UNREADABLE, DISK_FILLED)
+DISK_GONE: Final = "disk gone"
+FILE_FAILING: Final = "data file failing"
+DISK_KINDS: Final = (READ_ONLY, UNREADABLE, DISK_FILLED, DISK_GONE, FILE_FAILING)
 UNREACHABLE: Final = "peer unreachable"
 NAMES_STUCK: Final = "names not merging"
 COPIES_LOST: Final = "copies lost"
@@ -40,6 +42,8 @@ _WORDS: Final = {
     READ_ONLY: ("disk refuses writes", "disks refuse writes", "check that disk (dmesg), then restart its node; the others replace its copies meanwhile"),
     UNREADABLE: ("disk cannot be read", "disks cannot be read", "check that disk (dmesg) and its cable; the others replace its copies meanwhile"),
     DISK_FILLED: ("disk is full", "disks are full", "make room on it; the others take its share meanwhile"),
+    DISK_GONE: ("disk has gone", "disks have gone", "connect and mount it again, then restart its node"),
+    FILE_FAILING: ("file in the data folder cannot be used", "files in the data folder cannot be used", "check that disk (dmesg), the file's permissions, and the node's limits on memory and open files; the node keeps trying"),
     COPIES_LOST: ("damaged block is being fetched again", "damaged blocks are being fetched again", "if this recurs, check that machine's disk"),
     UNREACHABLE: ("machine cannot be reached", "machines cannot be reached", "let TCP through to that machine's [node] transport_port (10090)"),
     NAMES_STUCK: ("machine's changes cannot be taken in", "machines' changes cannot be taken in", "see the logs of both machines"),

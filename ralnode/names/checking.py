@@ -8,13 +8,14 @@ from contextlib import closing
 from functools import cache
 from typing import Any, Final
 
+from ralnode.api.disk_errors import is_damage
 from ralnode.api.migrations import read_user_version
 from ralnode.names import checksums, schema
 from ralnode.names.checksums import PARTS, ROW_FIELDS, ROWS, STORED, DamagedError, Part, digest_of, row_checksum
 from ralnode.names.rows import Runs
 
-_DAMAGE_CODES: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_TOOBIG)
-_DAMAGE_TEXTS: Final = ("checksum", "user-defined function", "Could not decode to UTF-8", "unsupported file format")
+_DAMAGE_TEXTS: Final = ("checksum", "user-defined function")
+"""These errors come from the triggers that keep the checksums."""
 _TOTALS: Final = """
 SELECT 1 FROM entries e WHERE (file_count, size_bytes) IS NOT (
     SELECT count(*), coalesce(sum(size), 0) FROM rows WHERE entry = e.id AND shown IS NOT NULL AND kind != 3) LIMIT 1
@@ -23,7 +24,8 @@ SELECT 1 FROM entries e WHERE (file_count, size_bytes) IS NOT (
 
 def damage_in(error: BaseException) -> DamagedError | None:
     """Translate an error of SQLite that comes from the content of the file. It may quote that, even in broken UTF-8."""
-    is_known = getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE_CODES or isinstance(error, UnicodeDecodeError)
+    is_too_big = getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_TOOBIG
+    is_known = is_damage(error) or is_too_big or isinstance(error, UnicodeDecodeError)
     if is_known or any(text in str(error) for text in _DAMAGE_TEXTS):
         return DamagedError(ascii(str(error)[:100])[1:-1])
     return None

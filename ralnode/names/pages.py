@@ -12,6 +12,8 @@ from collections.abc import Iterator, Set
 from contextlib import suppress
 from typing import Any, BinaryIO, Final
 
+from ralnode.names.readability import read_or_skip
+
 _DEFAULT_PAGE_BYTES: Final = 4096
 _INDEX_INTERIOR, _TABLE_INTERIOR, _INDEX_LEAF, _TABLE_LEAF = 2, 5, 10, 13
 _INTEGER_BYTES: Final = (0, 1, 2, 3, 4, 6, 8)
@@ -24,7 +26,7 @@ class Pages:
 
     def __init__(self, file: BinaryIO) -> None:
         self._descriptor = file.fileno()
-        size = int.from_bytes(os.pread(self._descriptor, 2, 16))
+        size = int.from_bytes(read_or_skip(self._descriptor, 2, 16))
         self._size = size if size >= 512 and size.bit_count() == 1 else _DEFAULT_PAGE_BYTES
         self._count = -(-os.fstat(self._descriptor).st_size // self._size)
         self._free = self._free_pages()
@@ -44,8 +46,7 @@ class Pages:
 
     def _page(self, number: int) -> bytes:
         if 0 < number <= self._count:
-            with suppress(OSError):  # a bad sector
-                return os.pread(self._descriptor, self._size, (number - 1) * self._size).ljust(self._size, b"\0")
+            return read_or_skip(self._descriptor, self._size, (number - 1) * self._size).ljust(self._size, b"\0")
         return bytes(self._size)
 
     def _free_pages(self) -> set[int]:

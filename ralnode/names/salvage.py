@@ -25,6 +25,7 @@ from ralnode.names.checksums import ENTRIES, META, ROWS, WRITERS, DamagedError, 
 from ralnode.names.lacking import RowSet
 from ralnode.names.merging import News, is_same_version, merge, read_entry, read_row
 from ralnode.names.pages import Pages
+from ralnode.names.readability import require_readable
 from ralnode.names.rows import NEVER, WRITER_BYTES, Id, Row, Runs, Writer, entry_of, join, joined, node_of
 from ralnode.names.table import FILE, Table
 from ralnode.names.witness import Testimony, Witness
@@ -38,6 +39,7 @@ _BUILDING: Final = f"{FILE}.new"
 _ENDINGS: Final = ("-wal", "-shm", "")
 _HEADER: Final = b"\x02\x02\x00\x40\x20\x20"
 """Bytes 18 to 23 of every file in WAL mode. With others SQLite may read it, but never write."""
+_DISK_CODES: Final = (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_FULL)
 _NUMBERS: Final = ("clock", "expired", "lost", lacking.DIFFERING)
 _ROW, _SUM, _PAIR = (False, 19), (False, 5), (False, 2)
 _WRITER, _ENTRY, _DIGEST = (True, 5), (True, 10), (True, 3)
@@ -57,24 +59,31 @@ def open_table(
         if not path.exists() and (folder / _BUILDING).exists():  # killed between the last two steps of a salvage
             (folder / _BUILDING).rename(path)
         try:
-            _check_header(path)
-            defers_check = _may_defer(path) and may_defer
-            table = Table(path, defers_check=defers_check, report=lambda line: say("info", line))
-            if not table.is_checked:
-                with suppress(OSError):
-                    (folder / UNCHECKED_FILE).touch(0o600)
-            return table
+            with suppress(DamagedError):  # a read that has failed once looks like damage, too
+                return _open(path, say, may_defer=may_defer)
+            require_readable(path)
+            return _open(path, say, may_defer=False)
         except DamagedError as error:
+            require_readable(path)
             saved = _rebuild(path, writer, machine)
             aside = _move_aside(path)
             (folder / _BUILDING).rename(path)
             sync_folder(folder)
             say("error", f"{error}. {saved} The damaged file is kept as {aside}")
     except OSError as error:
-        raise LocalError(f"cannot repair {path}: {error.strerror}. Nothing is lost") from error
+        raise LocalError(f"cannot use the table of names {path}: {error.strerror}. Nothing is lost") from error
     except sqlite3.Error as error:
         raise database_error(f"cannot repair {path}", error) from error
     return Table(path)
+
+
+def _open(path: Path, say: Callable[[str, str], None], *, may_defer: bool) -> Table:
+    _check_header(path)
+    table = Table(path, defers_check=_may_defer(path) and may_defer, report=lambda line: say("info", line))
+    if not table.is_checked:
+        with suppress(OSError):
+            path.with_name(UNCHECKED_FILE).touch(0o600)
+    return table
 
 
 def _may_defer(path: Path) -> bool:
@@ -106,8 +115,7 @@ def _move_aside(path: Path) -> Path:
 
 def _rebuild(path: Path, writer: Writer, machine: str) -> str:
     """Write the new table beside the old one, and return a sentence on what was saved."""
-    with suppress(sqlite3.Error, ValueError), closing(sqlite3.connect(database_uri(path), uri=True)) as db:
-        db.execute("PRAGMA wal_checkpoint")
+    _checkpoint(path)
     building = path.with_name(_BUILDING)
     for ending in _ENDINGS:
         Path(f"{building}{ending}").unlink(missing_ok=True)
@@ -122,6 +130,17 @@ def _rebuild(path: Path, writer: Writer, machine: str) -> str:
     if remains.is_whole:
         return f"All {len(remains.rows):,} rows were saved."
     return f"{len(remains.rows):,} rows were saved; the others come back from any machine that knows them."
+
+
+def _checkpoint(path: Path) -> None:
+    """Move the WAL into the file, unless the damage prevents that. A failing disk must not cost the WAL's rows."""
+    try:
+        with suppress(ValueError), closing(sqlite3.connect(database_uri(path), uri=True)) as db:
+            db.execute("PRAGMA wal_checkpoint")
+    except sqlite3.Error as error:
+        if getattr(error, "sqlite_errorcode", 0) & 0xFF in _DISK_CODES:
+            raise
+        require_readable(path)
 
 
 @dataclass(slots=True)

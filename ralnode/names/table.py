@@ -14,6 +14,7 @@ from ralnode.api.migrations import migrate
 from ralnode.names import checksums
 from ralnode.names.checking import check_all, check_parts, check_side_tables, check_structure, check_version, damage_in
 from ralnode.names.checksums import STORED, DamagedError, row_checksum
+from ralnode.names.durability import secure_wal
 from ralnode.names.rows import KINDS, NEVER, Content, Id, Kind, Row, Writer, joined, split
 from ralnode.names.schema import SCHEMA as SCHEMA
 
@@ -128,6 +129,7 @@ class Table:
             self.is_checked = False
         else:
             check_all(self.db)
+        secure_wal(self.db)
         checksums.keep_current(self.db)
         for each in _SCRATCH:
             self.db.execute(f"CREATE TEMP TABLE {each}")

@@ -13,8 +13,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from ralnode.api import LocalError
+from ralnode.api.disk_errors import is_damage
 from ralnode.names.checksums import digest_of
 from ralnode.names.rows import WRITER_BYTES, Writer
+from ralnode.names.table import FILE as TABLE_FILE
 from ralnode.names.table import Table
 
 FILE: Final = "names.witness"
@@ -35,9 +38,14 @@ class Witness:
         self._written = b""
 
     def read(self) -> Testimony:
-        """Return what was written last; nothing if the file is missing or damaged."""
-        with suppress(OSError, struct.error):
+        """Return what was written last; nothing if the file is missing or damaged. Raises LocalError for a passing error."""
+        try:
             data = self._path.read_bytes()
+        except OSError as error:
+            if not is_damage(error, disk_answers=True):
+                raise LocalError(f"cannot read {self._path}: {error.strerror}. Nothing was changed") from error
+            data = b""
+        with suppress(struct.error):
             length, crc = _HEAD.unpack_from(data)
             body = data[_HEAD.size :][:length]
             if body and zlib.crc32(body) == crc:
@@ -50,9 +58,17 @@ class Witness:
             counters = b"".join(_COUNTER.pack(*each) for each in table.seen().items())
             body = digest_of(table.db).to_bytes(_DIGEST_BYTES) + counters
             if body != self._written:
-                descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+                descriptor = self._open()
                 try:
                     os.write(descriptor, _HEAD.pack(len(body), zlib.crc32(body)) + body)
                 finally:
                     os.close(descriptor)
                 self._written = body
+
+    def _open(self) -> int:
+        """Create the file only beside its table, and so never in the mount point of a disk that has gone."""
+        try:
+            return os.open(self._path, os.O_WRONLY | os.O_NOFOLLOW)
+        except FileNotFoundError:
+            self._path.with_name(TABLE_FILE).stat()
+        return os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600)

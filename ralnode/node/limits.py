@@ -59,6 +59,9 @@ USAGE_SECONDS_MIN: Final = 1.0
 USAGE_SECONDS_MAX: Final = 10.0
 """Measured when something was stored, at most once a second, and every 10 s in any case (other programs fill disks)."""
 
+PROBE_SECONDS: Final = 5.0
+"""Between two looks whether the data folder is still there, and between two tries of a file in it that has failed."""
+
 LOST_SECONDS: Final = 1.0
 """Lost blocks are gathered this long before they are fetched again."""
 

@@ -6,22 +6,26 @@ import asyncio
 import faulthandler
 import os
 import signal
+import sqlite3
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from ralnode.api import RalnodeError
+from ralnode.api import LocalError, RalnodeError
+from ralnode.api.disk_errors import describe
 from ralnode.api.limits import STOP_SECONDS
 from ralnode.node.api import new_node
 from ralnode.node.control.app import control_app
 from ralnode.node.control.fd_receiver import FdReceiver
 from ralnode.node.control.folders import folder_routes
 from ralnode.node.control.server import serve_control
+from ralnode.node.disk.stalls import StartWatch
 from ralnode.node.node import Node
 from ralnode.node.process import logs
 from ralnode.node.process.memory import freeze_gc, keep_buffers
@@ -63,6 +67,10 @@ def run_process(
         log.error("%s", error)
         log.debug("where it came from", exc_info=error)
         end.exit_code = error.exit_code
+    except (OSError, sqlite3.OperationalError) as error:
+        log.error("cannot use %s: %s", getattr(error, "filename", None) or config.node.data_dir, describe(error))
+        log.debug("where it came from", exc_info=error)
+        end.exit_code = LocalError.exit_code
     except Exception:
         log.exception("this is a bug in ralnode; please report it with these lines")
         end.exit_code = FAULT_EXIT_CODE
@@ -105,7 +113,7 @@ async def _main(
     no_sources: bool,
     end: HardEnd,
 ) -> None:
-    is_first = True
+    is_first, start = True, StartWatch(config.node.disk_timeout_seconds, partial(_report_stall, config))
 
     async def extras(stack: AsyncExitStack) -> None:
         nonlocal config, is_first
@@ -118,6 +126,7 @@ async def _main(
         app.routes.extend(folder_routes(node, folders))
         await stack.enter_async_context(serve_control(app, socket_path))
         await stack.enter_async_context(receiver)
+        start.end()
         if on_ready is not None and is_first:
             await on_ready(node)
         is_first = False
@@ -128,9 +137,19 @@ async def _main(
             end.disarm()
             node = new_node(config, plugins, environ, extras)
     finally:
+        start.end()
         end.arm()
         # A second signal must not end us with another exit code while the interpreter goes down.
         signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+
+
+def _report_stall(config: Config) -> None:
+    logs.logger("node").error(
+        "the start has made no progress for %.0f s, probably because the disk of %s does not answer. Check that disk "
+        "(dmesg) and its cable. The start goes on when it answers",
+        config.node.disk_timeout_seconds,
+        config.node.data_dir,
+    )
 
 
 async def _run_once(node: Node, end: HardEnd) -> bool:

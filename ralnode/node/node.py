@@ -328,7 +328,9 @@ class Node:
         await self._format1.load()
         repairs: list[str] = []
         names = await asyncio.to_thread(self._open_names, repairs)
-        self.keeper = NamespaceDb(names, self.data.path, clock, lambda event: self.core_loop.turn([event]))
+        self.keeper = NamespaceDb(
+            names, self.data.path, clock, lambda event: self.core_loop.turn([event]), self.data.monitor
+        )
         closing("the table of names", self.keeper.close, limits.STORE_STOP_SECONDS)
         if self._format1.is_due:
             me = NodeInfo(self.identity.id, self.settings.name, 0)
@@ -389,7 +391,7 @@ class Node:
         node = self.config.node
         assert node.data_dir is not None, "config.load fills it in"
         check_data_dir(self.config, self._environ)
-        self.data = stack.enter_context(DataDir(node.data_dir))
+        self.data = stack.enter_context(DataDir(node.data_dir, node.disk_timeout_seconds))
         code = find_join_code(node, self._environ)
         self.identity = open_identity(self.data.path, code.secret if code else None)
         DataDirRecord.of(node.data_dir, self._environ).note(self.identity.id)
@@ -496,6 +498,7 @@ class Node:
             Address(settings.listen_host, self.udp.port),
             self.border,
         )
+        self.problems.sources.append(partial(self.data.monitor.problems, self.engine.problems))
         self.problems.sources.append(self.engine.problems)
         stored, held = self.usage.changed, self.store if isinstance(self.store, ListsHeld) else None
         fetches = Fetches(self.storage, self.transport, self.inbox, self._tasks, stored, limit=self.bandwidth)
@@ -540,7 +543,7 @@ class Node:
             guard=self.gc_guard, trash=self.trash,
             destinations=Destinations(self.keeper, self.config.node.copies, self.policies.prepare),
         )  # fmt: skip
-        self.file_index = FileIndex(self.data.path)
+        self.file_index = FileIndex(self.data.path, self.data.monitor)
         before = partial(EarlierAdds, self.file_index, self.keeper, self.namespace.copies.whole)
         self.ingest = Ingest(self.writes, before)
         self.puller = Puller(self.writes, [each.service for each in self.gateways])
@@ -568,6 +571,7 @@ class Node:
             "gossip socket": self.udp.wait(),
             "disk usage": self.usage.run(),
             "lost blocks": self.inventory.watch(self._lost),
+            "data folder": self.data.monitor.run(),
             "heap": self._heap.run(),
             "rates": self.rates.run(),
             "check of all blocks": self.verify_job.run(),

@@ -5,10 +5,12 @@ It is never shared and frees no block. Without it every file is read again, so a
 
 from __future__ import annotations
 
+import asyncio
 import json
 import sqlite3
+from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from enum import IntEnum
 from functools import partial
 from pathlib import Path
@@ -17,9 +19,13 @@ from typing import Any, Final, NamedTuple
 
 from ralnode.api import LocalError, UnavailableError
 from ralnode.api.database import database_error, database_uri
+from ralnode.api.disk_errors import is_damage
 from ralnode.api.migrations import Schema, migrate, run_script
+from ralnode.names.durability import rewrite_header, secure_wal
+from ralnode.names.readability import require_readable
 from ralnode.names.rows import Id, Writer
 from ralnode.node.add.model import Stamp
+from ralnode.node.disk.monitor import FileMonitor, FolderMonitor
 
 FILE: Final = "files.db"
 _TABLES: Final = """
@@ -34,7 +40,6 @@ CREATE INDEX unconfirmed ON files(folder) WHERE presence = 2;
 """`stamp` is text because inodes and nanosecond dates can exceed SQLite's integers."""
 SCHEMA: Final = Schema("the index of local files", 1, partial(run_script, script=_TABLES))
 _FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
-_DAMAGED: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 _INODE_MASK: Final = (1 << 63) - 1
 _BULK_ENTRIES: Final = 4096
 NO_VERSION: Final = Id(b"", 0)
@@ -65,8 +70,10 @@ class IndexEntry(NamedTuple):
 class FileIndex:
     """Entries by folder key and path. Opened on first use. Every method blocks, in any thread, and raises LocalError."""
 
-    def __init__(self, data_dir: Path) -> None:
+    def __init__(self, data_dir: Path, monitor: FolderMonitor | None = None) -> None:
         self._path = data_dir / FILE
+        self._monitor = monitor.file(FILE) if monitor else FileMonitor(FILE)
+        self._monitor.retry = partial(asyncio.to_thread, self._rewrite_header)
         self._lock = RLock()
         self._db: sqlite3.Connection | None = None
         self._is_closed = False
@@ -173,6 +180,10 @@ class FileIndex:
         with self._connected() as db:
             return list(map(_entry, db.execute(query, (folder, *values))))
 
+    def _rewrite_header(self) -> None:
+        with self._connected() as db:
+            rewrite_header(db)
+
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
         with self._connected() as db, db:
@@ -183,6 +194,7 @@ class FileIndex:
     def _bulk_transaction(self) -> Iterator[sqlite3.Connection]:
         """Use a rollback journal: that takes more syncs, but writes new pages once, and the WAL twice."""
         with self._connected() as db:
+            self._monitor.check_folder()
             db.execute("PRAGMA journal_mode = TRUNCATE")
             try:
                 with db:
@@ -194,29 +206,56 @@ class FileIndex:
 
     @contextmanager
     def _connected(self) -> Iterator[sqlite3.Connection]:
-        with self._lock:
+        with self._lock, self._monitor.using():
             if self._is_closed:
                 raise UnavailableError("this node is stopping")
             try:
-                yield self._db or self._connect()
+                with self._discarding_damage():
+                    yield self._db or self._connect()
             except OSError as error:
-                raise LocalError(f"cannot open {self._path}: {error.strerror}") from error
-            except (sqlite3.Error, ValueError, TypeError) as error:
-                if isinstance(error, sqlite3.Error) and not _is_damage(error):
-                    raise database_error(f"cannot use {self._path}", error) from error
-                self._discard()
-                raise LocalError(f"{self._path} was damaged ({error}) and is started anew. Try again") from error
+                raise LocalError(f"cannot use {self._path}: {error.strerror}") from error
+            except sqlite3.Error as error:
+                self._disconnect()  # after a passing error SQLite may have opened the file only for reading
+                raise database_error(f"cannot use {self._path}", error) from error
+
+    @contextmanager
+    def _discarding_damage(self) -> Iterator[None]:
+        try:
+            yield
+        except (sqlite3.Error, ValueError, TypeError) as error:
+            if isinstance(error, sqlite3.Error) and not self._is_damaged(error):
+                raise
+            self._discard()
+            raise LocalError(f"{self._path} was damaged ({error}) and is started anew. Try again") from error
+
+    def _is_damaged(self, error: sqlite3.Error) -> bool:
+        """Tell whether an error is damage that a new connection finds too. Raises OSError if the disk fails."""
+        if not is_damage(error):
+            return False
+        self._disconnect()
+        self._monitor.check_folder()
+        require_readable(self._path)
+        try:
+            with closing(sqlite3.connect(database_uri(self._path), uri=True)) as db:
+                is_sound = db.execute("PRAGMA integrity_check(1)").fetchone() == ("ok",)
+                for table in ("folders", "files"):  # text that cannot be decoded passes that check
+                    deque(db.execute(f"SELECT * FROM {table}"), maxlen=0)
+        except (sqlite3.Error, UnicodeDecodeError) as second:
+            is_sound = not (is_damage(second) or isinstance(second, UnicodeDecodeError))
+        require_readable(self._path)
+        return not is_sound
 
     def _connect(self) -> sqlite3.Connection:
         try:
             return self._open()
         except sqlite3.Error as error:
-            if not _is_damage(error):
+            if not self._is_damaged(error):
                 raise
         self._discard()
         return self._open()
 
     def _open(self) -> sqlite3.Connection:
+        self._monitor.check_folder()
         self._path.touch(0o600)
         db = sqlite3.connect(database_uri(self._path), uri=True, isolation_level=None, check_same_thread=False)
         try:
@@ -228,6 +267,7 @@ class FileIndex:
             ):
                 db.execute(f"PRAGMA {setting}")
             migrate(db, self._path, SCHEMA)
+            secure_wal(db)
         except BaseException:
             db.close()
             raise
@@ -253,11 +293,6 @@ def split_local(path: bytes) -> tuple[bytes, bytes]:
 
 def join_local(parent: bytes, name: bytes) -> bytes:
     return parent + b"/" + name if parent and name else parent or name
-
-
-def _is_damage(error: sqlite3.Error) -> bool:
-    """Tell damage from a failing disk. Text that cannot be decoded raises an error without a code."""
-    return getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT) & 0xFF in _DAMAGED
 
 
 def _columns(entry: IndexEntry) -> tuple[object, ...]:

@@ -4,25 +4,31 @@ store is open: the declared capacity and the peers' addresses, in a small file t
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import fcntl
 import json
 import os
 import stat
+import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import Address, ConfigError, LocalError, NodeId, UnavailableError
 from ralnode.api.ballast import Ballast
 from ralnode.api.database import check_sqlite_version
+from ralnode.api.disk_errors import Fault, classify, is_full
 from ralnode.api.files import atomic_write, sync_folder
-from ralnode.api.limits import CAPACITY_BYTES_MIN
+from ralnode.api.limits import CAPACITY_BYTES_MIN, DISK_TIMEOUT_SECONDS
 from ralnode.api.migrations import check_version
 from ralnode.core.fields import INT_MAX
 from ralnode.names import table
+from ralnode.node.disk.monitor import FolderMonitor
+from ralnode.node.disk.open_folder import DiskGoneError, OpenFolder
 from ralnode.node.identity.data_dir_record import TEMPORARY
 from ralnode.node.identity.identity import KEY_FILE
 from ralnode.node.identity.move_marker import refuse_if_moved
@@ -61,8 +67,14 @@ _IS_SOUND: Final[Mapping[str, Callable[[Any], bool]]] = {
 class DataDir:
     """Open for one process at a time; use as a context manager."""
 
-    def __init__(self, path: Path) -> None:
+    monitor: FolderMonitor
+    """Set while the folder is open."""
+
+    def __init__(self, path: Path, disk_timeout_seconds: float = DISK_TIMEOUT_SECONDS) -> None:
         self.path = path
+        self._disk_timeout_seconds = disk_timeout_seconds
+        self._folder: OpenFolder | None = None
+        self._writing = threading.Lock()
         self._lock: int | None = None
         self._facts: dict[str, Any] = {}
         self.notes: list[str] = []
@@ -78,15 +90,28 @@ class DataDir:
             self._acquire()
             refuse_if_moved(self.path)
             self._facts = self._read()
+            self._watch()
             self.is_first_start = not (self.path / BOOT_FILE).exists() and "boot_nonce" not in self._facts
-        except BaseException:
+        except BaseException as error:
             self._release()
+            if isinstance(error, OSError):
+                raise LocalError(
+                    f"cannot use the data directory {self.path}: {error.strerror}. Nothing was changed. {_cure(error)}"
+                ) from error
             raise
         return self
 
+    def _watch(self) -> None:
+        self._folder = OpenFolder(self.path)
+        self.monitor = FolderMonitor(self._folder, self._disk_timeout_seconds)
+        self._node_file, self._ballast_files = self.monitor.file(NODE_FILE), self.monitor.file("ballast")
+        self._node_file.retry = partial(asyncio.to_thread, self._write)
+
     def __exit__(self, *exc_info: object) -> None:
-        with suppress(OSError), (self.path / RESERVE_FILE).open("wb") as file:
-            os.posix_fallocate(file.fileno(), 0, _RESERVE_BYTES)
+        with suppress(OSError, DiskGoneError):
+            self._ballast_files.check_folder()
+            with (self.path / RESERVE_FILE).open("wb") as file:
+                os.posix_fallocate(file.fileno(), 0, _RESERVE_BYTES)
         if self._keeps_ballast:
             self.refill_ballast(leaves_room=False)
         self._release()
@@ -94,16 +119,21 @@ class DataDir:
     def refill_ballast(self, *, leaves_room: bool = True) -> None:
         """Fit the ballast to the declared capacity: now, when that changes, and when the folder is closed."""
         self._keeps_ballast = True
-        Ballast(self.path).refill(self._facts.get("capacity_bytes", CAPACITY_BYTES_MIN), leaves_room=leaves_room)
+        with self._ballast_files.using(), suppress(OSError, DiskGoneError):  # the next call tries again
+            self._ballast_files.check_folder()
+            Ballast(self.path).refill(self._facts.get("capacity_bytes", CAPACITY_BYTES_MIN), leaves_room=leaves_room)
 
     def _release(self) -> None:
+        if self._folder is not None:
+            self._folder.close()
+            self._folder = None
         if self._lock is not None:
             os.close(self._lock)
             self._lock = None
 
     def _check_format(self) -> None:
         """Raise LocalError for a folder of a newer release, before anything in it is touched."""
-        with suppress(OSError, ValueError, AttributeError):  # `_acquire` and `_read` explain these
+        with suppress(FileNotFoundError, NotADirectoryError, ValueError, AttributeError):  # `_acquire`, `_read` explain
             found = json.loads((self.path / NODE_FILE).read_bytes()[:_FILE_BYTES_MAX]).get("format")
             if type(found) is int and found > FORMAT:
                 raise LocalError(
@@ -127,10 +157,6 @@ class DataDir:
             os.ftruncate(self._lock, len(text))
         except BlockingIOError:
             raise UnavailableError(self._taken()) from None
-        except OSError as error:
-            raise LocalError(
-                f"cannot use the data directory {self.path}: {error.strerror}. Nothing was changed. {_cure(error)}"
-            ) from error
 
     def _check_file_system(self) -> None:
         """Raise ConfigError for an unsuitable file system. A node that already works there is only warned."""
@@ -267,20 +293,26 @@ class DataDir:
 
     def _write(self, **changes: Any) -> None:
         """Durable on return. Raises LocalError."""
-        facts = self._facts | changes
         path = self.path / NODE_FILE
         try:
-            atomic_write(path, json.dumps(facts, indent=1).encode(), 0o644)
+            with self._writing, self._node_file.using():
+                facts = self._facts | changes
+                self._node_file.check_folder()
+                atomic_write(path, json.dumps(facts, indent=1).encode(), 0o644)
+                self._facts = facts
         except OSError as error:
             raise LocalError(
                 f"cannot write {path}: {error.strerror}. The file that was there is unchanged. {_cure(error)}"
             ) from error
-        self._facts = facts
 
 
 def _cure(error: OSError) -> str:
-    if error.errno in (errno.ENOSPC, errno.EDQUOT):
+    if is_full(error):
         return "Make room on that disk and start again, or set [node] data_dir to a directory on another one"
+    if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM):
+        return f"Give the node more {'memory' if error.errno == errno.ENOMEM else 'file descriptors'}, and try again"
+    if error.errno not in (errno.ENOENT, errno.ENOTDIR) and classify(error) is Fault.DISK_MISSING:
+        return "Check that disk (dmesg) and its cable"
     return f"Give the user that runs ralnode (uid {os.geteuid()}) the right to write there, or set [node] data_dir"
 
 

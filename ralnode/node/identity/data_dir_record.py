@@ -10,7 +10,6 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -24,8 +23,8 @@ from ralnode.node.identity.move_marker import refuse_if_moved
 from ralnode.node.settings.config import SYSTEM_DATA_DIR, user_dir
 
 FOLDER: Final = "data-folders"
-TEMPORARY: Final = tuple(Path(each) for each in dict.fromkeys(("/tmp", "/var/tmp", tempfile.gettempdir())))  # noqa: S108
-"""Emptied by others, and may be forgotten."""
+TEMPORARY: Final = tuple(map(Path, dict.fromkeys(("/tmp", "/var/tmp", os.environ.get("TMPDIR") or "/tmp"))))  # noqa: S108
+"""Emptied by others, and may be forgotten. `tempfile.gettempdir` would fail when the system's disk is full."""
 _RECORD_BYTES_MAX: Final = 16 * 1024
 
 
@@ -82,8 +81,10 @@ class DataDirRecord:
         """None when there is nothing on record, or nothing that can be understood."""
         try:
             found = json.loads((place / FOLDER / self._name).read_text(encoding="utf-8")[:_RECORD_BYTES_MAX])
-        except (OSError, ValueError):
+        except (FileNotFoundError, NotADirectoryError, PermissionError, ValueError):  # or it is another user's
             return None
+        except OSError as error:  # a start without the record might make a new node in a bare mount point
+            raise LocalError(f"cannot read {error.filename or place}: {error.strerror}. Nothing was changed") from error
         is_whole = isinstance(found, dict) and found.get("data_dir") == str(self._data_dir)
         return {key: str(found.get(key, "")) for key in ("node", "disk")} if is_whole else None
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import secrets
 import sqlite3
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
@@ -13,22 +14,26 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar, cast
 from weakref import WeakSet
 
-from ralnode.api import Instant, PeerError, RalnodeError, UnavailableError, UsageError
+from ralnode.api import Instant, LocalError, PeerError, RalnodeError, UnavailableError, UsageError
 from ralnode.api.ballast import BALLAST_FILES, Ballast
 from ralnode.api.database import database_error
+from ralnode.api.disk_errors import describe
 from ralnode.api.workers import Workers
 from ralnode.core.events import Event, Listed, NamesChanged
 from ralnode.core.files import Files
 from ralnode.names.checking import check_all, damage_in
 from ralnode.names.checksums import DamagedError
 from ralnode.names.contents import START, Position
+from ralnode.names.durability import rewrite_header
 from ralnode.names.looking import ReadTransaction
+from ralnode.names.readability import require_readable
 from ralnode.names.room import too_many_rows
 from ralnode.names.salvage import UNCHECKED_FILE, open_table
 from ralnode.names.spool import Spool
 from ralnode.names.store import Names
 from ralnode.names.table import FILE, Table
 from ralnode.names.writing import WriteBatch
+from ralnode.node.disk.monitor import FileMonitor, FolderMonitor
 from ralnode.node.namespace.telling import Teller
 
 T = TypeVar("T")
@@ -48,7 +53,14 @@ class _Work(NamedTuple):
 class NamespaceDb:
     """`run` is an essential service; `tell` hands an event to the engine at once."""
 
-    def __init__(self, names: Names, folder: Path, clock: Callable[[], Instant], tell: Callable[[Event], None]) -> None:
+    def __init__(
+        self,
+        names: Names,
+        folder: Path,
+        clock: Callable[[], Instant],
+        tell: Callable[[Event], None],
+        monitor: FolderMonitor | None = None,
+    ) -> None:
         self.change_count = 0
         """Grows whenever the table may have changed, before that is answered."""
         self.is_damaged = asyncio.Event()
@@ -59,6 +71,10 @@ class NamespaceDb:
             self.is_checked.set()
         self._names = names
         self._folder = folder
+        self._monitor = monitor.file(FILE) if monitor else FileMonitor(FILE)
+        self._monitor.retry = self._rewrite_header
+        self._descriptor: int | None = None
+        """Of the table's file, for `require_readable`. It is None while a failed repair has left the table closed."""
         self._open_readers()
         self._is_readable = asyncio.Event()
         self._is_readable.set()
@@ -80,13 +96,17 @@ class NamespaceDb:
         with ExitStack() as on_failure:
             on_failure.callback(self._names.close)
             reader = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
-            self._looking, self._telling = ReadTransaction(reader), Table(self._folder / FILE, is_reader=True)
+            self._telling = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
+            self._looking, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
             on_failure.pop_all()
 
     def _close_all(self) -> None:
         self._names.close()
         self._looking.table.close()
         self._telling.close()
+        if self._descriptor is not None:
+            os.close(self._descriptor)
+            self._descriptor = None
 
     async def close(self) -> None:
         """What was begun ends before, but for news that are being sent or merged."""
@@ -97,7 +117,7 @@ class NamespaceDb:
             for thread in (self._writer, self._reader, self._teller, self._checker):
                 thread.stop()
                 await asyncio.to_thread(thread.join)
-            self._close_all()
+            await asyncio.to_thread(self._close_all)
 
     async def run(self) -> None:
         """Never returns. Changes that come while the disk is busy become durable together."""
@@ -126,6 +146,8 @@ class NamespaceDb:
     async def change(self, work: Callable[[WriteBatch], T], blocks: Sequence[Listed] = ()) -> T:
         """One change, durable on return, and known to the engine. `blocks`: of contents that have come with it. Raises what `work`
         raises, nothing changed, or LocalError."""
+        if self._monitor.is_stalled:
+            raise LocalError("the table of names cannot be written: its disk does not answer. Nothing was changed")
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self._waiting.append(_Work(work, blocks, done))
         self._news.set()
@@ -153,6 +175,14 @@ class NamespaceDb:
                 if not self._contents.has_failed:
                     return
             await asyncio.sleep(_REPAIR_POLL_SECONDS)
+
+    async def _rewrite_header(self) -> None:
+        def work() -> None:
+            require_readable(self._folder / FILE, self._descriptor)
+            rewrite_header(self._names.table.db)
+
+        async with self._lock:
+            await self._in(self._writer, work)
 
     async def between_changes(self, work: Callable[[], None]) -> None:
         """Call `work` while no change is half told."""
@@ -196,7 +226,7 @@ class NamespaceDb:
         except asyncio.CancelledError:
             self._remove_marker()  # an ordinary stop
             raise
-        self._remove_marker()
+        await asyncio.to_thread(self._remove_marker)
 
     def _remove_marker(self) -> None:
         if not self.is_damaged.is_set():
@@ -207,6 +237,7 @@ class NamespaceDb:
         """Read the whole table from the file, beside changes, and set `is_damaged` if it is. Raises LocalError."""
 
         def work() -> None:
+            self._monitor.check_folder()
             with closing(Table(self._folder / FILE, is_reader=True)) as table:
                 table.db.set_progress_handler(lambda: self._is_closed, _INSTRUCTIONS)
                 table.db.execute("BEGIN")
@@ -218,11 +249,13 @@ class NamespaceDb:
     async def repair(self, known: Files, say: Callable[[str, str], None]) -> None:
         """Open the table anew, salvaged if need be, and tell the engine how it differs from `known`. Everybody waits.
 
-        Raises LocalError; the table is closed then.
+        Raises LocalError. The table may then be closed, and answers nothing until a later repair succeeds.
         """
         names, lines = self._names, list[tuple[str, str]]()
 
         def reopen() -> NamesChanged:
+            self._monitor.check_folder()
+            require_readable(self._folder / FILE, self._descriptor)
             self._close_all()
             writer = names.node + secrets.token_bytes(4)
             table = open_table(self._folder, writer, names.machine, lambda *line: lines.append(line))
@@ -234,9 +267,10 @@ class NamespaceDb:
             self._is_readable.clear()
             try:
                 for thread in (self._reader, self._teller, self._checker):
-                    await self._in(thread, lambda: None)  # what they have begun ends first
-                found = await self._changing(reopen)
+                    await self._in(thread, lambda: None, needs_table=False)  # what they have begun ends first
+                found = await self._in(self._writer, reopen, needs_table=False)
             finally:
+                self.change_count += 1
                 self._is_readable.set()
             self.is_checked.set()
             for line in lines or [("warning", "the table of names seemed damaged, but is good when read again")]:
@@ -332,16 +366,31 @@ class NamespaceDb:
         finally:
             self.change_count += 1
 
-    async def _in(self, thread: Workers, work: Callable[[], T]) -> T:
+    async def _in(self, thread: Workers, work: Callable[[], T], *, needs_table: bool = True) -> T:
         """What has begun runs to its end, also when nobody waits any more."""
         if self._is_closed:
             raise UnavailableError("this node is stopping")
         try:
-            with _explained():
-                return await thread.run(work)
+            return await thread.run(partial(self._watched, work, needs_table=needs_table))
         except DamagedError:
             self.is_damaged.set()
             raise
+
+    def _watched(self, work: Callable[[], T], *, needs_table: bool) -> T:
+        """Do work on the table in this thread. It raises DamagedError only if the disk answers."""
+        if needs_table and self._descriptor is None:
+            raise LocalError("the table of names is closed until it can be repaired. See `ralnode status`")
+        try:
+            with self._monitor.using():
+                try:
+                    with _explained():
+                        return work()
+                except DamagedError:
+                    self._monitor.check_folder()
+                    require_readable(self._folder / FILE, self._descriptor)
+                    raise
+        except OSError as error:
+            raise LocalError(f"cannot use the table of names: {describe(error)}. Check its disk") from error
 
 
 def resolve_all(futures: Sequence[asyncio.Future[T]], results: Sequence[T | Exception]) -> None:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from typing import Final
 
-from ralnode.api import NodeId, RalnodeError
+from ralnode.api import LocalError, NodeId, RalnodeError
 from ralnode.api.problems import NAMES_DAMAGED, NAMES_DIFFERED, NAMES_MISSING, NAMES_TOO_LARGE, Problem
 from ralnode.api.quantities import format_size
 from ralnode.core.engine import Engine
@@ -89,12 +89,25 @@ class NamesGuard:
         return "repaired" if was_damaged or self._engine.files.differing_count > differing_count else "good"
 
     async def repair_when_damaged(self) -> None:
-        """Never returns. Raises LocalError if the table cannot be repaired: the node cannot go on without it."""
-        await self._keeper.finish_check()
+        """Finish the check that the start has put off, and then repair whatever damage shows, until cancelled."""
+        await self._persist(self._keeper.finish_check)
         while True:
             await self._keeper.is_damaged.wait()
-            await self._repair()
+            await self._persist(self._repair)
             await asyncio.sleep(_RETRY_SECONDS)
+
+    async def _persist(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Repeat a step, with growing pauses, while the disk fails. The node stays up so that its status can say so."""
+        pause_seconds, told = _LOOK_SECONDS, ""
+        while True:
+            try:
+                return await step()
+            except LocalError as error:
+                if str(error) != told:
+                    self._say("error", f"{error}. The node keeps trying")
+                told = str(error)
+            await asyncio.sleep(pause_seconds)
+            pause_seconds = min(2 * pause_seconds, _RETRY_SECONDS)
 
     async def _repair(self) -> None:
         async with self._repairing:
