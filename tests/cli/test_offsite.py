@@ -37,8 +37,8 @@ UNTIDY = {
     "home/" + "n" * 255: b"long",
     "home/plan.txt": b"first",
     "home/gone.txt": b"soon deleted",
-    "kept/.ralignore": b"/2019",
-    "kept/2019/a.jpg": b"stored before it was excluded",
+    "home/kept/.ralignore": b"/2019",
+    "home/kept/2019/a.jpg": b"stored before it was excluded",
     "-note.txt": b"at the top",
     **{f"home/many/{number}": b"%d" % number for number in range(260)},  # more than a page of a listing
 }
