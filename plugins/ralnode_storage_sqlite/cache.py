@@ -61,7 +61,7 @@ class Cache:
         """Goes on a day after the minute that the index knows, with the bytes that are there by `until`."""
         self._first_minute, self.saved_minute, self._opened_at = max(1, minute) + STAGED_MINUTES, minute, self._clock()
         self._staged_at, self._still_seconds = None, 0.0
-        self.count(dict(cached))
+        self._staged_bytes, self._bytes = Counter(dict(cached)), 0
 
     @property
     def minute(self) -> int:

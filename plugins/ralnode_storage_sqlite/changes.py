@@ -278,6 +278,16 @@ class QuarantineBlocks(Change):
         return list(bad)
 
 
+class RestoreBlocks(Change):
+    """Holds quarantined blocks again whose bytes have matched their hash. Answers the keys that it has restored."""
+
+    def __init__(self, places: Mapping[BlockKey, Place]) -> None:
+        self._places = places
+
+    def apply(self, transaction: Transaction) -> list[BlockKey]:
+        return transaction.restore(self._places)
+
+
 class GiveUpDamaged(Change):
     """The bytes of damaged blocks that are owned again."""
 

@@ -140,12 +140,8 @@ class Disk:
         found = os.fstat(descriptor)
         return Stamp(found.st_size, found.st_mtime_ns, found.st_ino)
 
-    def stamp_of_path(self, path: bytes) -> Stamp | None:
-        """None when the file cannot be reached."""
-        try:
-            found = os.stat(path)  # noqa: PTH116 - a path is bytes here
-        except OSError:
-            return None
+    def stamp_of_path(self, path: bytes) -> Stamp:
+        found = os.stat(path)  # noqa: PTH116 - a path is bytes here
         return Stamp(found.st_size, found.st_mtime_ns, found.st_ino)
 
     def punch(self, descriptor: int, offset: int, length: int) -> bool:

@@ -19,10 +19,12 @@ from ralnode.api import NodeId, StorageError
 from ralnode.api.ballast import Ballast
 from ralnode.dag import cid
 from ralnode_storage_sqlite.disk import Disk
+from ralnode_storage_sqlite.faults import syncing
 from ralnode_storage_sqlite.schema import FRAME_BYTES, Generation
 
+MARKER: Final = "NODE"
 _WAL_HEADER_BYTES: Final = 32
-_MARKER: Final = re.compile(r"this is a ralnode store of node \w+\n")
+_MARKER_TEXT: Final = re.compile(r"this is a ralnode store of node \w+\n")
 
 
 class Home:
@@ -36,7 +38,9 @@ class Home:
         self.seal = data_dir / "index.db-seal"
         self.old_index = data_dir / "index.old"
         """There while a rebuilt index takes its place, and after a crash in that moment."""
-        self._marker = self.segments / "NODE"
+        self.marker = self.segments / MARKER
+        self.probe = self.segments / "PROBE"
+        """Written and removed at once, to find out whether writes work again."""
         self.owner = cid.peer_id(node)
         self._text = f"this is a ralnode store of node {self.owner}\n"
         self._generation = self.segments / "GENERATION"
@@ -76,17 +80,17 @@ class Home:
 
     def check_owner(self) -> None:
         """Raises StorageError if the folder belongs to another node."""
-        found = self._read(self._marker)
-        if found != self._text and _MARKER.fullmatch(found):
+        found = self._read(self.marker)
+        if found != self._text and _MARKER_TEXT.fullmatch(found):
             raise StorageError(
-                f"cannot open storage {self.data_dir}: it belongs to another node ({self._marker}). Nothing was changed. "
+                f"cannot open storage {self.data_dir}: it belongs to another node ({self.marker}). Nothing was changed. "
                 "Point [node] data_dir at this node's own folder; or, if that node is gone for good and this one shall "
-                f"have its blocks: rm {self._marker}"
+                f"have its blocks: rm {self.marker}"
             )
 
     def check_disk_is_there(self, block_count: int) -> None:
         """For a folder without segments. Raises StorageError if the index knows blocks and the marker is missing too."""
-        if block_count and not self._marker.exists():
+        if block_count and not self.marker.exists():
             raise StorageError(
                 f"cannot open storage {self.data_dir}: its index says that there are {block_count} blocks, but "
                 f"{self.segments} is not the folder they are in: is a disk not mounted? Nothing was changed. "
@@ -95,8 +99,8 @@ class Home:
 
     def mark(self) -> None:
         """Says durably whose store this is."""
-        if self._read(self._marker) != self._text:
-            self._write(self._marker, self._text)
+        if self._read(self.marker) != self._text:
+            self._write(self.marker, self._text)
 
     # --- generation
 
@@ -117,7 +121,8 @@ class Home:
         return path.read_text(errors="replace") if path.exists() else ""
 
     def _write(self, path: Path, text: str) -> None:
-        is_new = not path.exists()
+        """Write all bytes anew each time, so that no fsync vouches for those of an attempt that has failed."""
+        is_new = self._noted is None or not path.exists()  # an earlier run may have failed to sync the folders
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
         try:
             os.pwrite(descriptor, text.encode(), 0)
@@ -126,8 +131,9 @@ class Home:
         finally:
             os.close(descriptor)
         if is_new:
-            self._disk.sync_folder(self.segments)
-            self._disk.sync_folder(self.data_dir)
+            with syncing():
+                self._disk.sync_folder(self.segments)
+                self._disk.sync_folder(self.data_dir)
 
     # --- measures
 

@@ -9,19 +9,20 @@ from __future__ import annotations
 import json
 import sqlite3
 import threading
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias, cast
 
-import aiosqlite
 import numpy as np
 
 from ralnode.api import BlockKey, Keys, StorageError
 from ralnode.api.database import remedy_for
+from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import BLOCK_BYTES_MAX
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Stamp
+from ralnode_storage_sqlite.faults import Faults, UnreadableError
 from ralnode_storage_sqlite.threads import Threads
 
 Row: TypeAlias = tuple[Any, ...]
@@ -38,19 +39,21 @@ _JOINS_BYTES: Final = sqlite3.sqlite_version_info >= (3, 40)
 """SQLite 3.34 ends a concatenation at its first zero byte."""
 _KINDS: Final = ("until > 0 AND file > 0", "file < 0", "until <= 0 AND file > 0")
 """The conditions for `Entry.kind` 1, 2 and 3."""
-REBUILD: Final = "Stop the node and run `ralnode rebuild-index`"
-DAMAGED: Final = "index.db is damaged; run `ralnode rebuild-index`"
-"""Why the store is read-only. The status shows it, and a restart alone would not help."""
 _AFTER: Final = (
     "SELECT p.key, p.file, p.offset, k.length, k.file = p.file AND k.offset = p.offset "
     "FROM blocks p INDEXED BY blocks_by_place LEFT JOIN blocks k ON k.key = +p.key "
     "WHERE (p.file, p.offset) > (?, ?) ORDER BY p.file, p.offset LIMIT ?"
 )
 """SQLite's own join passes over an entry whose row it cannot find."""
+_QUARANTINED: Final = (
+    "SELECT id, key, file, offset, length FROM quarantine AS bad WHERE id > ? AND key != x''"
+    " AND NOT EXISTS (SELECT 1 FROM blocks WHERE key = bad.key)"
+    " AND (file > 0 OR EXISTS (SELECT 1 FROM linked_files WHERE id = -bad.file)) ORDER BY id LIMIT ?"
+)
 
 
-class InconsistentError(StorageError):
-    """The blocks by key and the blocks by place differ."""
+class IndexDamagedError(StorageError):
+    """The index seems to be corrupt. `Faults` has been told."""
 
 
 class Place(NamedTuple):
@@ -91,53 +94,56 @@ class SegmentRow(NamedTuple):
     punched_bytes: int
 
 
+class _Reading:
+    """A connection that only reads. Its methods block, and may be called from any thread."""
+
+    def __init__(self) -> None:
+        self._connection: sqlite3.Connection | None = None
+        self._lock = threading.Lock()
+
+    def open(self, path: Path) -> None:
+        self._connection = schema.connect(path, read_only=True)
+
+    def close(self) -> None:
+        with self._lock:
+            connection, self._connection = self._connection, None
+            if connection is not None:
+                connection.close()
+
+    def rows(self, sql: str, parameters: Sequence[Any]) -> list[Row]:
+        with self._lock:
+            if self._connection is None:
+                raise StorageError("cannot read from the store: it is not open.")
+            return self._connection.execute(sql, parameters).fetchall()
+
+
 class Index:
     """Open it, ask, close it. All methods raise StorageError when SQLite cannot read its own file."""
 
-    def __init__(self, path: Path, threads: Threads) -> None:
+    def __init__(self, path: Path, threads: Threads, faults: Faults) -> None:
         self.path = path
         self.has_failed = False
         """Whether SQLite has complained since the start."""
         self._threads = threads
+        self._faults = faults
         self._writer: sqlite3.Connection | None = None
-        self._lookups: aiosqlite.Connection | None = None
-        self._scans: aiosqlite.Connection | None = None
-        self._shared: sqlite3.Connection | None = None
-        self._shared_lock = threading.Lock()
+        self._lookups, self._scans, self._shared = _Reading(), _Reading(), _Reading()
 
     # --- life
 
     async def open(self) -> None:
         """The tables are there (recovery.py). The writer comes first: it alone may recover the WAL."""
-        try:
-            self._writer = await self._threads.sync(schema.connect, self.path)
-            self._lookups = await self._connect(partial(schema.connect, self.path, read_only=True))
-            self._scans = await self._connect(partial(schema.connect, self.path, read_only=True))
-            self._shared = await self._threads.write(schema.connect, self.path, read_only=True)
-        except sqlite3.Error as error:
-            raise self.failure("open", error) from error
-
-    async def _connect(self, connector: Callable[[], sqlite3.Connection]) -> aiosqlite.Connection:
-        """aiosqlite gets a finished connection: the thread of one that fails to connect may outlive its loop."""
-        connection = await self._threads.write(connector)
-        return await aiosqlite.Connection(lambda: connection, iter_chunk_size=64)
+        self._writer = await self._threads.sync(schema.connect, self.path)
+        for reading in (self._lookups, self._scans, self._shared):
+            await self._threads.write(reading.open, self.path)
 
     async def close(self) -> None:
         """Readers first, so that the last to close, which checkpoints, is the writer."""
-        for connection in (self._lookups, self._scans):
-            if connection is not None:
-                await connection.close()
-        if self._shared is not None:
-            await self._threads.sync(self._close_shared)
+        for reading in (self._lookups, self._scans, self._shared):
+            await self._threads.sync(reading.close)
         if self._writer is not None:
             await self._threads.sync(self._writer.close)
-        self._writer = self._lookups = self._scans = None
-
-    def _close_shared(self) -> None:
-        with self._shared_lock:
-            if self._shared is not None:
-                self._shared.close()
-            self._shared = None
+        self._writer = None
 
     @property
     def writer(self) -> sqlite3.Connection:
@@ -146,21 +152,25 @@ class Index:
             raise StorageError("the store is not open. Nothing was changed.")
         return self._writer
 
-    def failure(self, action: str, error: sqlite3.Error) -> StorageError:
-        """What to tell the user about SQLite's complaint."""
-        self.has_failed, is_damage = True, schema.is_damage(error)
-        remedy = REBUILD if is_damage else remedy_for(error)
-        return StorageError(f"cannot {action} storage {self.path}: {error}. No block was deleted. {remedy}.")
+    def _damaged(self, what: str, *, is_proven: bool) -> IndexDamagedError:
+        self.has_failed = self._faults.is_index_suspect = True
+        self._faults.is_index_inconsistent |= is_proven
+        return IndexDamagedError(f"{self.path} {what}. No block was deleted. {self._faults.index_remedy}.")
 
-    async def _rows(self, connection: aiosqlite.Connection | None, sql: str, parameters: Sequence[Any] = ()) -> Any:
-        if connection is None:
-            raise StorageError("cannot read from the store: it is not open.")
+    def _query(self, reading: _Reading, sql: str, parameters: Sequence[Any]) -> list[Row]:
         try:
-            return await connection.execute_fetchall(sql, parameters)
+            return reading.rows(sql, parameters)
         except sqlite3.Error as error:
-            raise self.failure("read from", error) from error
-        except ValueError as error:  # aiosqlite: closed meanwhile
-            raise StorageError("cannot read from the store: it was closed meanwhile.") from error
+            if is_damage(error):
+                raise self._damaged("cannot be read properly", is_proven=False) from error
+            self.has_failed = True
+            raise UnreadableError(f"index.db: {describe(error)}", remedy_for(error)) from error
+        except MemoryError as error:  # which is how Python reports SQLITE_NOMEM
+            raise UnreadableError("index.db: out of memory", "Give the node more memory") from error
+
+    def _rows(self, reading: _Reading, sql: str, parameters: Sequence[Any] = ()) -> Awaitable[list[Row]]:
+        run = self._threads.look_up if reading is self._lookups else self._threads.scan
+        return run(partial(self._query, reading, sql, parameters))
 
     # --- a few blocks, in a reading thread: each trip to another thread costs more than such a question
 
@@ -179,13 +189,7 @@ class Index:
         return cast("BlockKey | None", rows[0][0])
 
     def _rows_now(self, sql: str, parameters: Sequence[Any]) -> list[Row]:
-        with self._shared_lock:
-            if self._shared is None:
-                raise StorageError("cannot read from the store: it is not open.")
-            try:
-                return self._shared.execute(sql, parameters).fetchall()
-            except sqlite3.Error as error:
-                raise self.failure("read from", error) from error
+        return self._query(self._shared, sql, parameters)
 
     # --- blocks
 
@@ -207,9 +211,7 @@ class Index:
                 kinds[position] = kind
         return kinds
 
-    async def _by_key(
-        self, connection: aiosqlite.Connection | None, columns: str, keys: Sequence[BlockKey]
-    ) -> AsyncIterator[Row]:
+    async def _by_key(self, connection: _Reading, columns: str, keys: Sequence[BlockKey]) -> AsyncIterator[Row]:
         for piece in pieces(keys, KEYS_PER_QUERY):
             for row in await self._rows(connection, _by_key_sql(columns, len(piece)), piece):
                 yield row
@@ -233,20 +235,17 @@ class Index:
         try:
             return [np.frombuffer(each, layout)["short"].astype(np.uint64) for each in packed]
         except ValueError:
-            self.has_failed = True
-            raise InconsistentError(
-                f"{self.path} has a key of the wrong length. No block was deleted. {REBUILD}."
-            ) from None
+            raise self._damaged("has a key of the wrong length", is_proven=True) from None
 
     async def keys_from(self, key: BlockKey, limit: int) -> list[BlockKey]:
         rows = await self._rows(self._scans, "SELECT key FROM blocks WHERE key >= ? ORDER BY key LIMIT ?", (key, limit))
         return [row[0] for row in rows]
 
     async def after(self, place: Place, limit: int) -> list[tuple[BlockKey, Place]]:
-        """Return the next blocks in the order of (file, offset). Raises InconsistentError if one is elsewhere by its key."""
+        """Return the next blocks in the order of (file, offset). Raises IndexDamagedError if one is elsewhere by its key."""
         rows = await self._rows(self._scans, _AFTER, (place.file, place.offset, limit))
         if not all(row[4] for row in rows):
-            raise InconsistentError(f"{self.path} contradicts itself. No block was deleted. {REBUILD}.")
+            raise self._damaged("contradicts itself", is_proven=True)
         return [(row[0], Place(*row[1:4])) for row in rows]
 
     async def in_file(self, file: int, limit: int, from_end: int = 0) -> list[tuple[BlockKey, Place]]:
@@ -302,6 +301,11 @@ class Index:
         """Blocks that were found damaged and are owned again."""
         sql = "SELECT DISTINCT key FROM quarantine JOIN blocks USING (key) WHERE blocks.file > 0 LIMIT ?"
         return [row[0] for row in await self._rows(self._scans, sql, (limit,))]
+
+    async def quarantined(self, after_id: int, limit: int) -> list[tuple[int, BlockKey, Place]]:
+        """Return the next notes about blocks that are not held, and whose bytes may still be in their places."""
+        rows = await self._rows(self._scans, _QUARANTINED, (after_id, limit))
+        return [(row[0], row[1], Place(*row[2:])) for row in rows]
 
     # --- the rest
 

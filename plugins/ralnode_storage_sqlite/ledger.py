@@ -15,6 +15,7 @@ from ralnode.api import StorageFullError, Usage
 from ralnode.api.limits import GIB, KIB, MIB, PUT_BATCH_BLOCKS, PUT_BATCH_BYTES
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.cache import Cache
+from ralnode_storage_sqlite.faults import Faults
 from ralnode_storage_sqlite.schema import BLOCK_ROW_BYTES, CACHE_ROW_BYTES, FRAME_BYTES, PAGE_BYTES
 
 _WAL_BYTES_SMALL: Final = 2 * MIB
@@ -137,8 +138,7 @@ class Ledger:
     """Of the records of these blocks."""
     linked_count: int = 0
     linked_bytes: int = 0
-    read_only_reason: str = ""
-    unreadable_reason: str = ""
+    faults: Faults = field(default_factory=Faults)
 
     @property
     def used_bytes(self) -> int:
@@ -155,8 +155,8 @@ class Ledger:
             block_count=self.block_count + self.linked_count,
             disk_free_bytes=max(0, self.disk_free_bytes - self.disk_floor_bytes) if self.disk_total_bytes else 0,
             disk_total_bytes=self.disk_total_bytes,
-            read_only_reason=self.read_only_reason,
-            unreadable_reason=self.unreadable_reason,
+            read_only_reason=self.faults.read_only_reason,
+            unreadable_reason=self.faults.unreadable_reason,
         )
 
     def _content_room_bytes(self) -> int:

@@ -10,12 +10,14 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import BlockKey, FileSlice, StorageError
-from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, LinkFile, QuarantineBlocks
+from ralnode.api.disk_errors import describe
+from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, Found, LinkFile, QuarantineBlocks
 from ralnode_storage_sqlite.disk import Stamp
 from ralnode_storage_sqlite.evicting import Evictor
 from ralnode_storage_sqlite.index import LinkedFile, Place, pieces
 from ralnode_storage_sqlite.losses import Losses
 from ralnode_storage_sqlite.parts import Parts
+from ralnode_storage_sqlite.probe import has_changed
 from ralnode_storage_sqlite.reader import Reader
 from ralnode_storage_sqlite.writer import Writer
 
@@ -59,11 +61,13 @@ class Linking:
                 self._losses.report_file(file, [key for key in keys if key not in linked])
 
     async def _stamp_to_link(self, name: bytes, slices: Sequence[FileSlice]) -> Stamp:
-        stamp = await self._threads.read(self._disk.stamp_of_path, name)
+        try:
+            stamp = await self._threads.read_linked(partial(self._disk.stamp_of_path, name))
+        except OSError as error:
+            raise _refusal(name, f"it cannot be reached: {describe(error)}") from error
         end = max((piece.offset + piece.length for piece in slices), default=0)
-        if stamp is None or end > stamp.size_bytes:
-            found = "it cannot be reached" if stamp is None else f"it has {stamp.size_bytes} B, the blocks end at {end}"
-            raise StorageError(f"cannot link {os.fsdecode(name)}: {found}. Nothing was changed. Add it again.")
+        if end > stamp.size_bytes:
+            raise _refusal(name, f"it has {stamp.size_bytes} B, the blocks end at {end}")
         return stamp
 
     async def _doubtful(self, here: LinkedFile | None, slices: Sequence[FileSlice]) -> dict[BlockKey, Place]:
@@ -83,24 +87,40 @@ class Linking:
         wrong = await self._reader.check(places)
         for file in dict.fromkeys(wrong.changed):
             lost[file] += await self._losses.forget_file(file)
-        for piece in pieces(wrong.bad, ROWS_PER_CHANGE):
+        # The new file replaces a reference that cannot be read. The quarantine keeps the old one for another try.
+        unreadable = [Found(*piece, describe(each.error)) for each in wrong.failed for piece in each.pieces]
+        for piece in pieces([*wrong.bad, *unreadable], ROWS_PER_CHANGE):
             for key in await self._writer.submit(QuarantineBlocks(piece)):
                 lost[files[-places[key].file]].append(key)
 
-    async def changed(self, files: Iterable[LinkedFile]) -> list[LinkedFile]:
-        """Those that are not what was linked any more."""
-        asked = list(files)
-        return await self._threads.read(
-            lambda: [file for file in asked if self._disk.stamp_of_path(file.path) != file.stamp]
-        )
-
     async def check_all(self) -> None:
-        """Drops the blocks of all files that have changed, for instance while the node was down."""
+        """Drop the blocks of files that have changed, and suspend those of files that cannot be reached."""
         last_id = 0
         while files := await self._index.linked_files_after(last_id, _FILES_PER_CHECK):
-            for file in await self.changed(files):
+            try:
+                changed, unreachable = await self._threads.read_linked(partial(self._inspect, files))
+            except TimeoutError as error:
+                changed, unreachable = [], dict.fromkeys(files, error)
+            for file in changed:
                 await self._losses.drop_file(file)
+            for file, cause in unreachable.items():
+                self._losses.suspend(file, [key for key, _ in await self._index.in_file(-file.id, -1)], cause)
             last_id = files[-1].id
+
+    def _inspect(self, files: Iterable[LinkedFile]) -> tuple[list[LinkedFile], dict[LinkedFile, OSError]]:
+        """Return the files that have changed, and those that cannot be reached. Blocking."""
+        changed, unreachable = [], {}
+        for file in files:
+            try:
+                if has_changed(self._disk, file):
+                    changed.append(file)
+            except OSError as error:
+                unreachable[file] = error
+        return changed, unreachable
+
+
+def _refusal(name: bytes, reason: str) -> StorageError:
+    return StorageError(f"cannot link {os.fsdecode(name)}: {reason}. Nothing was changed. Add it again.")
 
 
 def _name(path: Path) -> bytes:

@@ -1,6 +1,7 @@
 """`Losses`: what turns out to be bad or gone is forgotten durably, and only then reported.
 
-A read-only store cannot forget; it then remembers in memory what it must not serve again.
+Some blocks are *banned* instead: they stay in the index, and only this object knows that they are not held. That happens
+when a read-only store cannot forget them, and when their linked file is out of reach and may come back.
 """
 
 from __future__ import annotations
@@ -10,8 +11,9 @@ import os
 from collections.abc import Callable, Iterable, Sequence
 
 from ralnode.api import BlockKey, StorageError
+from ralnode.api.disk_errors import describe
 from ralnode_storage_sqlite.changes import ROWS_PER_CHANGE, DropFile, Found, QuarantineBlocks
-from ralnode_storage_sqlite.index import LinkedFile, pieces
+from ralnode_storage_sqlite.index import LinkedFile, Place, pieces
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.writer import Writer
 
@@ -26,6 +28,12 @@ class Losses:
         self._on_lost = on_lost
         self._banned: set[BlockKey] = set()
         self._lifting = asyncio.Lock()
+        self.unreachable: set[BlockKey] = set()
+        """The banned blocks whose linked file cannot be read, although it is not known to have changed."""
+        self.quarantined: dict[BlockKey, Place] = {}
+        """Where quarantined blocks lie, so that a read can try them without a search of the index."""
+        self.news = asyncio.Event()
+        """Set when there is a new reason to try the blocks again that were set aside."""
 
     def without_banned(self, keys: Iterable[BlockKey]) -> list[BlockKey]:
         return [key for key in keys if key not in self._banned] if self._banned else list(keys)
@@ -54,14 +62,38 @@ class Losses:
                 await self._writer.submit(
                     QuarantineBlocks([Found(*each, "found bad earlier") for each in places.items()])
                 )
-                self._banned.difference_update(piece)
+                self.pardon(piece)
+
+    def pardon(self, keys: Sequence[BlockKey]) -> None:
+        """End the ban of these blocks."""
+        self._banned.difference_update(keys)
+        self.unreachable.difference_update(keys)
+
+    def forget_quarantined(self, keys: Iterable[BlockKey]) -> None:
+        """Stop serving these blocks from the quarantine, since they were restored or deleted."""
+        for key in keys if self.quarantined else ():
+            self.quarantined.pop(key, None)
 
     def report(self, keys: Sequence[BlockKey]) -> None:
         if keys:
+            self.news.set()
             self._on_lost(keys)
 
+    def suspend(self, file: LinkedFile, keys: Sequence[BlockKey], error: OSError) -> list[BlockKey]:
+        """Ban and report blocks of a linked file that cannot be read for now. Return those that were held until now."""
+        fresh = self._ban(keys)
+        self.unreachable.update(fresh)
+        if fresh:
+            path = os.fsdecode(file.path)
+            self._log.warning("%s cannot be read: %s. %d blocks wait for it", path, describe(error), len(fresh))
+        self.report(fresh)
+        return fresh
+
     async def quarantine(self, found: Sequence[Found]) -> list[BlockKey]:
-        """Forgets bad blocks and reports them. Answers those that are held no longer by this call."""
+        """Forget bad blocks and report them, even if the caller is cancelled. Return those that were held until now."""
+        return await asyncio.shield(self._quarantine(found))
+
+    async def _quarantine(self, found: Sequence[Found]) -> list[BlockKey]:
         lost: list[BlockKey] = []
         for piece in pieces(found, ROWS_PER_CHANGE):
             for bad in piece:
@@ -70,11 +102,16 @@ class Losses:
                 lost += await self._writer.submit(QuarantineBlocks(piece))
             except StorageError:
                 lost += self._ban([bad.key for bad in piece])
+            else:
+                self.quarantined.update((bad.key, bad.place) for bad in piece)
         self.report(lost)
         return lost
 
     async def drop_file(self, file: LinkedFile) -> list[BlockKey]:
-        """Forgets all blocks of a linked file that has changed, and reports them."""
+        """Forgets all blocks of a linked file that has changed, and reports them, even if the caller is cancelled."""
+        return await asyncio.shield(self._drop_file(file))
+
+    async def _drop_file(self, file: LinkedFile) -> list[BlockKey]:
         lost = await self.forget_file(file)
         self.report_file(file, lost)
         return lost

@@ -8,32 +8,47 @@ import contextlib
 import sqlite3
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from logging import Logger
 from typing import NamedTuple
 
 from ralnode.api import BlockKey, StorageError
+from ralnode.api.database import remedy_for
+from ralnode.api.disk_errors import is_damage, is_full
 from ralnode_storage_sqlite import ledger as room
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.evicting import Evictor
+from ralnode_storage_sqlite.faults import REBUILD, Faults
 from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import Index
 from ralnode_storage_sqlite.ledger import Ledger
 from ralnode_storage_sqlite.linking import Linking
 from ralnode_storage_sqlite.losses import Losses
+from ralnode_storage_sqlite.monitor import DiskMonitor
 from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.parts import Parts
+from ralnode_storage_sqlite.quarantine import Quarantine
 from ralnode_storage_sqlite.reader import Reader
 from ralnode_storage_sqlite.reclaim import Reclaimer
-from ralnode_storage_sqlite.recovery import recover
+from ralnode_storage_sqlite.recovery import Check, recover
 from ralnode_storage_sqlite.schema import PAGE_BYTES
 from ralnode_storage_sqlite.seal import Audit, break_seal, seal
-from ralnode_storage_sqlite.segments import NO_ROOM, SegmentWriter
+from ralnode_storage_sqlite.segments import SegmentWriter
 from ralnode_storage_sqlite.table import SegmentTable
 from ralnode_storage_sqlite.threads import Threads
 from ralnode_storage_sqlite.verified import Verified
 from ralnode_storage_sqlite.writer import Writer
 
-OnLost = Callable[[Sequence[BlockKey]], None]
+OnBlocks = Callable[[Sequence[BlockKey]], None]
+
+
+@dataclass(slots=True)
+class Listeners:
+    """Whom the store tells, on the event loop, when it holds other blocks than its callers have stored and deleted."""
+
+    on_lost: OnBlocks = lambda _keys: None
+    on_recovered: OnBlocks = lambda _keys: None
+    on_rebuilt: Callable[[], None] = lambda: None
 
 
 @dataclass(slots=True)
@@ -41,38 +56,44 @@ class Opened:
     """The parts of an open store."""
 
     parts: Parts
-    on_lost: OnLost
     writer: Writer
     losses: Losses
     reader: Reader
     linking: Linking
     reclaimer: Reclaimer
     evictor: Evictor
+    quarantine: Quarantine
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
 
     @classmethod
-    def wire(cls, parts: Parts, on_lost: OnLost) -> Opened:
+    def wire(cls, parts: Parts, listeners: Listeners) -> Opened:
         writer = Writer(parts)
-        losses = Losses(parts, writer, on_lost)
+        losses = Losses(parts, writer, listeners.on_lost)
         reader = Reader(parts, losses)
         reclaimer = Reclaimer(parts, writer, reader)
         evictor = Evictor(parts, writer, reclaimer)
         linking = Linking(parts, writer, reader, losses, evictor)
-        return cls(parts, on_lost, writer, losses, reader, linking, reclaimer, evictor)
+        quarantine = Quarantine(parts, writer, reader, losses, reclaimer, listeners.on_recovered)
+        return cls(parts, writer, losses, reader, linking, reclaimer, evictor, quarantine)
 
-    def start(self) -> None:
+    def start(self, monitor: DiskMonitor) -> None:
+        parts = self.parts
         self.writer.start()
-        self.tasks = [
-            asyncio.create_task(self._in_background("checking the index", self._audit)),
-            asyncio.create_task(self._in_background("giving back space", self.reclaimer.run)),
-            asyncio.create_task(self._in_background("checking linked files", self.linking.check_all)),
-        ]
+        work: dict[str, Callable[[], Awaitable[None]]] = {
+            "checking the index": self._audit,
+            "giving back space": self.reclaimer.run,
+            "checking linked files": self.linking.check_all,
+            "trying quarantined blocks": self.quarantine.run,
+            "watching for hangs": partial(monitor.watch_for_hangs, parts.threads),
+            "watching for recovery": partial(monitor.watch_for_recovery, parts.threads, parts.home, parts.disk),
+        }
+        self.tasks = [asyncio.create_task(self._in_background(*each)) for each in work.items()]
 
     async def _audit(self) -> None:
         parts = self.parts
         await parts.audit.run(parts.home, parts.threads)
         if parts.audit.failure:
-            self.writer.fail(parts.audit.failure, "Check the disk")
+            parts.ledger.faults.is_index_suspect = True
 
     async def _in_background(self, what: str, work: Callable[[], Awaitable[None]]) -> None:
         try:
@@ -91,7 +112,8 @@ class Opened:
         try:
             await self.writer.stop()
             await self.parts.index.close()
-            if not (self.parts.ledger.read_only_reason or self.parts.index.has_failed):
+            faults = self.parts.ledger.faults
+            if not (faults.read_only_reason or self.parts.index.has_failed):
                 await self.parts.threads.write(seal, self.parts.home)
         except sqlite3.Error as error:  # the last checkpoint: the next start does it
             self.parts.log.warning("the index could not be closed well: %s", error)
@@ -105,10 +127,17 @@ class Recovery(NamedTuple):
 
     parts: Parts
     lost: Sequence[BlockKey]
+    is_rebuilt: bool
 
 
 async def open_store(
-    home: Home, disk: Disk, ledger: Ledger, options: SqliteOptions, log: Logger, progress: Callable[[str], None]
+    home: Home,
+    disk: Disk,
+    ledger: Ledger,
+    options: SqliteOptions,
+    log: Logger,
+    progress: Callable[[str], None],
+    timeout_seconds: float,
 ) -> Recovery:
     """Raises StorageError; no block was deleted then. `progress` is told what takes long, from threads."""
 
@@ -116,11 +145,11 @@ async def open_store(
         log.info("%s", line)
         progress(line)
 
-    threads = Threads(options.read_threads, log)
-    index = Index(home.index, threads)
+    threads = Threads(options.read_threads, log, timeout_seconds)
+    index = Index(home.index, threads, ledger.faults)
     try:
-        is_sealed = await threads.write(break_seal, home)
-        lost = await threads.write(recover, home, disk, log, say, is_sealed=is_sealed)
+        check = _check_for(ledger.faults, is_sealed=await threads.write(break_seal, home))
+        recovered = await threads.write(recover, home, disk, log, say, check)
         await index.open()
         rows = await index.segments()
         await threads.write(disk.set_aside, home.wal, room.wal_bytes(ledger.capacity_bytes))
@@ -131,15 +160,31 @@ async def open_store(
         segments = SegmentWriter(disk, home.segments, ledger.segment_length_bytes, tail, await index.last_segment_id())
         verified = Verified(options.verified_seconds)
         parts = Parts(
-            home, disk, index, table, ledger, segments, threads, verified, Audit(is_due=is_sealed), options, log
+            home,
+            disk,
+            index,
+            table,
+            ledger,
+            segments,
+            threads,
+            verified,
+            Audit(is_due=check is Check.LATER),
+            options,
+            log,
         )
-        return Recovery(parts, lost)
+        return Recovery(parts, *recovered)
     except sqlite3.Error as error:
         await _abandon(index, threads)
-        raise index.failure("open", error) from error
+        reason, remedy = str(error), remedy_for(error)
+        if is_damage(error):  # the check has just passed, so this may be a read that failed with EIO
+            reason, remedy = (
+                "corruption or a disk I/O error",
+                f"Check the disk, and start again. If it recurs: {REBUILD}",
+            )
+        raise StorageError(f"cannot open storage {home.index}: {reason}. No block was deleted. {remedy}.") from error
     except OSError as error:
         await _abandon(index, threads)
-        remedy = "Make room on the disk" if error.errno in NO_ROOM else "Check the disk and its permissions"
+        remedy = "Make room on the disk" if is_full(error) else "Check the disk and its permissions"
         raise StorageError(
             f"cannot open storage {home.data_dir}: {error.strerror or error}. No block was deleted. {remedy}."
         ) from error
@@ -148,12 +193,18 @@ async def open_store(
         raise
 
 
-async def start_store(recovery: Recovery, on_lost: OnLost) -> Opened:
+def start_store(recovery: Recovery, listeners: Listeners, monitor: DiskMonitor) -> Opened:
     """Sets the parts going, and reports what the disk has lost."""
-    opened = Opened.wire(recovery.parts, on_lost)
-    opened.start()
+    opened = Opened.wire(recovery.parts, listeners)
+    opened.start(monitor)
     opened.losses.report(recovery.lost)
     return opened
+
+
+def _check_for(faults: Faults, *, is_sealed: bool) -> Check:
+    if faults.is_index_suspect:
+        return Check.NEEDLESS if faults.is_index_inconsistent else Check.THOROUGH
+    return Check.LATER if is_sealed else Check.QUICK
 
 
 async def _abandon(index: Index, threads: Threads) -> None:

@@ -1,41 +1,99 @@
-"""Notices a disk that has failed or gone while nobody reads from it."""
+"""Probes that tell whether a disk works as a whole. They block, and run in the store's threads."""
 
 from __future__ import annotations
 
-import errno
 import os
 from itertools import islice
 from pathlib import Path
 from typing import Final
 
+from ralnode.api.disk_errors import describe, is_damage, is_full
 from ralnode_storage_sqlite.disk import Disk
+from ralnode_storage_sqlite.home import Home
+from ralnode_storage_sqlite.index import LinkedFile
 
 _SEGMENTS_MAX: Final = 3
 """One bad sector is not a bad disk."""
-_GONE: Final = frozenset({errno.EIO, errno.ENXIO, errno.ENODEV, errno.ESTALE, errno.ENOTCONN, errno.EUCLEAN})
 
 
-def probe_reads(disk: Disk, folder: Path) -> str:
+def probe_reads(disk: Disk, home: Home) -> str:
     """Return why no segment can be read, or "". It reads the same cached byte each time, so a sleeping disk sleeps on."""
-    reason = ""
     try:
-        with os.scandir(folder) as found:
+        with os.scandir(home.segments) as found:
             paths = list(islice((Path(each.path) for each in found if each.name.endswith(".car")), _SEGMENTS_MAX))
     except OSError as error:
-        return _reason(error) if error.errno in _GONE or error.errno == errno.ENOENT else ""
+        return f"segments: {describe(error)}"
+    reason = ""
     for path in paths:
         try:
-            descriptor = disk.open_to_read(path)
-            try:
-                disk.read(descriptor, 1, 0)
-            finally:
-                disk.close(descriptor)
+            _read_first_byte(disk, path)
+        except FileNotFoundError:  # it was emptied and removed just now
+            continue
         except OSError as error:
-            reason = _reason(error) if error.errno in _GONE else reason
+            reason = f"segments: {describe(error)}"
         else:
             return ""
-    return reason
+    return reason or _probe_marker(disk, home)
 
 
-def _reason(error: OSError) -> str:
-    return f"segments: {error.strerror}"
+def probe_writes(disk: Disk, home: Home) -> str:
+    """Return why no file can be written beside the segments, or "". A full disk counts as working: it can delete."""
+    if reason := _probe_marker(disk, home):  # nothing may be created in a bare mount point
+        return reason
+    try:
+        descriptor = disk.open_to_write(home.probe)
+        try:
+            disk.write(descriptor, [b"\0"], 0)
+        finally:
+            disk.close(descriptor)
+            disk.unlink(home.probe)
+    except OSError as error:
+        return "" if is_full(error) else describe(error)
+    return ""
+
+
+def has_changed(disk: Disk, file: LinkedFile) -> bool:
+    """Tell whether a linked file was changed or deleted. Raise OSError if the file cannot be reached just now."""
+    try:
+        return disk.stamp_of_path(file.path) != file.stamp
+    except OSError as error:
+        if is_deleted(file, error):
+            return True
+        raise
+
+
+def is_deleted(file: LinkedFile, error: OSError) -> bool:
+    """Tell whether this error proves that a linked file is gone for good.
+
+    A disk that is not mounted leaves an empty folder, so the nearest folder above the file must still hold something.
+    """
+    if not isinstance(error, FileNotFoundError | NotADirectoryError):
+        return False
+    for folder in Path(os.fsdecode(file.path)).parents:
+        try:
+            with os.scandir(folder) as found:
+                return is_damage(error, disk_answers=any(found))
+        except (FileNotFoundError, NotADirectoryError):
+            continue
+        except OSError:
+            break
+    return False
+
+
+def _probe_marker(disk: Disk, home: Home) -> str:
+    """Tell an empty store from the mount point of a disk that has gone."""
+    try:
+        _read_first_byte(disk, home.marker)
+    except FileNotFoundError:
+        return "segments: the disk is missing, or is not mounted"
+    except OSError as error:
+        return f"segments: {describe(error)}"
+    return ""
+
+
+def _read_first_byte(disk: Disk, path: Path) -> None:
+    descriptor = disk.open_to_read(path)
+    try:
+        disk.read(descriptor, 1, 0)
+    finally:
+        disk.close(descriptor)

@@ -1,25 +1,28 @@
 """`Reader`: brings blocks from segments and linked files, and lets out only what verifies, or did a short while ago.
 
 A block that does not verify may merely have moved while it was read (a segment was rewritten, a deleted record punched
-out): the index is asked again before it is called bad.
+out): the index is asked again before it is called bad. An error of the system is damage only if `disk_errors` says so.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
-from ralnode.api import BlockKey, StorageError
+from ralnode.api import BlockKey
+from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import KIB, MIB
 from ralnode.dag import cid
 from ralnode_storage_sqlite.changes import Found
+from ralnode_storage_sqlite.faults import UnreadableError
 from ralnode_storage_sqlite.index import FEW_KEYS, Entry, LinkedFile, Place
 from ralnode_storage_sqlite.losses import Losses
 from ralnode_storage_sqlite.parts import Parts
-from ralnode_storage_sqlite.probe import probe_reads
+from ralnode_storage_sqlite.probe import is_deleted, probe_reads
 from ralnode_storage_sqlite.segments import segment_path
 
 _JOB_BYTES: Final = 4 * MIB
@@ -34,8 +37,14 @@ Piece: TypeAlias = tuple[BlockKey, Place]
 Judge: TypeAlias = "Callable[[Piece, bytes], Outcome]"
 
 
-class DiskAwayError(StorageError):
-    """No segment can be read. That says nothing about the blocks: they may be back with the disk."""
+class Failure(NamedTuple):
+    """Pieces of one file that the system would not read. `linked` is the file's row if it is a user's."""
+
+    pieces: Sequence[Piece]
+    error: OSError
+    linked: LinkedFile | None = None
+    is_isolated: bool = False
+    """Only these pieces fail: the rest of their file can be read, or the file alone is missing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,11 +62,13 @@ class Outcome:
     bad: list[Found] = field(default_factory=list)
     changed: list[LinkedFile] = field(default_factory=list)
     """Files that are no longer what was linked."""
+    failed: list[Failure] = field(default_factory=list)
 
     def add(self, other: Outcome) -> None:
         self.good |= other.good
         self.bad += other.bad
         self.changed += other.changed
+        self.failed += other.failed
 
 
 class Reader:
@@ -66,25 +77,33 @@ class Reader:
     def __init__(self, parts: Parts, losses: Losses) -> None:
         self._index = parts.index
         self._disk = parts.disk
-        self._folder = parts.home.segments
+        self._home = parts.home
         self._threads = parts.threads
         self._losses = losses
         self._verified = parts.verified
         self._cache = parts.ledger.cache
         self._outside = parts.segments.outside
 
-    async def read(self, keys: Iterable[BlockKey]) -> dict[BlockKey, bytes]:
-        """The verified bytes of those that are held; none while the disk is away."""
+    async def read(self, keys: Collection[BlockKey]) -> dict[BlockKey, bytes]:
+        """Return the verified bytes of the blocks that are here. Raises UnreadableError."""
         wanted = self._losses.without_banned(keys)
         if 0 < len(wanted) <= FEW_KEYS:
             entries, first = await self._threads.read(self._look_up_and_read, wanted)
         else:
             entries, first = await self._index.entries(wanted), None
-        try:
-            good, _ = await self.read_at({key: entry.place for key, entry in entries.items()}, first=first)
-        except DiskAwayError:
-            return {}
+        good, _ = await self.read_at({key: entry.place for key, entry in entries.items()}, first=first)
         self._cache.note_read(key for key, entry in entries.items() if entry.until > 0)
+        if len(entries) < len(keys) and (self._losses.quarantined or self._losses.has_banned):
+            good |= await self._read_set_aside([key for key in keys if key not in entries])
+        return good
+
+    async def _read_set_aside(self, keys: Sequence[BlockKey]) -> dict[BlockKey, bytes]:
+        """Try quarantined and banned blocks once more, since the fault may have passed."""
+        places = {key: self._losses.quarantined[key] for key in keys if key in self._losses.quarantined}
+        places |= await self._index.places(self._losses.banned_of(keys))
+        good = (await self._read_places(places, from_platter=True, gives_way=False)).good
+        if good:
+            self._losses.news.set()
         return good
 
     async def read_at(
@@ -96,7 +115,7 @@ class Reader:
         first: Outcome | None = None,
     ) -> tuple[dict[BlockKey, bytes], list[BlockKey]]:
         """The verified bytes of blocks at known places, and the keys that turned out to be lost. With `gives_way` the disk
-        serves other readers first. `first`: the outcome, if they have just been read. Raises DiskAwayError."""
+        serves other readers first. `first`: the outcome, if they have just been read. Raises UnreadableError."""
         good: dict[BlockKey, bytes] = {}
         lost: list[BlockKey] = []
         for _ in range(_ATTEMPTS):
@@ -104,23 +123,54 @@ class Reader:
             good |= outcome.good
             for file in outcome.changed:
                 lost += await self._losses.drop_file(file)
-            if not outcome.bad:
+            if not outcome.bad and not outcome.failed:
                 break
-            if reason := await self._threads.read(probe_reads, self._disk, self._folder):
-                raise DiskAwayError(f"the disk cannot be read ({reason}). Check that it is mounted, and its cables.")
-            now = await self._index.places([bad.key for bad in outcome.bad])
-            lost += await self._losses.quarantine([bad for bad in outcome.bad if now.get(bad.key) == bad.place])
-            old = {bad.key: bad.place for bad in outcome.bad}
+            damaged = await self._damage_in(outcome)
+            for pieces, error, linked, _ in outcome.failed:
+                if linked is not None:
+                    lost += self._losses.suspend(linked, [key for key, _ in pieces], error)
+            now = await self._index.places([bad.key for bad in damaged])
+            lost += await self._losses.quarantine([bad for bad in damaged if now.get(bad.key) == bad.place])
+            old = {bad.key: bad.place for bad in damaged}
             places = {key: place for key, place in now.items() if place != old[key]}
         return good, lost
+
+    async def _damage_in(self, outcome: Outcome) -> list[Found]:
+        """Return the blocks to quarantine. Raise UnreadableError if the fault is the disk's as a whole, or may pass."""
+        if reason := await self._threads.read(probe_reads, self._disk, self._home):
+            raise UnreadableError(reason)
+        damaged = list(outcome.bad)
+        for pieces, error, linked, is_isolated in outcome.failed:
+            if linked is not None:
+                continue
+            if not is_damage(error, disk_answers=is_isolated):
+                name = segment_path(self._home.segments, pieces[0][1].file).name
+                raise UnreadableError(f"{name}: {describe(error)}", "Remove the cause, and try again")
+            damaged += [Found(*piece, f"cannot be read: {error.strerror}") for piece in pieces]
+        return damaged
 
     async def check(self, places: Mapping[BlockKey, Place]) -> Outcome:
         """Read blocks a few at a time, and return only what is wrong with them. The caller records the losses."""
         wrong = Outcome()
         for job in _jobs(places):
             outcome = await self._read_places(dict(job.pieces), from_platter=False, gives_way=False)
-            wrong.add(Outcome(bad=outcome.bad, changed=outcome.changed))
+            wrong.add(replace(outcome, good={}))
         return wrong
+
+    async def find_good(self, places: Mapping[BlockKey, Place]) -> list[BlockKey]:
+        """Read blocks that were set aside, a few at a time and from the disk itself. Return those that verify."""
+        good: list[BlockKey] = []
+        unreachable: set[int] = set()
+        for job in _jobs(places):
+            if job.file in unreachable:
+                continue
+            outcome = await self._read_places(dict(job.pieces), from_platter=True, gives_way=False)
+            good += outcome.good
+            if not all(failure.is_isolated for failure in outcome.failed):
+                unreachable.add(job.file)
+            for file in outcome.changed:
+                await self._losses.drop_file(file)
+        return good
 
     async def _read_places(self, places: Mapping[BlockKey, Place], from_platter: bool, gives_way: bool) -> Outcome:
         linked_ids = {-place.file for place in places.values() if place.is_linked}
@@ -130,9 +180,17 @@ class Reader:
             for job in _jobs(places)
             if job.file > 0 or -job.file in linked  # else: forgotten since the look-up
         ]
-        outcome, read = Outcome(), self._threads.read_last if gives_way else self._threads.read
-        for part in await asyncio.gather(*(read(self._do, job, from_platter) for job in jobs)):
-            outcome.add(part)
+        return _together(await asyncio.gather(*(self._run(job, from_platter, gives_way) for job in jobs)))
+
+    async def _run(self, job: Job, from_platter: bool, gives_way: bool) -> Outcome:
+        if job.linked is None:
+            return await (self._threads.read_last if gives_way else self._threads.read)(self._do, job, from_platter)
+        try:
+            outcome = await self._threads.read_linked(partial(self._do, job, from_platter))
+            if outcome.failed:  # a single error should not make the pool look for other copies
+                outcome = await self._threads.read_linked(partial(self._do, job, from_platter))
+        except TimeoutError as error:
+            return Outcome(failed=[Failure(job.pieces, error, job.linked)])
         return outcome
 
     # --- in a thread
@@ -148,17 +206,21 @@ class Reader:
         return entries, _together(self._do(job, from_platter=False) for job in _jobs(places))
 
     def _do(self, job: Job, from_platter: bool) -> Outcome:
-        path = job.linked.path if job.linked else segment_path(self._folder, job.file)
         try:
-            descriptor = self._disk.open_to_read(path)
+            descriptor = self._disk.open_to_read(
+                job.linked.path if job.linked else segment_path(self._home.segments, job.file)
+            )
+            try:
+                if job.linked and self._disk.stamp(descriptor) != job.linked.stamp:
+                    return Outcome(changed=[job.linked])
+                return self._read_job(descriptor, job, from_platter)
+            finally:
+                self._disk.close(descriptor)
         except OSError as error:
-            return self._unreachable(job, str(error.strerror))
-        try:
-            if job.linked and self._disk.stamp(descriptor) != job.linked.stamp:
+            if job.linked and is_deleted(job.linked, error):
                 return Outcome(changed=[job.linked])
-            return self._read_job(descriptor, job, from_platter)
-        finally:
-            self._disk.close(descriptor)
+            is_missing = job.linked is None and isinstance(error, FileNotFoundError)
+            return Outcome(failed=[Failure(job.pieces, error, job.linked, is_missing)])
 
     def _read_job(self, descriptor: int, job: Job, from_platter: bool) -> Outcome:
         pieces = job.pieces
@@ -173,21 +235,23 @@ class Reader:
             self._disk.will_read(descriptor, start, length)
         outcome = Outcome()
         for span in _spans(pieces):
-            outcome.add(self._read_span(descriptor, span, epoch))
+            outcome.add(self._read_span(descriptor, span, epoch, job.linked))
         if from_platter:
             self._disk.drop_cache(descriptor, start, length)
         return outcome
 
-    def _read_span(self, descriptor: int, span: Sequence[Piece], epoch: int | None) -> Outcome:
+    def _read_span(
+        self, descriptor: int, span: Sequence[Piece], epoch: int | None, linked: LinkedFile | None
+    ) -> Outcome:
         """Hashes everything if `epoch` is None."""
         start = span[0][1].offset
         end = span[-1][1].offset + span[-1][1].length
         try:
-            data = self._disk.read(descriptor, end - start, start)
+            data = self._read_twice(descriptor, end - start, start)
         except OSError as error:
             if len(span) == 1:
-                return Outcome(bad=[Found(*span[0], f"cannot be read: {error.strerror}")])
-            return _together(self._read_span(descriptor, [piece], epoch) for piece in span)
+                return Outcome(failed=[Failure(span, error, linked, self._answers_elsewhere(descriptor))])
+            return _together(self._read_span(descriptor, [piece], epoch, linked) for piece in span)
         judge: Judge = _judge
         if epoch is not None and not self._outside.found(span[0][1].file, descriptor):
             judge = partial(self._judge_unless_known, epoch)
@@ -195,6 +259,20 @@ class Reader:
             return judge(span[0], data)
         view = memoryview(data)[: end - start]
         return _together(judge(piece, _cut(view, piece[1], start)) for piece in span)
+
+    def _read_twice(self, descriptor: int, length: int, offset: int) -> bytes:
+        """Read, and once more if that fails, since a single error may come from a reset of the bus."""
+        with suppress(OSError):
+            return self._disk.read(descriptor, length, offset)
+        return self._disk.read(descriptor, length, offset)
+
+    def _answers_elsewhere(self, descriptor: int) -> bool:
+        """Tell whether the first or the last byte of a file can be read."""
+        for offset in (0, max(0, self._disk.stamp(descriptor).size_bytes - 1)):
+            with suppress(OSError):
+                self._disk.read(descriptor, 1, offset)
+                return True
+        return False
 
     def _judge_unless_known(self, epoch: int, piece: Piece, data: bytes) -> Outcome:
         key, place = piece
@@ -204,12 +282,6 @@ class Reader:
         if outcome.good:
             self._verified.add([place], epoch)
         return outcome
-
-    @staticmethod
-    def _unreachable(job: Job, why: str) -> Outcome:
-        if job.linked:
-            return Outcome(changed=[job.linked])
-        return Outcome(bad=[Found(key, place, f"cannot be read: {why}") for key, place in job.pieces])
 
 
 def within_bytes(pieces: Sequence[Piece], limit_bytes: int) -> Sequence[Piece]:

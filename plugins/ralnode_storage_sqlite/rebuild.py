@@ -2,8 +2,8 @@
 
 What can be kept of the old index is kept: linked files that have not changed, state documents, the quarantine. Which blocks
 were cache is not: an old index may not know that one has become a copy since. The old
-index gives way only to a complete new one; after a crash in between the next start begins anew. One that cannot be read to
-its end stays beside the new one, as `index.broken`.
+index gives way only to a complete new one; after a crash in between the next start begins anew. One that is damaged, or
+cannot be read to its end, stays beside the new one, as `index.broken`.
 """
 
 from __future__ import annotations
@@ -16,10 +16,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import StorageError
+from ralnode.api.disk_errors import Fault, classify, describe, is_damage
 from ralnode.api.migrations import check_version
 from ralnode_storage_sqlite import schema
-from ralnode_storage_sqlite.disk import Disk
+from ralnode_storage_sqlite.disk import Disk, Stamp
 from ralnode_storage_sqlite.home import Home, unused
+from ralnode_storage_sqlite.index import LinkedFile
+from ralnode_storage_sqlite.probe import has_changed
 from ralnode_storage_sqlite.scanning import UNREADABLE, Progress, Scan, count_links, forget_lost_damage
 from ralnode_storage_sqlite.segments import segment_ids, segment_path
 
@@ -42,8 +45,9 @@ class Rebuild:
         self.has_documents = False
         """After `run`: whether the node's documents could be kept, the names of files among them."""
 
-    def run(self) -> int:
-        """Returns the count of blocks. Raises StorageError or OSError; then the old index is as it was."""
+    def run(self, *, is_old_damaged: bool = False) -> int:
+        """Return the count of blocks. Raises StorageError, OSError or sqlite3.Error; the old index is as it was then."""
+        self._is_old_broken = is_old_damaged
         for path in (self._home.index, self._home.old_index):
             check_version(path, schema.SCHEMA)
         segments = segment_ids(self._home.segments)
@@ -103,8 +107,7 @@ class Rebuild:
         """Table by table, so that damage to one costs only that one."""
         kept = set()
         for row in self._old_rows(old, "SELECT id, path, size, mtime_ns, inode FROM linked_files"):
-            stamp = self._disk.stamp_of_path(row[1])
-            if stamp == tuple(row[2:]):
+            if self._may_be_unchanged(LinkedFile(row[0], row[1], Stamp(*row[2:]))):
                 new.execute("INSERT INTO linked_files VALUES(?, ?, ?, ?, ?)", row)
                 kept.add(-row[0])
         for row in self._old_rows(old, "SELECT key, file, offset, length FROM blocks WHERE file < 0"):
@@ -119,6 +122,12 @@ class Rebuild:
         forget_lost_damage(new)
         for row in self._old_rows(old, "SELECT seq FROM sqlite_sequence WHERE name = 'segments'"):
             self._never_use_again(new, row[0])
+
+    def _may_be_unchanged(self, file: LinkedFile) -> bool:
+        try:
+            return not has_changed(self._disk, file)
+        except OSError:  # its disk may come back
+            return True
 
     @staticmethod
     def _never_use_again(new: sqlite3.Connection, segment: int) -> None:
@@ -136,6 +145,11 @@ class Rebuild:
             self._note_broken(error)
 
     def _note_broken(self, error: sqlite3.Error) -> None:
+        """Go on without the rest of a table, unless another attempt may be able to read it."""
+        lacks_table = getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_ERROR
+        is_given_up = self._skips_unreadable and classify(error) is Fault.DISK_MISSING
+        if not (is_damage(error) or is_given_up or lacks_table or isinstance(error, sqlite3.IntegrityError)):
+            raise error
         self._is_old_broken = True
         self._log.warning("the old index cannot be read to its end (%s): names of files and links may be lost", error)
 
@@ -168,8 +182,8 @@ class Rebuild:
             self._disk.unlink(path.with_name(path.name + suffix))
 
 
-def refuse(error: OSError, data_dir: Path) -> StorageError:
+def refuse(error: OSError | sqlite3.Error, data_dir: Path) -> StorageError:
     return StorageError(
-        f"cannot rebuild the index of {data_dir}: {error.strerror or error}. The old index is as it was. "
+        f"cannot rebuild the index of {data_dir}: {describe(error)}. The old index is as it was. "
         "Check the disk, then try again."
     )

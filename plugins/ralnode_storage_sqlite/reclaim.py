@@ -11,10 +11,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from ralnode.api import Block, StorageError, StorageFullError
+from ralnode.api.disk_errors import describe, is_full
 from ralnode.api.limits import KIB, MIB
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.changes import (
@@ -25,10 +27,11 @@ from ralnode_storage_sqlite.changes import (
     RetireSegment,
     SealTail,
 )
+from ralnode_storage_sqlite.faults import SyncError, syncing
 from ralnode_storage_sqlite.index import Place, SegmentRow
 from ralnode_storage_sqlite.parts import Parts
 from ralnode_storage_sqlite.reader import Reader, within_bytes
-from ralnode_storage_sqlite.segments import NO_ROOM, segment_path
+from ralnode_storage_sqlite.segments import segment_path
 from ralnode_storage_sqlite.table import physical_bytes
 from ralnode_storage_sqlite.writer import Writer
 
@@ -61,18 +64,20 @@ class Reclaimer:
         self._log = parts.log
         self._writer = writer
         self._reader = reader
-        self._lock = asyncio.Lock()
+        self.lock = asyncio.Lock()
+        """Held from the decision which bytes can go until they are gone."""
         self._rewriting = asyncio.Lock()
         self._wake = asyncio.Event()
         self._page_bytes = 4096
         self._is_behind = False
-        """Whether a full disk has interrupted `give_back`."""
+        """Whether a full or failing disk has interrupted `give_back`."""
         self._damaged: set[int] = set()
         """Segments that are left as they are, since the bytes of damaged blocks lie there."""
 
     async def run(self) -> None:
         """Cleans up what an earlier life left, then waits for `give_back` to find something to rewrite."""
-        self._page_bytes = await self._threads.read(self._disk.page_bytes, self._home.segments)
+        with suppress(OSError):  # only the count of freed bytes depends on it
+            self._page_bytes = await self._threads.read(self._disk.page_bytes, self._home.segments)
         while True:
             try:
                 await self.give_back()
@@ -86,13 +91,13 @@ class Reclaimer:
     def wake_if_due(self) -> None:
         """Wake `run` if it has work, and the disk has room for that."""
         can_catch_up = self._is_behind and self._ledger.disk_free_bytes > _SPARE_BYTES
-        if not self._ledger.read_only_reason and (can_catch_up or self._rewritable()):
+        if not self._ledger.faults.read_only_reason and (can_catch_up or self._rewritable()):
             self._wake.set()
 
     async def give_back(self) -> None:
         """Remove empty segments and punch out dead records. Raises StorageError when the store is read-only or full."""
         await self._audit.passed()
-        async with self._lock:
+        async with self.lock:
             self._is_behind = True
             await self._home.ballast.retry_when_full(self._give_back)
             self._is_behind = False
@@ -135,7 +140,8 @@ class Reclaimer:
         """Durable on return: a file that came back without its row would be read as new, and all of its blocks kept."""
         for segment in segments:
             self._disk.unlink(segment_path(self._home.segments, segment))
-        self._disk.sync_folder(self._home.segments)
+        with syncing():
+            self._disk.sync_folder(self._home.segments)
 
     # --- holes
 
@@ -148,13 +154,11 @@ class Reclaimer:
             raise self._failed(error) from error
 
     def _failed(self, error: OSError) -> StorageError:
-        if error.errno in NO_ROOM:  # a hole lengthens the list of extents; with copy-on-write every write needs room
+        # A hole lengthens the list of extents, and with copy-on-write every write needs room.
+        if is_full(error) and not isinstance(error, SyncError):
             return StorageFullError("the disk is too full to give space back. Make room on it.")
-        self._writer.fail(f"giving back space failed: {error.strerror}")
-        return StorageError(
-            "the store is read-only since giving back space failed; what was to be deleted is. Check the disk, then "
-            "restart the node."
-        )
+        self._writer.note_failure(error, f"giving back space failed: {describe(error)}")
+        return self._writer.refusal()
 
     def _punch(self, dead: Sequence[Place]) -> dict[int, int]:
         punched: dict[int, int] = {}
@@ -164,7 +168,8 @@ class Reclaimer:
                 records = [place for place in dead if place.file == segment]
                 with self._outside.own_change(segment, descriptor):
                     punched[segment] = sum(self._punch_record(descriptor, place) for place in records)
-                self._disk.sync(descriptor)
+                with syncing():
+                    self._disk.sync(descriptor)
             finally:
                 self._disk.close(descriptor)
         return punched

@@ -12,14 +12,17 @@ import sqlite3
 import time
 from collections.abc import Mapping
 from contextlib import closing
+from enum import Enum
 from logging import Logger
-from typing import Final
+from typing import Final, NamedTuple
 
-from ralnode.api import BlockKey
+from ralnode.api import BlockKey, StorageError
+from ralnode.api.disk_errors import describe, is_damage, is_full
 from ralnode.api.limits import MIB
 from ralnode.api.migrations import check_version
 from ralnode_storage_sqlite import carfile, schema
 from ralnode_storage_sqlite.disk import Disk
+from ralnode_storage_sqlite.faults import CHECK_DISK
 from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.rebuild import Rebuild
 from ralnode_storage_sqlite.scanning import Progress, Scan, count_links, forget_lost_damage
@@ -31,22 +34,45 @@ _SAY_SECONDS: Final = 10.0
 _CHECKPOINT_PAGES: Final = 1000
 
 
-def recover(home: Home, disk: Disk, log: Logger, say: Say, *, is_sealed: bool = False) -> list[BlockKey]:
-    """Blocking. Returns the blocks that are gone with their segment, or with its end. Raises StorageError, OSError and
-    sqlite3.Error; no block was deleted then. May be interrupted: the next start goes on. `say` is told what takes long.
-    The pages of an index that `is_sealed` are left to the caller: see seal.py."""
+class Check(Enum):
+    """How far the pages of the index are checked before it is used."""
+
+    LATER = "the caller checks them: see seal.py"
+    QUICK = "as at every start"
+    THOROUGH = "SQLite has reported corruption"
+    NEEDLESS = "the index is known to be damaged"
+
+
+class Recovered(NamedTuple):
+    lost: list[BlockKey]
+    """The blocks that are gone with their segment, or with its end."""
+    is_rebuilt: bool
+
+
+class _Doubt(NamedTuple):
+    """Why the index has to be rebuilt."""
+
+    reason: str
+    is_damage: bool = False
+
+
+def recover(home: Home, disk: Disk, log: Logger, say: Say, check: Check = Check.QUICK) -> Recovered:
+    """Bring the index in line with the segments. Blocking; `say` is told what takes long.
+
+    Raises StorageError, OSError and sqlite3.Error; no block was deleted then. If it is interrupted, the next start goes on.
+    """
     home.check_owner()
     check_version(home.index, schema.SCHEMA)
-    doubt = _doubt(home, disk, say, is_sealed=is_sealed)
-    if doubt:
-        log.warning("%s: all segments are read again, every block that verifies is kept", doubt)
-        say(f"{doubt}: reading all blocks again; you can interrupt it; the next start begins again")
+    doubt = _confirmed_doubt(home, disk, say, check)
+    if doubt.reason:
+        log.warning("%s: all segments are read again, every block that verifies is kept", doubt.reason)
+        say(f"{doubt.reason}: reading all blocks again; you can interrupt it; the next start begins again")
         rebuild = Rebuild(home, disk, log, _spoken("reading all blocks again", say))
-        count = rebuild.run()
+        count = rebuild.run(is_old_damaged=doubt.is_damage)
         say(f"the index is new, with {count} blocks")
         if count and not rebuild.has_documents:
             log.warning("the names of files were in the old index: they come from the other nodes, or from a backup")
-    return _Mending(home, disk, log, say).run()
+    return Recovered(_Mending(home, disk, log, say).run(), bool(doubt.reason))
 
 
 def _sizes(home: Home, disk: Disk) -> dict[int, int]:
@@ -69,25 +95,57 @@ def _spoken(what: str, say: Say) -> Progress:
 # --- whether the index can be relied upon
 
 
-def _doubt(home: Home, disk: Disk, say: Say, *, is_sealed: bool) -> str:
-    """Why the index has to be rebuilt; empty if it need not. Raises StorageError when a disk seems not to be mounted."""
+def _confirmed_doubt(home: Home, disk: Disk, say: Say, check: Check) -> _Doubt:
+    """Believe in damage only if the whole file can be read, and a second check finds it too.
+
+    SQLite reports a read that fails with EIO as corruption.
+    """
+    doubt = _doubt(home, disk, say, check)
+    if not doubt.is_damage:
+        return doubt
+    _read_through(home, disk)
+    return _doubt(home, disk, say, check)
+
+
+def _doubt(home: Home, disk: Disk, say: Say, check: Check) -> _Doubt:
+    """Return an empty reason if the index can be used. Raises StorageError when a disk seems not to be mounted."""
     sizes = _sizes(home, disk)
     if not home.index.exists():
-        return "there is no index.db" if sizes or home.old_index.exists() else ""
+        return _Doubt("there is no index.db" if sizes or home.old_index.exists() else "")
     _fetch(home, disk)
     try:
         with closing(schema.connect(home.index)) as index:
             schema.prepare(index, home.index, say=say)
             if sizes and schema.has_first_generation(index) and home.generation() is None:
                 home.note(schema.generation(index))  # or an upgrade would hash every block again
-            if sizes:
-                return _disagreement(home, index, sizes) or ("" if is_sealed else damage_in(index))
-            home.check_disk_is_there(_live_count(index))
-            return ""
+            if not sizes:
+                home.check_disk_is_there(_live_count(index))
+            elif disagreement := _disagreement(home, index, sizes):
+                return _Doubt(disagreement)
+            if check is Check.NEEDLESS:
+                return _Doubt("index.db contradicts itself", is_damage=True)
+            damage = "" if check is Check.LATER else damage_in(index, is_thorough=check is Check.THOROUGH)
+            return _Doubt(damage, bool(damage))
     except sqlite3.Error as error:
-        if not schema.is_damage(error):
+        if not is_damage(error):
             raise
-        return f"index.db is damaged ({error})"
+        return _Doubt(f"index.db is damaged ({error})", is_damage=True)
+
+
+def _read_through(home: Home, disk: Disk) -> None:
+    """Raise StorageError unless the disk gives all bytes of the index. SQLite must not have the file open."""
+    try:
+        descriptor = disk.open_to_read(home.index)
+        try:
+            for offset in range(0, disk.size(home.index), MIB):
+                disk.read(descriptor, MIB, offset)
+        finally:
+            disk.close(descriptor)
+    except OSError as error:
+        raise StorageError(
+            f"cannot read {home.index}: {describe(error)}. No block was deleted. {CHECK_DISK}; to go on without "
+            "what cannot be read: ralnode rebuild-index"
+        ) from error
 
 
 def _fetch(home: Home, disk: Disk) -> None:
@@ -126,6 +184,19 @@ def _live_ends(index: sqlite3.Connection) -> list[tuple[int, int]]:
     return index.execute("SELECT id, end FROM segments WHERE live_count > 0").fetchall()
 
 
+def _empty_wal(index: sqlite3.Connection) -> None:
+    """Write the WAL's pages anew, into the index, and begin a new WAL.
+
+    After a failed fsync, the old WAL may have frames in memory that the disk lacks. A power cut would then also lose
+    every commit behind them.
+    """
+    try:
+        index.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+    except sqlite3.Error as error:
+        if not is_full(error):  # a node must start on a full disk, so that files can be deleted
+            raise
+
+
 # --- where they differ
 
 
@@ -143,6 +214,7 @@ class _Mending:
         with closing(schema.connect(self._home.index)) as index:
             schema.prepare(index, self._home.index, say=self._say)
             index.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES}")
+            _empty_wal(index)
             schema.set_owner(index, self._home.owner)
             self._home.mark()
             short = [segment for segment, end in _ends(index) if sizes.get(segment, 0) < end]

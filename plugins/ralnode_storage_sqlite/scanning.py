@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from ralnode.api import StorageError
+from ralnode.api.disk_errors import is_damage, is_full
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Disk
@@ -67,8 +68,11 @@ class Scan:
         self._segment, self._has_unreadable = segment, False
         descriptor = self._disk.open_to_write(path)
         try:
+            if may_be_torn:
+                self._write_again(descriptor, start, size_bytes)
             self._disk.sync(descriptor)
-            self._disk.drop_cache(descriptor, start, size_bytes - start)  # memory may have what a failed sync lost
+            # Memory may have what a failed sync lost. The kernel keeps pages that lie only partly in the range.
+            self._disk.drop_cache(descriptor, 0, 0)
             for record in self._records(descriptor, size_bytes, start):
                 end = record.offset + record.length
                 row = (record.key, segment, record.offset, record.length)
@@ -85,6 +89,15 @@ class Scan:
             end = size_bytes
         index.execute(_COUNT, (segment, end, live_count, live_bytes, self._disk.hole_bytes(path)))
         return end
+
+    def _write_again(self, descriptor: int, start: int, end: int) -> None:
+        """Make the next fsync cover these bytes. After one that failed, the kernel takes them for written."""
+        try:
+            for offset in range(start, end, MIB):
+                self._disk.write(descriptor, [self._read(descriptor, offset, min(MIB, end - offset))], offset)
+        except OSError as error:
+            if not is_full(error):  # a node must start on a full disk; it reads them from the disk itself next
+                raise
 
     def _protect(self, index: sqlite3.Connection, path: Path) -> None:
         """What cannot be read now may be good: the note keeps the segment from being removed or rewritten as waste."""
@@ -129,7 +142,7 @@ class Scan:
         try:
             return self._disk.read(descriptor, length, offset)
         except OSError as error:
-            if not self._skips_unreadable:
+            if not (self._skips_unreadable and is_damage(error, disk_answers=True)):
                 raise StorageError(
                     f"cannot open storage {self._home.data_dir}: segment {self._segment:06} cannot be read at {offset} "
                     f"({error.strerror}). No block was deleted. Check the disk and its cables, then start again; to go on "

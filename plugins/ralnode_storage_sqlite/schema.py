@@ -14,7 +14,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from ralnode.api.database import database_uri, is_full
+from ralnode.api.database import database_uri
+from ralnode.api.disk_errors import is_full
 from ralnode.api.migrations import Migration, Schema, migrate
 
 SCHEMA_VERSION: Final = 2
@@ -121,11 +122,6 @@ def owner(connection: sqlite3.Connection) -> str:
 def set_owner(connection: sqlite3.Connection, text: str) -> None:
     if owner(connection) != text:
         connection.execute("INSERT OR REPLACE INTO meta VALUES('owner', ?)", (text,))
-
-
-def is_damage(error: sqlite3.Error) -> bool:
-    """Whether the file is no index any more, rather than the disk full or not readable."""
-    return getattr(error, "sqlite_errorcode", 0) & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
 def version(connection: sqlite3.Connection) -> int:

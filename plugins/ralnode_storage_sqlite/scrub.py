@@ -7,14 +7,15 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Final
 
 from ralnode.api import VerifyProgress
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.index import Place
-from ralnode_storage_sqlite.losses import Losses
-from ralnode_storage_sqlite.parts import Parts
-from ralnode_storage_sqlite.reader import Reader, within_bytes
+from ralnode_storage_sqlite.monitor import DiskMonitor
+from ralnode_storage_sqlite.opening import Opened
+from ralnode_storage_sqlite.reader import within_bytes
 from ralnode_storage_sqlite.threads import Threads
 
 _ROWS: Final = 256
@@ -28,20 +29,25 @@ _WAITS_MAX: Final = 50
 
 
 async def scrub(
-    parts: Parts, reader: Reader, losses: Losses, bytes_per_second: int | None, after: bytes
+    opened: Opened, monitor: DiskMonitor, bytes_per_second: int | None, after: bytes
 ) -> AsyncIterator[VerifyProgress]:
     """Bad blocks are quarantined and reported as they are found. The last report says that all was checked.
 
-    What a read-only or full store could not quarantine is bad in every check.
+    What a read-only or full store could not quarantine is bad in every check. Blocks that were quarantined earlier are
+    tried first, and the last report counts them.
     """
+    parts, losses = opened.parts, opened.losses
+    retried = await monitor.read(opened.quarantine.retry)
     last, checked_count, checked_bytes = _position(after)
     limit_bytes = _GENTLE_BATCH_BYTES if bytes_per_second else _BATCH_BYTES
-    while batch := within_bytes(await parts.index.after(last, _ROWS), limit_bytes):
+    while batch := within_bytes(await monitor.read(partial(parts.index.after, last, _ROWS)), limit_bytes):
         if bytes_per_second:
             await _give_way(parts.threads)
         start = time.monotonic()
-        _, lost = await reader.read_at(dict(batch), from_platter=True, gives_way=bytes_per_second is not None)
-        bad = (*losses.without_banned(lost), *(key for key, _ in batch if losses.is_banned(key)))
+        read = partial(opened.reader.read_at, dict(batch), from_platter=True, gives_way=bytes_per_second is not None)
+        _, lost = await monitor.read(read)
+        banned = (key for key, _ in batch if losses.is_banned(key) and key not in losses.unreachable)
+        bad = (*losses.without_banned(lost), *banned)
         last = batch[-1][1]
         batch_bytes = sum(place.length for _, place in batch)
         checked_count += len(batch)
@@ -51,7 +57,13 @@ async def scrub(
         yield VerifyProgress(checked_count, total_count, checked_bytes, bad, position)
         if bytes_per_second:
             await asyncio.sleep(max(0.0, batch_bytes / bytes_per_second - (time.monotonic() - start)))
-    yield VerifyProgress(checked_count, checked_count, checked_bytes)
+    yield VerifyProgress(
+        checked_count,
+        checked_count,
+        checked_bytes,
+        quarantined=(*retried.remaining, *losses.unreachable),
+        recovered_count=retried.recovered_count,
+    )
 
 
 def _position(after: bytes) -> tuple[Place, int, int]:

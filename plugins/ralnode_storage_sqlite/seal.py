@@ -10,9 +10,11 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 from contextlib import closing, suppress
+from functools import partial
 from typing import Final
 
 from ralnode.api import StorageError
+from ralnode.api.disk_errors import is_damage
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.home import Home
@@ -60,7 +62,7 @@ class Audit:
         """Set `failure` unless the index adds up. If cancelled, it ends without a verdict."""
         if self._over.is_set():
             return
-        work = asyncio.ensure_future(threads.read(self._check, home))
+        work = asyncio.ensure_future(threads.read_at_length(partial(self._check, home)))
         try:
             self.failure = await asyncio.shield(work)
         except asyncio.CancelledError:
@@ -79,22 +81,24 @@ class Audit:
         """Return once the index can be relied upon. Raises StorageError."""
         await self._over.wait()
         if self.failure:
-            raise StorageError(f"cannot use the store: {self.failure}. No block was deleted. Restart the node.")
+            raise StorageError(f"cannot use the store: {self.failure}. No block was deleted. See `ralnode status`.")
 
     def _check(self, home: Home) -> str:
         try:
             with closing(schema.connect(home.index, read_only=True)) as index:
                 index.set_progress_handler(lambda: self._is_stopped, _INSTRUCTIONS)
                 index.execute("BEGIN")
-                damage = damage_in(index)
-                return damage and f"{damage}; the next start reads all blocks again"
+                return damage_in(index)
         except Exception as error:  # whatever it is, those who wait need an answer
-            return f"index.db cannot be read ({error})"
+            return "index.db cannot be read properly" if is_damage(error) else f"index.db cannot be read ({error})"
 
 
-def damage_in(index: sqlite3.Connection) -> str:
-    """Read the whole index, and say what is wrong with it; empty if nothing is."""
-    if index.execute("PRAGMA quick_check(1)").fetchone()[0] != "ok":
+def damage_in(index: sqlite3.Connection, *, is_thorough: bool = False) -> str:
+    """Read the whole index, and say what is wrong with it; empty if nothing is.
+
+    A thorough check also compares each table with its indexes, which takes several times as long.
+    """
+    if index.execute("PRAGMA integrity_check(1)" if is_thorough else "PRAGMA quick_check(1)").fetchone()[0] != "ok":
         return "index.db is damaged"
     return "" if adds_up(index) else "index.db contradicts itself"
 

@@ -16,17 +16,18 @@ from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
 from ralnode.api import Block, BlockKey
+from ralnode.api.disk_errors import is_full
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.disk import Buffer, Disk
+from ralnode_storage_sqlite.faults import syncing
+from ralnode_storage_sqlite.home import MARKER
 from ralnode_storage_sqlite.index import Place
 from ralnode_storage_sqlite.verified import OutsideChanges
 
 SEGMENT_BYTES_MIN: Final = MIB
 _SEGMENTS_PER_CAPACITY: Final = 64
 """Room for rewriting half a segment is kept free (see ledger.py), so one is only a small part of the capacity."""
-
-NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 UNACKNOWLEDGED_BYTES_MAX: Final = 256 * MIB
 """Written and not committed yet: what the next start after a crash has to read again."""
@@ -138,14 +139,14 @@ class SegmentWriter:
 
     def write(self, layout: Layout) -> None:
         """Hands the records to the operating system. Blocking; in the order in which they were laid out. Raises
-        NoRoomError, with what was written cut off (then `give_up`), or OSError: the store must not write again."""
+        NoRoomError, with what was written cut off (then `give_up`), or OSError (then `rollback`, or never write again)."""
         try:
             for segment, offset, buffers in layout.runs:
                 descriptor = self._descriptor(segment)
                 with self.outside.own_change(segment, descriptor):
                     self._disk.write(descriptor, buffers, offset)
         except OSError as error:
-            if error.errno not in NO_ROOM:
+            if not is_full(error):
                 raise
             self._cut_off(layout.before, layout.new_ids)
             raise NoRoomError(*error.args) from error
@@ -153,16 +154,21 @@ class SegmentWriter:
             layout.runs.clear()
 
     def sync(self, ends: Mapping[int, int], has_new_file: bool) -> None:
-        """Makes these segments durable as far as they were written. Blocking. Raises OSError: the store must not write
-        again."""
-        for segment in ends:
-            descriptor, path = self._descriptor(segment), segment_path(self._folder, segment)
-            self._disk.sync(descriptor)
-            there = self._disk.stamp_of_path(bytes(path))  # a file that was deleted takes writes without an error
-            if there is None or there.inode != self._disk.stamp(descriptor).inode:
-                raise OSError(errno.ENOENT, f"{path} was deleted or replaced")
-        if has_new_file:
-            self._disk.sync_folder(self._folder)
+        """Make these segments durable as far as they were written. Blocking. Raises SyncError."""
+        with syncing():
+            for segment in ends:
+                descriptor = self._descriptor(segment)
+                self._disk.sync(descriptor)
+                self._check_in_place(segment_path(self._folder, segment), descriptor)
+            if has_new_file:
+                self._disk.sync_folder(self._folder)
+
+    def _check_in_place(self, path: Path, descriptor: int) -> None:
+        """Raise OSError if the open file has lost its name. Such a file takes writes without an error."""
+        with suppress(FileNotFoundError):
+            if self._disk.stamp_of_path(bytes(path)).inode == self._disk.stamp(descriptor).inode:
+                return
+        raise OSError(errno.ENOENT, f"{path} was deleted or replaced")
 
     def damaged(self, stored: Sequence[tuple[Place, Block]]) -> set[BlockKey]:
         """Those of these blocks that cannot be read at their places, or are different there. Blocking."""
@@ -180,6 +186,7 @@ class SegmentWriter:
 
     def _descriptor(self, segment: int) -> int:
         if segment not in self._descriptors:
+            self._disk.size(self._folder / MARKER)  # raises if the folder is the mount point of a disk that has gone
             self._descriptors[segment] = self._disk.open_to_write(segment_path(self._folder, segment))
         return self._descriptors[segment]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sqlite3
 import time
 from array import array
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
@@ -29,6 +30,7 @@ from ralnode.api import (
     Usage,
     VerifyProgress,
 )
+from ralnode.api.disk_errors import describe
 from ralnode.api.limits import BLOCK_BYTES_MAX
 from ralnode_storage_sqlite import ledger as room
 from ralnode_storage_sqlite.cache import Cache
@@ -40,13 +42,16 @@ from ralnode_storage_sqlite.changes import (
     SaveState,
 )
 from ralnode_storage_sqlite.disk import Disk
+from ralnode_storage_sqlite.faults import UnreadableError
 from ralnode_storage_sqlite.finding import find, held_between
 from ralnode_storage_sqlite.home import Home
-from ralnode_storage_sqlite.index import DAMAGED, KEYS_PER_QUERY, REBUILD, InconsistentError, pieces
-from ralnode_storage_sqlite.opening import Opened, open_store, start_store
+from ralnode_storage_sqlite.index import KEYS_PER_QUERY, pieces
+from ralnode_storage_sqlite.monitor import DiskMonitor
+from ralnode_storage_sqlite.opening import Listeners, OnBlocks, Opened, open_store, start_store
 from ralnode_storage_sqlite.options import SqliteOptions
 from ralnode_storage_sqlite.probe import probe_reads
 from ralnode_storage_sqlite.rebuild import Rebuild, refuse
+from ralnode_storage_sqlite.repair import IndexRepair
 from ralnode_storage_sqlite.scrub import scrub
 from ralnode_storage_sqlite.segments import UNACKNOWLEDGED_BYTES_MAX, segment_length_bytes
 from ralnode_storage_sqlite.threads import Threads
@@ -55,8 +60,6 @@ _SORTED_AT_ONCE: Final = 32_768
 _RANGE_BLOCKS: Final = 40_000
 """Listed by one query, in some 20 ms."""
 _COPY: Final = 3
-
-OnLost = Callable[[Sequence[BlockKey]], None]
 
 
 class SqliteStorage:
@@ -78,38 +81,83 @@ class SqliteStorage:
         self._home = Home(context.settings.data_dir, context.identity.id, self._disk)
         self._capacity_bytes = context.settings.capacity_bytes
         self._opened: Opened | None = None
+        self._listeners = Listeners()
+        self._repair: IndexRepair | None = None
+        """There from `open` to `close`, also while the parts are closed for a rebuild."""
+        self._ledger, self._monitor = self._new_state()
+
+    def _new_state(self) -> tuple[room.Ledger, DiskMonitor]:
+        length = segment_length_bytes(self._options.segment_bytes, self._capacity_bytes)
+        ledger = room.Ledger(self._capacity_bytes, self._settings.disk_floor_bytes, length, Cache(self._clock))
+        return ledger, DiskMonitor(ledger.faults, self._settings.disk_timeout_seconds)
 
     @property
     def _open(self) -> Opened:
         if self._opened is None:
+            if self._repair is not None:
+                raise StorageError(f"cannot use the store: {self._ledger.faults.reopening}. Try again later.")
             raise StorageError(f"the storage {self._home.data_dir} is not open. Nothing was changed.")
         return self._opened
 
     # --- life
 
-    async def open(self, on_lost: OnLost) -> None:
-        if self._opened is not None:
+    def report_recovery(self, on_recovered: OnBlocks, on_rebuilt: Callable[[], None]) -> None:
+        """See `ralnode.api.roles.storage.RecoveringStorage`."""
+        self._listeners.on_recovered, self._listeners.on_rebuilt = on_recovered, on_rebuilt
+
+    async def open(self, on_lost: OnBlocks) -> None:
+        if self._repair is not None:
             raise StorageError(f"cannot open storage {self._home.data_dir}: it is open already. Nothing was changed.")
+        self._listeners.on_lost = on_lost
         self._home.lock()
         try:
-            self._opened = await self._open_parts(on_lost)
+            await self._start()
         except BaseException:
-            self._home.unlock()
+            await self.close()
             raise
 
-    async def _open_parts(self, on_lost: OnLost) -> Opened:
-        length = segment_length_bytes(self._options.segment_bytes, self._capacity_bytes)
-        ledger = room.Ledger(self._capacity_bytes, self._settings.disk_floor_bytes, length, Cache(self._clock))
-        recovery = await open_store(self._home, self._disk, ledger, self._options, self._log, self._progress)
-        return await start_store(recovery, on_lost)
+    async def _start(self) -> None:
+        self._ledger, self._monitor = self._new_state()
+        await self._open_parts(self._progress)
+        self._repair = IndexRepair(self._ledger.faults, self._reopen, self._monitor.tick_seconds, self._log)
+        await self._open.quarantine.wait_for_first_attempt()
+
+    async def _open_parts(self, progress: Callable[[str], None]) -> bool:
+        """Return whether the index had to be rebuilt."""
+        timeout_seconds = self._settings.disk_timeout_seconds
+        recovery = await open_store(
+            self._home, self._disk, self._ledger, self._options, self._log, progress, timeout_seconds
+        )
+        self._opened = start_store(recovery, self._listeners, self._monitor)
+        return recovery.is_rebuilt
+
+    async def _reopen(self, progress: Callable[[str], None]) -> bool:
+        """Close the parts and open them as at a start, but keep the lock and the reservations."""
+        await self._close_parts()
+        self._monitor.forget_failed_read()
+        if reason := await asyncio.to_thread(probe_reads, self._disk, self._home):  # create nothing on a wrong disk
+            raise UnreadableError(reason)
+        is_rebuilt = await self._open_parts(progress)
+        if is_rebuilt:
+            self._listeners.on_rebuilt()
+        return is_rebuilt
 
     async def close(self) -> None:
+        await self._stop_repair()
+        try:
+            await self._close_parts()
+        finally:
+            self._home.unlock()
+
+    async def _stop_repair(self) -> None:
+        if self._repair is not None:
+            await self._repair.stop()
+            self._repair = None
+
+    async def _close_parts(self) -> None:
         opened, self._opened = self._opened, None
         if opened is not None:
-            try:
-                await opened.close()
-            finally:
-                self._home.unlock()
+            await opened.close()
 
     # --- room
 
@@ -118,24 +166,31 @@ class SqliteStorage:
         opened.writer.check_writable()
 
         async def attempt() -> Reservation:
-            free_bytes, _ = await opened.parts.threads.read(self._home.free_bytes)
+            try:
+                free_bytes, _ = await opened.parts.threads.read(self._home.free_bytes)
+            except OSError as error:
+                raise UnreadableError(describe(error)) from error
             return opened.parts.ledger.reserve(size_bytes, free_bytes)
 
-        return await opened.evictor.make_room_for(attempt)
+        return await self._monitor.limit(opened.evictor.make_room_for(attempt))
 
     def usage(self) -> Usage:
-        return self._open.parts.ledger.usage()
+        return (self._ledger if self._repair is not None else self._open.parts.ledger).usage()
 
     async def measure(self) -> Usage:
-        ledger, threads, reclaimer = self._open.parts.ledger, self._open.parts.threads, self._open.reclaimer
+        with contextlib.suppress(StorageError):  # the disk hangs or the index is being rebuilt, and the usage says so
+            await self._monitor.limit(self._measure(self._open))
+        return self.usage()
+
+    async def _measure(self, opened: Opened) -> None:
+        ledger, threads = self._ledger, opened.parts.threads
         try:
             ledger.disk_free_bytes, ledger.disk_total_bytes = await threads.read(self._home.free_bytes)
             ledger.beside_bytes = await threads.read(self._home.beside_bytes)
         except OSError as error:  # what was known before stays; writes will say what is wrong
             self._log.warning("cannot measure the disk: %s", error)
-        ledger.unreadable_reason = await threads.read(probe_reads, self._disk, self._home.segments)
-        reclaimer.wake_if_due()
-        return ledger.usage()
+        ledger.faults.failed_probe = await threads.read(probe_reads, self._disk, self._home)
+        opened.reclaimer.wake_if_due()
 
     async def set_capacity(self, capacity_bytes: int) -> None:
         opened = self._open
@@ -160,16 +215,26 @@ class SqliteStorage:
         if sum(len(block.data) for block in blocks) > UNACKNOWLEDGED_BYTES_MAX:
             raise StorageError(f"cannot store more than {UNACKNOWLEDGED_BYTES_MAX} B at once. Nothing was stored.")
         if blocks:
-            opened = self._open
-            await opened.losses.lift_bans(block.key for block in blocks)
-            if staged:
-                opened.parts.ledger.cache.stages()
-            has_replaced = await opened.evictor.make_room_for(
-                lambda: opened.writer.submit(PutBlocks(blocks, reservation, written, staged=staged))
-            )
-            if has_replaced:
-                with contextlib.suppress(StorageError):  # the blocks are stored; the next delete or start tries again
-                    await opened.reclaimer.give_back()
+            await self._monitor.limit(self._put(blocks, reservation, written, staged=staged))
+
+    async def _put(
+        self,
+        blocks: Sequence[Block],
+        reservation: room.Reservation | None,
+        written: Callable[[], None] | None,
+        *,
+        staged: bool,
+    ) -> None:
+        opened = self._open
+        await opened.losses.lift_bans(block.key for block in blocks)
+        if staged:
+            opened.parts.ledger.cache.stages()
+        has_replaced = await opened.evictor.make_room_for(
+            lambda: opened.writer.submit(PutBlocks(blocks, reservation, written, staged=staged))
+        )
+        if has_replaced:
+            with contextlib.suppress(StorageError):  # the blocks are stored; the next delete or start tries again
+                await opened.reclaimer.give_back()
 
     async def keep(self, keys: Sequence[BlockKey]) -> Sequence[BlockKey]:
         opened = self._open
@@ -177,7 +242,7 @@ class SqliteStorage:
         for piece in _sorted_pieces(
             opened.losses.without_banned(keys) if missing else keys, opened.parts.ledger.rows_at_once
         ):
-            missing += await opened.writer.submit(KeepBlocks(piece))
+            missing += await self._monitor.limit(opened.writer.submit(KeepBlocks(piece)))
         return missing
 
     async def release(self, keys: Sequence[BlockKey], *, staged_only: bool = False) -> None:
@@ -187,14 +252,15 @@ class SqliteStorage:
         await opened.evictor.restore_room()
 
     async def link(self, path: Path, slices: Sequence[FileSlice]) -> None:
-        await self._open.losses.lift_bans(each.key for each in slices)
-        await self._open.linking.link(path, slices)
+        await self._monitor.limit(self._open.losses.lift_bans(each.key for each in slices))
+        await self._monitor.limit(self._open.linking.link(path, slices))
 
     async def delete(self, keys: Sequence[BlockKey]) -> int:
         opened = self._open
         count = 0
         for piece in _sorted_pieces(keys, opened.parts.ledger.rows_at_once):
             count += await self._home.ballast.retry_when_full(partial(opened.writer.submit, DeleteBlocks(piece)))
+            opened.losses.forget_quarantined(piece)
         # The blocks are gone; without room to note it, their bytes follow later.
         with contextlib.suppress(StorageFullError):
             await opened.reclaimer.give_back()
@@ -203,23 +269,23 @@ class SqliteStorage:
     async def save_state(self, items: Mapping[bytes, bytes | None]) -> None:
         if items:
             opened, change = self._open, SaveState(dict(items))
-            await opened.evictor.restore_room(opened.parts.ledger.state_bytes(change.row_count))
-            await opened.writer.submit(change)
+            await self._monitor.limit(opened.evictor.restore_room(opened.parts.ledger.state_bytes(change.row_count)))
+            await self._monitor.limit(opened.writer.submit(change))
 
     # --- reading
 
     async def get(self, key: BlockKey) -> bytes | None:
-        return (await self._open.reader.read([key])).get(key)
+        return (await self.get_many([key]))[0]
 
     async def get_many(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
-        found = await self._open.reader.read(dict.fromkeys(keys))
+        found = await self._monitor.read(partial(self._open.reader.read, dict.fromkeys(keys)))
         return [found.get(key) for key in keys]
 
     async def held(self, keys: Sequence[BlockKey]) -> list[Held]:
         opened = self._open
         answers: list[Held] = []
         for piece in pieces(keys, KEYS_PER_QUERY):
-            kinds = await opened.parts.index.kinds(piece)
+            kinds = await self._monitor.read(partial(opened.parts.index.kinds, piece))
             if opened.losses.has_banned:
                 kinds = [0 if opened.losses.is_banned(key) else kind for key, kind in zip(piece, kinds, strict=True)]
             if any(kinds):
@@ -229,7 +295,8 @@ class SqliteStorage:
 
     async def find(self, keys: Keys) -> Sequence[BlockKey]:
         opened = self._open
-        return opened.losses.without_banned(await find(opened.parts.index, opened.parts.threads, keys))
+        found = await self._monitor.read(partial(find, opened.parts.index, opened.parts.threads, keys))
+        return opened.losses.without_banned(found)
 
     async def copies(self) -> Keys:
         found = array("Q")  # grows in place
@@ -243,35 +310,31 @@ class SqliteStorage:
         """See `ralnode.api.ListsHeld`."""
         opened = self._open
         await opened.parts.audit.passed()
-        return await held_between(opened.parts.index, first, last, opened.losses.banned)
+        return await self._monitor.read(partial(held_between, opened.parts.index, first, last, opened.losses.banned))
 
     async def load_state(self, prefix: bytes) -> dict[bytes, bytes]:
-        return await self._open.parts.index.state(prefix)
+        return await self._monitor.read(partial(self._open.parts.index.state, prefix))
 
     # --- care
 
     async def verify(self, *, bytes_per_second: int | None = None, after: bytes = b"") -> AsyncIterator[VerifyProgress]:
-        opened = self._open
-        try:
-            async for report in scrub(opened.parts, opened.reader, opened.losses, bytes_per_second, after):
-                yield report
-        except InconsistentError:
-            opened.writer.fail(DAMAGED, REBUILD)
-            raise
+        async for report in scrub(self._open, self._monitor, bytes_per_second, after):
+            yield report
 
     async def rebuild_index(self, progress: Callable[[int, int], None]) -> int:
         """Opened or not. An open store answers nothing meanwhile, and is open again afterwards."""
-        opened, self._opened = self._opened, None
-        if opened is None:
-            self._home.lock()
+        was_open = self._repair is not None
+        if was_open:
+            await self._stop_repair()
+            await self._close_parts()
         else:
-            await opened.close()
+            self._home.lock()
         try:
             try:
                 return await self._rebuild(progress)
             finally:
-                if opened is not None:
-                    self._opened = await self._open_parts(opened.on_lost)
+                if was_open:
+                    await self._start()
         finally:
             if self._opened is None:
                 self._home.unlock()
@@ -285,7 +348,7 @@ class SqliteStorage:
         threads = Threads(1, self._log)
         try:
             return await threads.write(rebuild.run)
-        except OSError as error:
+        except (OSError, sqlite3.Error) as error:
             raise refuse(error, self._home.data_dir) from error
         finally:
             threads.stop()

@@ -1,13 +1,20 @@
-"""`Threads`: where blocking work goes. One thread writes, in order; one syncs beside it; a few read and hash; and one reads
-in the background."""
+"""`Threads` runs the store's blocking work, and knows for how long each call has been running.
+
+Each kind of work has threads of its own, so a read never waits for a write, a long list or a user's slow disk.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import errno
+import threading
 from collections.abc import Callable
 from functools import partial
 from logging import Logger
-from typing import ParamSpec, TypeVar
+from typing import NamedTuple, ParamSpec, TypeVar
 
+from ralnode.api import StorageError
+from ralnode.api.limits import DISK_TIMEOUT_SECONDS
 from ralnode.api.workers import Workers
 from ralnode_storage_sqlite.disk import serve_last
 
@@ -15,12 +22,60 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
+class Waits(NamedTuple):
+    """For how long the oldest unfinished read and the oldest unfinished write have been running."""
+
+    read_seconds: float
+    write_seconds: float
+
+
+class _Pool:
+    """Threads for one kind of work. Their clock moves only by `advance`, so a frozen process sees no hang afterwards."""
+
+    def __init__(self, name: str, count: int = 1, prepare: Callable[[], None] = lambda: None) -> None:
+        self.workers = Workers(name, count, prepare)
+        self._count = count
+        self._now_seconds = 0.0
+        self._began: dict[int, float] = {}
+        """When each busy thread began its call."""
+
+    async def run(self, work: Callable[[], T]) -> T:
+        try:
+            done = self.workers.run(partial(self._timed, work))
+        except RuntimeError as error:
+            raise StorageError("cannot use the store: it was closed meanwhile.") from error
+        return await done
+
+    def advance(self, seconds: float) -> float:
+        """Move the clock on, and return the age of the oldest running call."""
+        self._now_seconds += seconds
+        return self._now_seconds - min(self._began.copy().values(), default=self._now_seconds)
+
+    def is_stuck(self, seconds: float) -> bool:
+        """Tell whether every thread has been in its call for this long."""
+        return sum(self._now_seconds - began >= seconds for began in self._began.copy().values()) == self._count
+
+    def _timed(self, work: Callable[[], T]) -> T:
+        thread = threading.get_ident()
+        self._began[thread] = self._now_seconds
+        try:
+            return work()
+        finally:
+            del self._began[thread]
+
+
 class Threads:
-    def __init__(self, read_threads: int, log: Logger) -> None:
-        self._writing = Workers("storage-write")
-        self._syncing = Workers("storage-sync")
-        self._reading = Workers("storage-read", max(1, read_threads))
-        self._reading_last = Workers("storage-scrub", prepare=partial(_lower_priority, log))
+    """After `stop`, every method that takes work raises StorageError."""
+
+    def __init__(self, read_threads: int, log: Logger, timeout_seconds: float = DISK_TIMEOUT_SECONDS) -> None:
+        self._writing = _Pool("storage-write")
+        self._syncing = _Pool("storage-sync")
+        self._reading = _Pool("storage-read", max(1, read_threads))
+        self._reading_last = _Pool("storage-scrub", prepare=partial(_lower_priority, log))
+        self._reading_linked = _Pool("storage-linked", max(1, read_threads))
+        self._looking_up = _Pool("storage-lookup")
+        self._scanning = _Pool("storage-scan")
+        self._timeout_seconds = timeout_seconds
         self._busy_count = 0
 
     @property
@@ -43,12 +98,43 @@ class Threads:
         """For what can wait: the system reads it when the disk is idle, where it can."""
         return await self._reading_last.run(partial(function, *args, **kwargs))
 
+    async def read_at_length(self, work: Callable[[], T]) -> T:
+        """Run a read that may take minutes on a sound disk, and therefore never counts as a hang."""
+        return await self._reading.workers.run(work)
+
+    async def read_linked(self, work: Callable[[], T]) -> T:
+        """Read from a user's file. Raise TimeoutError if its disk hangs, which says nothing about the store's disk."""
+        if not self._reading_linked.is_stuck(self._timeout_seconds):
+            call = asyncio.ensure_future(self._run(self._reading_linked, work))
+            try:
+                if (await asyncio.wait([call], timeout=self._timeout_seconds))[0]:
+                    return call.result()
+            finally:
+                call.cancel()
+        raise TimeoutError(errno.ETIMEDOUT, "Its disk does not answer")
+
+    async def look_up(self, work: Callable[[], T]) -> T:
+        """Run a short query of the index."""
+        return await self._looking_up.run(work)
+
+    async def scan(self, work: Callable[[], T]) -> T:
+        """Run a long query of the index."""
+        return await self._scanning.run(work)
+
+    def advance(self, seconds: float) -> Waits:
+        """Let time pass for the running calls. The scrub ages only while no other call has priority over it."""
+        self._reading_linked.advance(seconds)
+        reads = [pool.advance(seconds) for pool in (self._reading, self._looking_up, self._scanning)]
+        reads.append(self._reading_last.advance(0.0 if self.is_busy else seconds))
+        return Waits(max(reads), max(self._writing.advance(seconds), self._syncing.advance(seconds)))
+
     def stop(self) -> None:
         """What was handed over, and is still waited for, ends by itself."""
-        for pool in (self._writing, self._syncing, self._reading, self._reading_last):
-            pool.stop()
+        readers = (self._reading, self._reading_last, self._reading_linked, self._looking_up, self._scanning)
+        for pool in (self._writing, self._syncing, *readers):
+            pool.workers.stop()
 
-    async def _run(self, pool: Workers, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    async def _run(self, pool: _Pool, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         self._busy_count += 1
         try:
             return await pool.run(partial(function, *args, **kwargs))

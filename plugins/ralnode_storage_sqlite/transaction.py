@@ -109,7 +109,7 @@ class Transaction:
         return [(row[0], Place(*row[1:])) for row in self.rows(sql, (self.minute, limit))]
 
     def link(self, rows: Sequence[tuple[BlockKey, Place]]) -> None:
-        """Records blocks in a linked file; none of them may be held."""
+        """Record blocks whose bytes are in their places already. None of them may be held."""
         for key, place in rows:
             self._count(key, place, 1)
         self.many(
@@ -130,7 +130,7 @@ class Transaction:
             self.rows(f"DELETE FROM blocks WHERE key IN ({marks})", piece)  # noqa: S608
         if not keeps_bytes:
             self.bury(rows)
-        self.forget_empty_files({place.file for _, place in rows if place.is_linked})
+            self.forget_empty_files({place.file for _, place in rows if place.is_linked})
 
     def move(self, rows: Sequence[tuple[BlockKey, Place]]) -> None:
         """Points owned blocks to their appended copies."""
@@ -163,6 +163,23 @@ class Transaction:
             "DELETE FROM quarantine WHERE file < 0 AND id <= (SELECT max(id) FROM quarantine) - ?",
             (QUARANTINE_ROWS_MAX,),
         )
+
+    def restore(self, places: Mapping[BlockKey, Place]) -> list[BlockKey]:
+        """Take quarantined blocks back as copies or links, and return their keys.
+
+        A block is skipped if it is held again, or if its note has gone, since its bytes may have gone with it.
+        """
+        held, marks = self.places(list(places)), ",".join("?" * len(places))
+        sql = (
+            f"SELECT id, key, file, offset, length FROM quarantine AS bad WHERE key IN ({marks})"  # noqa: S608
+            " AND (EXISTS (SELECT 1 FROM segments WHERE id = bad.file)"
+            " OR EXISTS (SELECT 1 FROM linked_files WHERE id = -bad.file))"
+        )
+        notes = [row for row in self.rows(sql, list(places)) if row[1] not in held and row[2:] == places[row[1]]]
+        restored = {row[1]: places[row[1]] for row in notes}
+        self.many("DELETE FROM quarantine WHERE id = ?", [row[:1] for row in notes])
+        self.link(list(restored.items()))
+        return list(restored)
 
     def give_up_damaged(self, keys: Sequence[BlockKey]) -> None:
         """Forgets that these blocks were found damaged, and notes that the bytes can be given back; unless a block lies there:

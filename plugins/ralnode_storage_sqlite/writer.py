@@ -4,27 +4,28 @@ the next are written already, so that the disk, the processor and the index work
 Only puts and saved documents overlap like that. Before anything else all that came before is committed, and nothing is
 begun until it is: what a put was told about held blocks is then still true when it is applied.
 
-A disk without room fails the changes that need it and nothing else. Any other failure of a write, and every failure of
-an fsync, ends writing until the next start: after it the state of the disk is unknown, and a retry would lie.
+A disk without room fails the changes that need it and nothing else. Another passing condition, such as a lack
+of file descriptors, pauses writing until it is over. Any other failure of a write, and every failure of an fsync, ends
+writing until the next start: after it the state of the disk is unknown, and a retry would lie.
 """
 
 from __future__ import annotations
 
 import asyncio
-import errno
 import sqlite3
 from collections import deque
 from typing import Any, Final
 
 from ralnode.api import StorageError, StorageFullError
-from ralnode.api.database import is_full, remedy_for
+from ralnode.api.database import remedy_for
+from ralnode.api.disk_errors import Fault, classify, describe, is_full
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.admission import Admission, Entry
 from ralnode_storage_sqlite.changes import ANY_RANK, Change, MoveBlocks, PutBlocks
 from ralnode_storage_sqlite.committing import Committer, Group
-from ralnode_storage_sqlite.index import DAMAGED, REBUILD
+from ralnode_storage_sqlite.faults import CHECK_DISK, SyncError, UnreadableError
+from ralnode_storage_sqlite.index import IndexDamagedError
 from ralnode_storage_sqlite.parts import Parts
-from ralnode_storage_sqlite.schema import is_damage
 from ralnode_storage_sqlite.segments import UNACKNOWLEDGED_BYTES_MAX, Layout, NoRoomError
 
 _WAITING_MAX: Final = 1024
@@ -34,8 +35,11 @@ _REST_SECONDS: Final = 5.0
 """After the last commit the WAL is copied into the index."""
 _BATCH_BYTES: Final = 16 * MIB
 """Written at a stretch; a commit that has ended meanwhile waits for no more than this."""
-_CHECK_DISK: Final = "Check the disk and its cables"
 _PUT_RANK: Final = PutBlocks.rank
+
+
+class ReadOnlyError(StorageError):
+    """The store takes no changes at present."""
 
 
 class Writer:
@@ -45,6 +49,7 @@ class Writer:
         self._audit = parts.audit
         self._segments = parts.segments
         self._ledger = parts.ledger
+        self._faults = parts.ledger.faults
         self._threads = parts.threads
         self._options = parts.options
         self._log = parts.log
@@ -60,7 +65,7 @@ class Writer:
         self._slots = asyncio.Semaphore(_WAITING_MAX)
         self._wake = asyncio.Event()
         self._is_stopping = False
-        self._remedy = _CHECK_DISK
+        self._remedy = CHECK_DISK
         self._task: asyncio.Task[None] | None = None
 
     # --- life
@@ -86,6 +91,7 @@ class Writer:
 
     async def submit(self, change: Change) -> Any:
         """Durable on return, with what the change answers. Raises StorageError; cancelling the caller undoes nothing."""
+        self.check_writable()
         if change.rank != ANY_RANK:
             await self._audit.passed()
         async with self._slots:
@@ -95,28 +101,42 @@ class Writer:
             self._wake.set()
             return await entry.future
 
-    def check_not_read_only(self) -> None:
-        if self._ledger.read_only_reason:
-            raise self._read_only_error()
-
     def check_writable(self) -> None:
-        self.check_not_read_only()
+        if self._faults.read_only_reason:
+            raise self.refusal()
         if self._is_stopping or self._task is None:
             raise StorageError("cannot change the store: it is not open. Nothing was changed.")
 
-    def fail(self, reason: str, remedy: str = _CHECK_DISK) -> None:
-        """No more writing until the next start."""
-        if not self._ledger.read_only_reason:
-            self._log.error("the store is read-only from now on: %s", reason)
-            self._ledger.read_only_reason, self._remedy = reason, remedy
-        while self._waiting:
-            self._waiting.popleft().fail(self._read_only_error())
-
-    def _read_only_error(self) -> StorageError:
-        return StorageError(
-            f"the store is read-only since a write failed: {self._ledger.read_only_reason}. It still serves what it "
-            f"has; nothing of this was stored. {self._remedy}, then restart the node."
+    def refusal(self) -> ReadOnlyError:
+        """Return the error that says why the store takes no changes, and what the user can do."""
+        faults = self._faults
+        if faults.failed_write:
+            return ReadOnlyError(
+                f"the store is read-only since a write failed: {faults.failed_write}. It still serves what it "
+                f"has; nothing of this was stored. {self._remedy}, then restart the node."
+            )
+        if faults.is_index_suspect:
+            return ReadOnlyError(
+                f"index.db cannot be read properly. Nothing of this was stored. {faults.index_remedy}."
+            )
+        return ReadOnlyError(
+            f"the disk takes no writes at present: {faults.read_only_reason}. Nothing of this was stored. "
+            "Try again when `ralnode status` no longer names the disk."
         )
+
+    def note_failure(self, error: Exception, reason: str = "") -> None:
+        """Pause writing, end it until the next start, or have the index checked, whichever the error calls for."""
+        if isinstance(error, ReadOnlyError | IndexDamagedError):
+            pass  # `Faults` has the cause already
+        elif classify(error) is Fault.DAMAGE:
+            self._faults.is_index_suspect = True
+        elif _can_be_undone(error):
+            self._faults.refused_write = reason or self._reason(error)
+        elif not self._faults.failed_write:
+            self._faults.failed_write, self._remedy = reason or self._reason(error), _remedy(error)
+            self._log.error("the store is read-only from now on: %s", self._faults.failed_write)
+        while self._waiting:
+            self._waiting.popleft().fail(self.refusal())
 
     # --- batches
 
@@ -150,7 +170,7 @@ class Writer:
     async def _rest(self) -> None:
         """Until there is something to do. What is in the WAL alone goes into the index file meanwhile: a machine that loses the WAL
         loses seconds, and not the names of all files."""
-        has_news = self._is_idle and self._committer.can_tidy and not self._ledger.read_only_reason
+        has_news = self._is_idle and self._committer.can_tidy and not self._faults.read_only_reason
         try:
             async with asyncio.timeout(_REST_SECONDS if has_news else None):
                 await self._wake.wait()
@@ -228,7 +248,8 @@ class Writer:
     async def _commit_all(self) -> None:
         """As long as something has been gathered when a commit is done."""
         while self._gathered.entries:
-            self.check_not_read_only()
+            if self._faults.failed_write or self._faults.is_index_suspect:
+                raise self.refusal()
             self._committing, self._gathered = self._gathered, Group()
             await self._committer.commit(self._committing)
             self._committing = Group()
@@ -248,38 +269,47 @@ class Writer:
     # --- failure
 
     async def _failed(self, error: Exception) -> None:
-        """A full disk is a state; anything else is the end of writing. Nothing is under way when it is judged."""
+        """Fail all changes under way, and undo their writes if the disk can be trusted with that."""
         errors = [error]
         if self._commits is not None:
             await asyncio.wait([self._commits])
             errors += [other for other in [self._commits.exception()] if isinstance(other, Exception)]
         entries = [*self._committing.entries, *self._gathered.entries, *self._batch]
         self._commits, self._committing, self._gathered, self._batch = None, Group(), Group(), []
-        bad = [each for each in errors if not is_full(each)]
-        try:
-            if not bad:
+        if all(map(_can_be_undone, errors)):
+            try:
                 await self._threads.write(self._segments.rollback)
-        except OSError as failure:
-            bad.append(failure)
-        if bad:
-            self.fail(self._reason(bad[0]), _remedy(bad[0]))
+            except OSError as failure:  # the segments and what is known of them may differ now
+                errors.append(SyncError(*failure.args))
+        bad = [each for each in errors if not (is_full(each) and _can_be_undone(each))]
+        for each in bad:
+            self.note_failure(each)
         full = StorageFullError(f"the disk is full (index.db: {error}). Nothing was stored. Make room on it.")
         for entry in entries:
-            entry.fail(self._read_only_error() if bad else full)
+            entry.fail(self.refusal() if bad else full)
         self._admission.settle(entries)
 
     def _reason(self, error: Exception) -> str:
         if isinstance(error, sqlite3.Error):
-            return DAMAGED if is_damage(error) else f"index.db: {error}"
-        if isinstance(error, OSError):
-            return f"{error.strerror or error} ({errno.errorcode.get(error.errno or 0, '?')})"
-        if isinstance(error, StorageError):
-            return str(error)
+            return f"index.db: {error}"
+        if isinstance(error, UnreadableError):
+            return error.reason
+        if isinstance(error, OSError | StorageError):
+            return describe(error)
         self._log.error("the store failed", exc_info=error)
         return f"internal error: {error!r}"
 
 
+def _can_be_undone(error: Exception) -> bool:
+    """Tell whether the disk is in a known state after this error, so that writing may go on when its cause has passed."""
+    if isinstance(error, UnreadableError):
+        return True
+    if isinstance(error, sqlite3.Error):  # after any other error, it is unknown whether a commit has happened
+        return is_full(error)
+    return isinstance(error, OSError) and not isinstance(error, SyncError) and classify(error) is Fault.PASSING
+
+
 def _remedy(error: Exception) -> str:
     if isinstance(error, sqlite3.Error):
-        return REBUILD if is_damage(error) else remedy_for(error)
-    return _CHECK_DISK if isinstance(error, OSError | StorageError) else "Please report this as a bug in ralnode"
+        return remedy_for(error)
+    return CHECK_DISK if isinstance(error, OSError | StorageError) else "Please report this as a bug in ralnode"

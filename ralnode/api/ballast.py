@@ -7,7 +7,6 @@ because whatever has filled the disk may take the freed space as well, and btrfs
 from __future__ import annotations
 
 import asyncio
-import errno
 import os
 import shutil
 import tempfile
@@ -16,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
+from ralnode.api.disk_errors import is_full
 from ralnode.api.errors import StorageFullError
 from ralnode.api.limits import KIB, MIB
 
@@ -77,7 +77,7 @@ class Ballast:
             with tempfile.TemporaryFile(dir=self._data_dir, prefix=".ralnode-") as file:
                 file.write(os.urandom(size_bytes))
         except OSError as error:
-            return error.errno in (errno.ENOSPC, errno.EDQUOT)
+            return is_full(error)
         return False
 
 

@@ -6,6 +6,7 @@ import sqlite3
 from pathlib import Path
 from typing import Final
 
+from ralnode.api.disk_errors import is_full as is_full
 from ralnode.api.errors import ConfigError, LocalError, StorageFullError
 from ralnode.api.filesystem import file_system_type
 
@@ -41,11 +42,6 @@ def database_uri(path: Path | str) -> str:
 def is_safe_to_map(path: Path) -> bool:
     """Tell whether this file system can map a file into memory, and overwrite it there when the disk is full."""
     return file_system_type(path) in _SAFE_TO_MAP
-
-
-def is_full(error: BaseException) -> bool:
-    """Tell whether SQLite has failed for lack of disk space."""
-    return getattr(error, "sqlite_errorcode", 0) in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE)
 
 
 def remedy_for(error: sqlite3.Error) -> str:

@@ -35,6 +35,10 @@ class VerifyProgress:
     there may be no other copy."""
     position: bytes = b""
     """For `Storage.verify(after=…)`, also after a restart; empty when all is checked."""
+    quarantined: tuple[BlockKey, ...] = ()
+    """In the last report: blocks that were set aside earlier, were tried again, and still cannot be read."""
+    recovered_count: int = 0
+    """In the last report: how many blocks that were set aside earlier have turned out to be good."""
 
 
 class Storage(Protocol):
@@ -90,7 +94,9 @@ class Storage(Protocol):
         ...
 
     async def get(self, key: BlockKey) -> bytes | None:
-        """The verified bytes, or None if not held (or found bad: then `on_lost` has been called)."""
+        """The verified bytes, or None if not held (or found bad: then `on_lost` has been called).
+
+        Raises StorageError if the disk fails or hangs, which says nothing about the block. The node then asks its peers."""
         ...
 
     async def get_many(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
@@ -152,6 +158,20 @@ class ListsHeld(Protocol):
     async def held_between(self, first: int, last: int) -> tuple[Keys, npt.NDArray[np.uint8]]:
         """Return the short keys from `first` to `last` of all blocks that are held, ascending, and how each is held: 1 cached,
         2 linked, 3 as a copy. A short key that several blocks share comes once, with the highest of their numbers."""
+        ...
+
+
+@runtime_checkable
+class RecoveringStorage(Protocol):
+    """Optional for a `Storage` that mends itself while it is open."""
+
+    def report_recovery(
+        self, on_recovered: Callable[[Sequence[BlockKey]], None], on_rebuilt: Callable[[], None]
+    ) -> None:
+        """Name two functions, before `open`, that the store calls on the event loop.
+
+        `on_recovered` gets blocks that were lost and are held again. `on_rebuilt` says that the index was rebuilt: any
+        block may be gone, and cache may have become copies."""
         ...
 
 

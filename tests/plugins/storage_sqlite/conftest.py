@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import logging
 import os
 import random
@@ -28,6 +29,7 @@ def build_store(
     *,
     disk: Disk | None = None,
     node: str = "node",
+    disk_timeout_seconds: float = 45,
     progress: Callable[[str], None] = lambda _line: None,
     clock: Callable[[], float] = time.monotonic,
     **options: Any,
@@ -44,6 +46,7 @@ def build_store(
         capacity_bytes=capacity_bytes,
         disk_floor_bytes=disk_floor_bytes,
         known_peers=(),
+        disk_timeout_seconds=disk_timeout_seconds,
     )
     nobody: Any = None
     log = logging.getLogger("ralnode.storage.test")
@@ -82,6 +85,8 @@ class FaultyDisk(Disk):
         self._faults: dict[str, tuple[int, int]] = {}
         self.calls: list[str] = []
         self.can_punch = True
+        self.bad_bytes = b""
+        """Every read that covers these bytes fails with EIO, like one of a bad sector."""
 
     def fail(self, call: str, code: int, after: int = 0) -> None:
         self._faults[call] = (after, code)
@@ -110,7 +115,10 @@ class FaultyDisk(Disk):
 
     def read(self, descriptor: int, length: int, offset: int) -> bytes:
         self._check("read")
-        return super().read(descriptor, length, offset)
+        data = super().read(descriptor, length, offset)
+        if self.bad_bytes and self.bad_bytes in data:
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        return data
 
     def truncate(self, descriptor: int, size_bytes: int) -> None:
         self._check("truncate")

@@ -142,8 +142,8 @@ async def test_an_unreadable_block_is_lost_and_its_neighbours_are_not(open_store
     await store.put(blocks)
     faulty_disk.fail("read", errno.EIO)  # the three together
     assert await store.get_many(keys_of(blocks)) == [block.data for block in blocks]
-    faulty_disk.fail("read", errno.EIO)
-    assert await store.get(blocks[1].key) is None
+    faulty_disk.bad_bytes = blocks[1].data[:512]
+    assert await store.get_many(keys_of(blocks)) == [blocks[0].data, None, blocks[2].data]
     assert lost == [blocks[1].key]
     assert await store.held(keys_of(blocks)) == [Held.COPY, Held.NO, Held.COPY]
 
@@ -208,10 +208,11 @@ async def test_a_block_that_was_found_bad_while_the_disk_was_full_can_be_stored_
     await store.put([block])
     with monkeypatch.context() as patch:
         patch.setattr(Transaction, "commit", full)
-        faulty_disk.fail("read", errno.EIO)
+        faulty_disk.bad_bytes = block.data
         assert await store.get(block.key) is None
         with pytest.raises(StorageFullError):
             await store.put([block])
+    faulty_disk.bad_bytes = b""
     assert await store.keep([block.key]) == [block.key]
     if is_linked:
         await store.link(tmp_path / "file", write_file(tmp_path / "file", [block]))

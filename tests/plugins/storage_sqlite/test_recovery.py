@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
+from home_nodes import until
 
 from ralnode.api import Block, Context, Held, RalnodeError, Settings, StorageError, StorageFullError
 from ralnode.dag import cid
@@ -599,11 +600,13 @@ async def with_a_flipped_bit(open_store: Open, tmp_path: Path, tree: str, part: 
     return await open_store(), blocks
 
 
-async def test_a_change_that_meets_a_damaged_index_names_the_remedy(open_store: Open, tmp_path: Path) -> None:
+async def test_a_change_that_meets_a_damaged_index_has_it_rebuilt(open_store: Open, tmp_path: Path) -> None:
     store, blocks = await with_a_flipped_bit(open_store, tmp_path, "blocks_by_place", "key")
-    with pytest.raises(StorageError, match="rebuild-index"):
+    with pytest.raises(StorageError, match="by itself"):
         await store.delete(keys_of(blocks))
-    assert "rebuild-index" in store.usage().read_only_reason
+    assert "index.db" in store.usage().read_only_reason
+    await until(lambda: not store.usage().read_only_reason)
+    assert await store.delete(keys_of(blocks)) == 3
 
 
 @pytest.mark.parametrize("tree", ["blocks", "blocks_by_place"])
@@ -613,10 +616,10 @@ async def test_a_flipped_bit_in_the_index_is_mended_at_the_start_or_stops_the_sc
 ) -> None:
     store, blocks = await with_a_flipped_bit(open_store, tmp_path, tree, part)
     if part == "key":
-        with pytest.raises(StorageError, match=r"contradicts itself.*rebuild-index"):
+        with pytest.raises(StorageError, match=r"contradicts itself.*by itself"):
             [report async for report in store.verify()]
-        assert "rebuild-index" in store.usage().read_only_reason
-        await store.rebuild_index(lambda *_: None)
+        assert "index.db" in store.usage().read_only_reason
+        await until(lambda: not store.usage().read_only_reason)
     assert [report async for report in store.verify()][-1].checked_count == 3
     assert await store.get_many(keys_of(blocks)) == [block.data for block in blocks]
 
@@ -648,7 +651,8 @@ async def test_blocks_that_are_read_while_the_disk_is_away_come_back_with_it(
             broken.setattr(Disk, "read", refuse)
         else:
             (tmp_path / "store/segments").rename(tmp_path / "away")
-        assert await store.get(blocks[0].key) is None
+        with pytest.raises(StorageError, match="the disk cannot be read"):
+            await store.get(blocks[0].key)
         with pytest.raises(StorageError, match="the disk cannot be read"):
             [each async for each in store.verify()]
     if fault == "unmounted":

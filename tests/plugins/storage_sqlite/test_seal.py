@@ -60,9 +60,9 @@ async def test_an_index_that_rotted_under_its_seal_claims_and_deletes_nothing(fo
     seal.seal(Home(folder, bytes(32), None))
     store = await open_store()
     for refused in (store.held(keys_of(BLOCKS)), store.copies(), store.delete(keys_of(BLOCKS))):
-        with pytest.raises(StorageError, match="contradicts itself"):
+        with pytest.raises(StorageError, match=r"index\.db"):
             await refused
-    assert "contradicts itself" in store.usage().read_only_reason
+    assert "index.db" in store.usage().read_only_reason
     await store.close()
     assert await (await open_store()).held(keys_of(BLOCKS)) == [Held.COPY] * 3
 

@@ -1,0 +1,102 @@
+"""`DiskMonitor` notices a disk that hangs, frees the callers that wait for it, and notices when a fault has passed.
+
+A system call that hangs cannot be interrupted. Its thread stays where it is, and the store carries on from there when
+the disk answers again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Final, TypeVar
+
+from ralnode.api import StorageError
+from ralnode_storage_sqlite.disk import Disk
+from ralnode_storage_sqlite.faults import CHECK_DISK, Faults, UnreadableError
+from ralnode_storage_sqlite.home import Home
+from ralnode_storage_sqlite.probe import probe_reads, probe_writes
+from ralnode_storage_sqlite.threads import Threads
+
+T = TypeVar("T")
+
+_TICK_SECONDS_MAX: Final = 1.0
+_TICKS_PER_TIMEOUT_MIN: Final = 4
+
+
+class DiskMonitor:
+    """The store passes its callers' reads and writes through `read` and `limit`, and runs both `watch_` methods."""
+
+    def __init__(self, faults: Faults, timeout_seconds: float) -> None:
+        self.tick_seconds = min(_TICK_SECONDS_MAX, timeout_seconds / _TICKS_PER_TIMEOUT_MIN)
+        self._faults = faults
+        self._timeout_seconds = timeout_seconds
+        self._tick_count = 0
+        self._callers: dict[asyncio.Timeout, int] = {}
+        """The tick in which each waiting caller came."""
+        self._failed_read: Callable[[], Awaitable[object]] | None = None
+
+    async def limit(self, work: Awaitable[T]) -> T:
+        """Await `work`. While the disk hangs, cancel it after a tick or two and raise StorageError.
+
+        A change that was cancelled may still be carried out later, so this is only for changes that remove nothing.
+        """
+        limit = asyncio.timeout(None)
+        try:
+            async with limit:
+                self._callers[limit] = self._tick_count
+                try:
+                    return await work
+                finally:
+                    del self._callers[limit]
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        raise StorageError(f"the disk hangs: it has not answered for {self._timeout_seconds:g} s. {CHECK_DISK}.")
+
+    async def read(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Run a read under `limit`. If it fails, the status names the error until the same read succeeds."""
+        try:
+            return await self.limit(attempt())
+        except UnreadableError as error:
+            self._faults.failed_read, self._failed_read = error.reason, attempt
+            raise
+
+    async def watch_for_hangs(self, threads: Threads) -> None:
+        """Keep `hung_read` and `hung_write` up to date until cancelled."""
+        reason = f"it hangs, and has not answered for {self._timeout_seconds:g} s"
+        try:
+            while True:
+                await asyncio.sleep(self.tick_seconds)
+                waits = threads.advance(self.tick_seconds)
+                self._faults.hung_read = reason if waits.read_seconds > self._timeout_seconds else ""
+                self._faults.hung_write = reason if waits.write_seconds > self._timeout_seconds else ""
+                if max(waits) > self._timeout_seconds:
+                    self._free_callers()
+                self._tick_count += 1
+        finally:
+            self._faults.hung_read = self._faults.hung_write = ""
+
+    async def watch_for_recovery(self, threads: Threads, home: Home, disk: Disk) -> None:
+        """Try again what has failed, and clear each fault that has passed, until cancelled."""
+        faults = self._faults
+        while True:
+            await asyncio.sleep(self.tick_seconds)
+            if faults.failed_probe:
+                faults.failed_probe = await threads.read(probe_reads, disk, home)
+            if faults.refused_write:
+                faults.refused_write = await threads.write(probe_writes, disk, home)
+            if (attempt := self._failed_read) is not None:
+                with suppress(StorageError):
+                    await attempt()
+                    if self._failed_read is attempt:
+                        self.forget_failed_read()
+
+    def forget_failed_read(self) -> None:
+        self._faults.failed_read, self._failed_read = "", None
+
+    def _free_callers(self) -> None:
+        """Spare the callers of this tick, since the part of the disk that they need may work."""
+        for limit, tick in self._callers.items():
+            if tick < self._tick_count and not limit.expired():
+                limit.reschedule(0)
