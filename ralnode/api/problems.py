@@ -39,7 +39,7 @@ _WORDS: Final = {
     LEFT_OUT: ("watched item is not stored", "watched items are not stored", f"{_LIST} says why; fix that, or exclude each in a .ralignore file"),
     SCANNING: ("watched folder is being scanned", "watched folders are being scanned", "keep that machine on until it is done"),
     WAITING: ("watched file waits to be stored", "watched files wait to be stored", "keep that machine on until it is done"),
-    READ_ONLY: ("disk refuses writes", "disks refuse writes", "check that disk (dmesg), then restart its node; the others replace its copies meanwhile"),
+    READ_ONLY: ("disk refuses writes", "disks refuse writes", "check that disk (dmesg), and restart its node if this does not end; the others replace its copies meanwhile"),
     UNREADABLE: ("disk cannot be read", "disks cannot be read", "check that disk (dmesg) and its cable; the others replace its copies meanwhile"),
     DISK_FILLED: ("disk is full", "disks are full", "make room on it; the others take its share meanwhile"),
     DISK_GONE: ("disk has gone", "disks have gone", "connect and mount it again, then restart its node"),

@@ -1156,6 +1156,18 @@ class Engine:
         self._listing.ask(self._table.files_with_interior(event.keys))
         return []
 
+    def _blocks_recovered(self, event: ev.BlocksRecovered, now: Instant) -> list[Effect]:
+        """Files that lack an interior node are looked at again, since it may be among these blocks."""
+        self._table.fill_held(event.keys, event.held)
+        self._table.set_held(event.keys[event.held == COPY], COPY)
+        self._listing.ask(self._interiors.wanted.numbers())
+        self._losses.survey.again(now.seconds)
+        self._letting_go.stored(now.seconds)
+        self._fetcher.look_again()
+        self._fetch_again = True
+        self._announcing.record_soon(now, self._record_delay_seconds)
+        return []
+
     def _evicted_found(self, event: ev.EvictedFound, now: Instant) -> list[Effect]:
         if len(event.keys):
             self._fetcher.look_again(for_nowhere=False)
@@ -1427,6 +1439,7 @@ _HANDLERS: Final[dict[type, Callable[[Engine, Any, Instant], list[Effect]]]] = {
     ev.BlocksStored: Engine._blocks_stored,
     ev.BlocksKept: Engine._blocks_kept,
     ev.BlocksGone: Engine._blocks_gone,
+    ev.BlocksRecovered: Engine._blocks_recovered,
     ev.EvictedFound: Engine._evicted_found,
     ev.BlocksDeleted: Engine._blocks_deleted,
     ev.LetGoEnded: Engine._let_go_ended,

@@ -226,6 +226,14 @@ class BlocksGone:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
+class BlocksRecovered:
+    """The store holds these blocks by its own doing: from its quarantine, or from a rebuilt index."""
+
+    keys: Keys
+    held: States
+
+
+@dataclass(frozen=True, slots=True, eq=False)
 class EvictedFound:
     """Outcome of `FindEvicted`: the store does not have these any more."""
 
@@ -344,6 +352,7 @@ Event: TypeAlias = (
     | BlocksStored
     | BlocksKept
     | BlocksGone
+    | BlocksRecovered
     | EvictedFound
     | BlocksDeleted
     | LetGoEnded

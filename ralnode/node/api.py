@@ -178,10 +178,7 @@ class Api:
         return await self._node.finder.get(Wanted(source, keys, is_local_only=local_only))
 
     async def held(self, keys: Sequence[BlockKey]) -> Sequence[bool]:
-        node = self._node
-        here = await node.storage.held(keys)
-        made = node.folders.can_make(cid.short_keys(keys))
-        return [found is not Held.NO or bool(can) for found, can in zip(here, made, strict=True)]
+        return await self._node.finder.are_here(keys)
 
     def pooled(self, keys: Sequence[BlockKey]) -> Sequence[bool]:
         found = self._node.engine.table.has(cid.short_keys(keys))

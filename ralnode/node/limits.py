@@ -62,6 +62,9 @@ USAGE_SECONDS_MAX: Final = 10.0
 PROBE_SECONDS: Final = 5.0
 """Between two looks whether the data folder is still there, and between two tries of a file in it that has failed."""
 
+FAULT_SECONDS: Final = 0.5
+"""Between two looks whether the store reports that its disk has failed or recovered."""
+
 LOST_SECONDS: Final = 1.0
 """Lost blocks are gathered this long before they are fetched again."""
 
@@ -101,11 +104,8 @@ ADDRESSES_MAX: Final = 8
 DATAGRAMS_PER_SOCKET_BYTES: Final = MIB
 """Receive buffer asked of the kernel: 800 full datagrams while the loop is busy."""
 
-WATCHDOG_STORE_SECONDS_MAX: Final = 30.0
-"""How long the store may take to answer before the watchdog is no longer pinged."""
-
-WATCHDOG_WRITE_FACTOR: Final = 5
-"""How many times the watchdog's time a write may take: a slow disk in heavy use stalls for a minute, a hang never ends."""
+WATCHDOG_STORE_FACTOR: Final = 5
+"""How many times the watchdog's time the store may take: a slow disk in heavy use stalls for a minute, a hang never ends."""
 
 SILENCE_SECONDS_MAX: Final = 2.0
 """Somebody waits for a read: when no block has come from a holder for so long, another one is asked beside it."""

@@ -46,6 +46,7 @@ from ralnode.api import (
     Ui,
 )
 from ralnode.api.quantities import format_size
+from ralnode.api.roles.storage import RecoveringStorage
 from ralnode.api.roles.transport import CopyingTransport
 from ralnode.compat.node.memo import Memo
 from ralnode.core.border import Border
@@ -89,6 +90,7 @@ from ralnode.node.blocks.gc_guard import GcGuard
 from ralnode.node.blocks.index import DagIndex
 from ralnode.node.blocks.inventory import Inventory, LostBlocks
 from ralnode.node.blocks.list_cache import ListCache
+from ralnode.node.blocks.recovered import Recoveries, missed_blocks
 from ralnode.node.clock import clock
 from ralnode.node.effects import LEVELS, Dispatcher
 from ralnode.node.identity.data_dir import NODE_FILE, DataDir
@@ -229,7 +231,7 @@ class Node:
         self._notifier = Notifier(environ)
         self._failure: BaseException | None = None
         self._tasks, self._core, self._watching = Tasks(self.fail), Tasks(self.fail), Tasks(self.fail)
-        self._lost = LostBlocks()
+        self._lost, self._recoveries = LostBlocks(), Recoveries()
         self._noting = asyncio.Lock()
 
     # --- life -------------------------------------------------------------------------------------------------------
@@ -312,6 +314,8 @@ class Node:
         self._open_data_folder(stack)
         self._build_plugins()
         closing("the block store", self.store.close, limits.STORE_STOP_SECONDS)
+        if isinstance(self.store, RecoveringStorage):
+            self.store.report_recovery(self._recoveries.note_blocks, self._recoveries.note_rebuild)
         await guarded_start("the block store", self.storage.open(self._lost.add))
         await self._fit_capacity()
         closing("the gossip socket", self.udp.close, limits.TASKS_STOP_SECONDS)
@@ -551,7 +555,9 @@ class Node:
         contents = ContentWriter(self.namespace, self.staging, self.writes, self.trash, self.engine, clock)
         browser = Browser(self.namespace, self.policies, self.engine, self.finder, self.status)
         self.tree = NodeTree(self.namespace, contents, browser, self.policies, self.engine, clock)
-        self.verify_job = VerifyJob(lambda: self.storage, check_names=self.names_guard.check)
+        self.verify_job = VerifyJob(
+            lambda: self.storage, check_names=self.names_guard.check, missed=partial(missed_blocks, self.engine)
+        )
         self.rotation = Rotation(self.identity, self.data, self.engine, self.request_reopening)
 
     async def _load_and_save_lists(self, *, is_loading: bool) -> None:
@@ -570,6 +576,10 @@ class Node:
             "transport": self.transport.wait(),
             "gossip socket": self.udp.wait(),
             "disk usage": self.usage.run(),
+            "disk faults": self.usage.watch_faults(self.say),
+            "recovered blocks": self._recoveries.run(
+                self.storage, self.engine.table, self.inbox, self.inventory.finish_listings
+            ),
             "lost blocks": self.inventory.watch(self._lost),
             "data folder": self.data.monitor.run(),
             "heap": self._heap.run(),

@@ -104,11 +104,16 @@ def _format_accepted(answer: VerifyAnswer) -> Text:
 
 
 def _format(answer: VerifyAnswer) -> Text:
-    if answer.names not in _NAMES_FOUND:
-        return _format_blocks(answer)
-    return Text("\n").join(
-        [_format_blocks(answer), Text(f"{clean(answer.node)}: {_NAMES_FOUND[answer.names]}", style="bold red")]
-    )
+    lines, node = [_format_blocks(answer)], clean(answer.node)
+    if answer.recovered_count:
+        lines.append(Text(f"{node}: took {count(answer.recovered_count, 'good block')} back from the quarantine"))
+    if answer.quarantined_count:
+        blocks = count(answer.quarantined_count, "quarantined block")
+        need = "" if answer.bad_count else "; the pool does not miss any of them"
+        lines.append(Text(f"{node}: {blocks} still cannot be read{need}", style="yellow"))
+    if answer.names in _NAMES_FOUND:
+        lines.append(Text(f"{node}: {_NAMES_FOUND[answer.names]}", style="bold red"))
+    return Text("\n").join(lines)
 
 
 def _format_blocks(answer: VerifyAnswer) -> Text:

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Final
 
 from ralnode.api import BlockKey, CheckStatus, RalnodeError, RefusedError, Storage, VerifyProgress
+from ralnode.node.blocks.outage import outlast_outage
 from ralnode.node.clock import clock
 from ralnode.node.limits import CHECK_BYTES_PER_SECOND, CHECK_LOOK_SECONDS, CHECK_SAVE_SECONDS
 
@@ -58,7 +59,10 @@ class VerifyJob:
         rng: random.Random | None = None,
         *,
         check_names: Callable[[], Awaitable[str]] | None = None,
+        missed: Callable[[Sequence[BlockKey]], Sequence[BlockKey]] = list,
     ) -> None:
+        """`missed` picks the quarantined blocks that the pool still needs from this node. They count as bad."""
+        self._missed = missed
         self._check_names = check_names
         self._storage = storage
         self._unix_ms = unix_ms
@@ -74,7 +78,7 @@ class VerifyJob:
 
     async def run(self) -> None:
         """Never returns."""
-        await self.load()
+        await outlast_outage(self._storage(), self.load)
         while True:
             self.begin_if_due()
             await asyncio.sleep(CHECK_LOOK_SECONDS)
@@ -190,8 +194,9 @@ class VerifyJob:
         await self._save()
 
     def _advance(self, progress: VerifyProgress) -> None:
-        bad = (*self.state.bad, *progress.bad)[:BAD_SHOWN_MAX]
-        count = self.state.bad_count + len(progress.bad)
+        found = (*progress.bad, *(self._missed(progress.quarantined) if progress.quarantined else ()))
+        bad = (*self.state.bad, *found)[:BAD_SHOWN_MAX]
+        count = self.state.bad_count + len(found)
         self.state = replace(self.state, progress=progress, bad=bad, bad_count=count)
 
     async def _save(self) -> None:

@@ -2,7 +2,8 @@
 
 A read asks nobody first: the request itself goes to the node that the plan names for a block. What is not there is asked of the
 next one, then of whoever added the file; only what is lacking then is looked for everywhere. What is read from others is not
-kept. Beside a node that is silent another is asked, since its machine may have been suspended.
+kept. Beside a node that is silent another is asked, since its machine may have been suspended. The same goes for a disk here
+that fails or is silent (hedging.py).
 """
 
 from __future__ import annotations
@@ -11,13 +12,14 @@ import asyncio
 import itertools
 from collections.abc import Mapping, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import numpy as np
 
 from ralnode.api import (
     BlockKey,
+    Held,
     Keys,
     LocalError,
     NodeId,
@@ -25,6 +27,7 @@ from ralnode.api import (
     PeerError,
     Source,
     Storage,
+    StorageError,
     Transport,
     UnavailableError,
 )
@@ -33,6 +36,7 @@ from ralnode.core.questions import Answer, Question, decode_answer, encode_quest
 from ralnode.core.sentence import listed
 from ralnode.dag import cid as cids
 from ralnode.node.batcher import Batcher
+from ralnode.node.blocks.hedging import Blocks, FromOthers, FromStore, HedgedRead
 from ralnode.node.blocks.patience import current_patience
 from ralnode.node.blocks.streams import with_limits
 from ralnode.node.limits import AVOIDED_SECONDS, SILENCE_SECONDS_MAX
@@ -100,45 +104,76 @@ class BlockFinder:
         self._transport = transport
         self._engine = engine
         self._silence_seconds = silence_seconds
+        self._hedge = HedgedRead(silence_seconds)
         self._turn = itertools.count()
         self._avoided: dict[NodeId | None, float] = {}
         """Nodes that fell silent, and until when others are asked before them."""
-        self._stored_together = Batcher(self.stored)
+        self._stored_together = Batcher(self._stored)
         self._fetched_together = Batcher(self._files_from_others)
 
     async def get(self, wanted: Wanted) -> list[bytes]:
         """In the order of the keys. Raises UnavailableError when no live node has one of them."""
-        found = dict(zip(wanted.keys, await self.stored(wanted.keys), strict=True))
-        lacking = [key for key, data in found.items() if data is None]
-        if lacking and not wanted.is_local_only:
-            found.update(await self._from_others(dict.fromkeys(lacking, self._author_of(wanted.source))))
-        missing = [key for key in wanted.keys if found[key] is None]
-        if missing:
-            raise UnavailableError(self._out_of_reach(wanted, missing))
-        return [data for key in wanted.keys if (data := found[key]) is not None]
+        author = self._author_of(wanted.source)
+
+        async def from_others(keys: Sequence[BlockKey]) -> Blocks:
+            return {} if wanted.is_local_only else await self._from_others(dict.fromkeys(keys, author))
+
+        return await self._get(wanted, self._stored, from_others)
 
     async def get_file(self, key: BlockKey, path: str = "") -> bytes:
         """As `get`, for a file of one raw block. Readers that come together share the look into the store, and requests to peers."""
-        data = await self._stored_together.ask(key)
-        if data is None:
-            data = await self._fetched_together.ask(key)
-        if data is None:
-            raise UnavailableError(self._out_of_reach(Wanted(self._engine.files.get(key), [key], path=path), [key]))
-        return data
+
+        async def from_store(_keys: Sequence[BlockKey]) -> Sequence[bytes | None]:
+            try:
+                return [await self._stored_together.ask(key)]
+            except StorageError:  # the block of another reader may be the cause
+                return await self._stored([key])
+
+        async def from_others(_keys: Sequence[BlockKey]) -> Blocks:
+            return {key: await self._fetched_together.ask(key)}
+
+        return (await self._get(Wanted(None, [key], path=path), from_store, from_others, root=key))[0]
+
+    async def _get(
+        self, wanted: Wanted, from_store: FromStore, from_others: FromOthers, root: bytes = b""
+    ) -> list[bytes]:
+        found, failure = await self._hedge.read(wanted.keys, from_store, from_others)
+        if missing := [key for key in wanted.keys if found.get(key) is None]:
+            wanted = replace(wanted, source=self._engine.files.get(root)) if root else wanted
+            reason = self._out_of_reach(wanted, missing)
+            if failure is not None:
+                reason = f"{_cannot_read(wanted, missing)}: no other machine has sent it, and here {str(failure).rstrip('.')}"
+            raise UnavailableError(reason)
+        return [data for key in wanted.keys if (data := found[key]) is not None]
 
     async def stored(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
-        """What this node has, or can make."""
+        """Return what this node has, or can make. While its disk fails, that is nothing."""
+        try:
+            return await self._stored(keys)
+        except StorageError:
+            return [None] * len(keys)
+
+    async def _stored(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
         found = await self._storage.get_many(keys)
         if None in found and await self._folders.restore(cids.short_keys(_lacking(keys, found))):
             found = await self._storage.get_many(keys)
         return found
 
+    async def are_here(self, keys: Sequence[BlockKey]) -> list[bool]:
+        """Tell for each block whether this node has it or can make it. While its disk fails, it has none."""
+        try:
+            held = await self._storage.held(keys)
+        except StorageError:
+            return [False] * len(keys)
+        made = self._folders.can_make(cids.short_keys(keys))
+        return [each is not Held.NO or bool(can) for each, can in zip(held, made, strict=True)]
+
     async def holders(self, key: BlockKey) -> list[NodeId]:
         """Live nodes that can send a block: this one or not, then some of the peers, who are all asked at once."""
         short = cids.short_keys([key])
-        (is_here,) = await self._storage.held([key])
+        (is_here,) = await self.are_here([key])
         there = await self.who_has(short)
-        here = [self._engine.me.id] if is_here != "no" or self._folders.can_make(short).any() else []
+        here = [self._engine.me.id] if is_here else []
         return here + [node for node, answer in there.items() if answer.there[0]]
 
     async def peers_with(self, key: BlockKey) -> list[NodeId]:
@@ -286,8 +321,7 @@ class BlockFinder:
     # --- words ------------------------------------------------------------------------------------------------------
 
     def _out_of_reach(self, wanted: Wanted, missing: Sequence[BlockKey]) -> str:
-        source, block = wanted.source, f"block {cids.to_text(missing[0])}"
-        what = f"cannot read {wanted.path or (source.name if source else block)}"
+        source, block, what = wanted.source, f"block {cids.to_text(missing[0])}", _cannot_read(wanted, missing)
         if wanted.is_local_only:
             return f"{what}: {block} is not on this node, and no other was to be asked"
         if names := self._engine.names_of_absent(cids.short_keys(missing)):
@@ -304,6 +338,11 @@ class BlockFinder:
 
     def _everybody(self) -> Sequence[Peer]:
         return [self._engine.peer(node) for node in self._engine.live() if node != self._engine.me.id]
+
+
+def _cannot_read(wanted: Wanted, missing: Sequence[BlockKey]) -> str:
+    name = wanted.source.name if wanted.source else f"block {cids.to_text(missing[0])}"
+    return f"cannot read {wanted.path or name}"
 
 
 def _lacking(keys: Sequence[BlockKey], found: Sequence[bytes | None]) -> list[BlockKey]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import aclosing, suppress
+from functools import partial
 
 import numpy as np
 
@@ -47,6 +48,7 @@ from ralnode.dag import cid
 from ralnode.node.blocks.gc_guard import GcGuard, Watch
 from ralnode.node.blocks.index import DagIndex, portions
 from ralnode.node.blocks.list_cache import RANGE_BLOCKS
+from ralnode.node.blocks.outage import outlast_outage
 from ralnode.node.blocks.streams import store_stream, with_limits
 from ralnode.node.blocks.writer import GroupWriter
 from ralnode.node.limits import (
@@ -108,6 +110,7 @@ class Inventory:
         self._interior_slots = asyncio.Semaphore(INTERIOR_TASKS_MAX)
         self._interiors: dict[asyncio.Task[None], FetchInterior] = {}
         self._list_slots = asyncio.Semaphore(LIST_TASKS_MAX)
+        self._listings: set[asyncio.Task[None]] = set()
 
     # --- interior nodes ---------------------------------------------------------------------------------------------
 
@@ -167,12 +170,19 @@ class Inventory:
     # --- what is here -----------------------------------------------------------------------------------------------
 
     def begin_list(self, effect: ListBlocks) -> None:
-        self._tasks.spawn("list blocks", self._list(effect.sources))
+        if task := self._tasks.spawn("list blocks", self._list(effect.sources)):
+            self._listings.add(task)
+            task.add_done_callback(self._listings.discard)
+
+    async def finish_listings(self) -> None:
+        """Wait until the listings that are under way now have been told to the engine."""
+        if self._listings:
+            await asyncio.wait(list(self._listings))
 
     async def _list(self, sources: Sequence[Source]) -> None:
         for portion in portions(sources):
             async with self._list_slots:
-                found = await self._dag.list_blocks(portion)
+                found = await outlast_outage(self._storage, partial(self._dag.list_blocks, portion))
             await self._inbox.put(BlocksListed(tuple(found)))
 
     async def watch(self, lost: LostBlocks) -> None:
@@ -195,7 +205,7 @@ class Inventory:
         """What cannot be kept counts as gone: it is fetched then, and the store says what is wrong with it."""
         kept = _NONE
         try:
-            keys = await self._storage.find(effect.keys)
+            keys = await outlast_outage(self._storage, partial(self._storage.find, effect.keys))
             gone = set(await self._storage.keep(keys))
             kept = np.unique(cid.short_keys(key for key in keys if key not in gone))
         except StorageError as error:
@@ -270,10 +280,10 @@ class Inventory:
 
     async def _copies(self) -> None:
         if self._held is None:
-            await self._inbox.put(CopiesListed(await self._storage.copies()))
+            await self._inbox.put(CopiesListed(await outlast_outage(self._storage, self._storage.copies)))
             return
         for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS):
-            keys, held = await self._held.held_between(first, last)
+            keys, held = await outlast_outage(self._storage, partial(self._held.held_between, first, last))
             await self._inbox.put(CopiesListed(keys[held == COPY]))
 
 

@@ -6,6 +6,7 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +18,7 @@ from ralnode.core.engine import Engine
 from ralnode.core.events import BlocksListed, ContentsChanged, Event, HeldListed, ListsRecalled, NamesChanged
 from ralnode.core.keysets import key_ranges
 from ralnode.node.blocks import list_file
+from ralnode.node.blocks.outage import outlast_outage
 
 FRAME_FILES: Final = 1000
 FRAME_LEAVES: Final = 50_000
@@ -56,7 +58,8 @@ class ListCache:
             self._end, self._saved_count = end, self._saved_count + len(lists.roots)
             tell(ListsRecalled(lists))
         for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS) if self._saved_count else ():
-            tell(HeldListed(first, last, *await self._held.held_between(first, last)))
+            held = await outlast_outage(self._storage, partial(self._held.held_between, first, last))
+            tell(HeldListed(first, last, *held))
 
     def watch(self, events: Sequence[Event]) -> None:
         """Take note of the lists in events that the engine has handled."""

@@ -160,6 +160,10 @@ class VerifyAnswer:
     """When the next check begins by itself."""
     names: str = ""
     """What the check of the names found: good, repaired or incomplete. Empty until it has ended."""
+    quarantined_count: int = 0
+    """Blocks that were set aside earlier and still cannot be read. Those that the pool misses also count as bad."""
+    recovered_count: int = 0
+    """Blocks that were set aside earlier, have turned out to be good, and are in use again."""
 
 
 @dataclass(frozen=True, slots=True)

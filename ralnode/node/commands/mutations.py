@@ -181,4 +181,6 @@ async def verify(node: Node, params: VerifyParams) -> answers.VerifyAnswer:
         ended_unix_ms=state.ended_unix_ms,
         due_unix_ms=state.due_unix_ms,
         names=state.names,
+        quarantined_count=len(state.progress.quarantined),
+        recovered_count=state.progress.recovered_count,
     )

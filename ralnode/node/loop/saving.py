@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 from ralnode.api import Storage, StorageError, StorageFullError
 from ralnode.core.events import SaveState
+from ralnode.core.room import has_failed
 from ralnode.node.limits import SAVE_RETRY_SECONDS
 
 
@@ -54,7 +55,7 @@ class Saver:
             if items:
                 await self._storage.save_state(items)
         except StorageError as error:
-            if not isinstance(error, StorageFullError) and not self._storage.usage().read_only_reason:
+            if not isinstance(error, StorageFullError) and not has_failed(self._storage.usage()):
                 raise
             if not self._trouble:
                 self._say("error", f"state cannot be saved, trying again every {self._retry_seconds:.0f} s: {error}")

@@ -6,9 +6,9 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 
-from ralnode.api import Storage
+from ralnode.api import Storage, Usage
 from ralnode.core.events import UsageMeasured
-from ralnode.node.limits import USAGE_SECONDS_MAX, USAGE_SECONDS_MIN
+from ralnode.node.limits import FAULT_SECONDS, USAGE_SECONDS_MAX, USAGE_SECONDS_MIN
 from ralnode.node.loop.inbox import Inbox
 
 
@@ -33,6 +33,21 @@ class UsageWatch:
             if not is_busy:
                 await self._at_rest()
 
+    async def watch_faults(self, say: Callable[[str, str], None], every_seconds: float = FAULT_SECONDS) -> None:
+        """Tell the engine and the log when the disk fails or recovers. Never returns.
+
+        Unlike `run`, this never touches the disk, so it goes on while the disk hangs.
+        """
+        told = ("", "")
+        while True:
+            await asyncio.sleep(every_seconds)
+            usage = self._storage.usage()
+            reasons = (usage.unreadable_reason, usage.read_only_reason)
+            if reasons != told:
+                told = reasons
+                say("error" if any(reasons) else "info", _describe_faults(usage))
+                await self._inbox.put(UsageMeasured(usage))
+
     async def _changed_within(self, seconds: float) -> bool:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -40,3 +55,11 @@ class UsageWatch:
         is_changed = self._news.is_set()
         self._news.clear()
         return is_changed
+
+
+def _describe_faults(usage: Usage) -> str:
+    if usage.unreadable_reason:
+        return f"the disk cannot be read: {usage.unreadable_reason}"
+    if usage.read_only_reason:
+        return f"the disk refuses writes: {usage.read_only_reason}"
+    return "the disk works again"

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import socket
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from ralnode.api import BlockKey, RalnodeError, Storage
+from ralnode.api import BlockKey, RalnodeError, Storage, StorageError
+from ralnode.core.room import has_failed
 from ralnode.dag import cid
 from ralnode.node.limits import (
     PATIENCE_SECONDS,
     PROGRESS_SECONDS_MAX,
     START_SECONDS_MAX,
     STATUS_SECONDS,
-    WATCHDOG_STORE_SECONDS_MAX,
-    WATCHDOG_WRITE_FACTOR,
+    WATCHDOG_STORE_FACTOR,
 )
 
 DOCUMENT: Final = b"node/watchdog"
@@ -69,35 +68,30 @@ class Notifier:
             await asyncio.sleep(every_seconds)
 
     async def watch(
-        self,
-        store_reads: Callable[[], Awaitable[object]],
-        store_writes: Callable[[], Awaitable[object]],
-        store_seconds_max: float = WATCHDOG_STORE_SECONDS_MAX,
+        self, store_reads: Callable[[], Awaitable[object]], store_writes: Callable[[], Awaitable[object]]
     ) -> None:
-        """Pings at half the watchdog's time while the event loop (this runs on it) and the store's threads answer. Returns at
-        once without a watchdog. Writes may take longer, since a slow disk is no hang."""
+        """Ping at half the watchdog's time while the event loop and the store answer. Return at once without a watchdog.
+
+        The store may take several times the watchdog's time, since a disk that is slow or spins up is no hang.
+        """
         if self.watchdog_seconds is None:
             return
-        write = _Probe(store_writes)
+        read, write = _Probe(store_reads), _Probe(store_writes)
+        seconds_max = WATCHDOG_STORE_FACTOR * self.watchdog_seconds
         try:
             while True:
-                await self._look(store_reads, write, min(store_seconds_max, self.watchdog_seconds))
+                read_seconds, write_seconds = read.waited_seconds(), write.waited_seconds()
+                await asyncio.sleep(0)  # a store that refuses at once has done so now
+                if read.has_failed or read_seconds > seconds_max:
+                    self.status("the block store does not answer")
+                elif write_seconds > seconds_max:
+                    self.status("the block store does not write")
+                else:
+                    self.ping()
                 await asyncio.sleep(self.watchdog_seconds / 2)
         finally:
+            read.cancel()
             write.cancel()
-
-    async def _look(self, store_reads: Callable[[], Awaitable[object]], write: _Probe, seconds_max: float) -> None:
-        assert self.watchdog_seconds is not None
-        try:
-            async with asyncio.timeout(seconds_max):
-                await store_reads()
-        except (TimeoutError, RalnodeError):
-            self.status("the block store does not answer")
-            return
-        if write.waited_seconds() <= WATCHDOG_WRITE_FACTOR * self.watchdog_seconds:
-            self.ping()
-        else:
-            self.status("the block store does not write")
 
     def _send(self, message: str) -> None:
         if not self._address:
@@ -114,6 +108,8 @@ class _Probe:
     """Something that is asked again and again, one call at a time, and how long the present call has waited."""
 
     def __init__(self, ask: Callable[[], Awaitable[object]]) -> None:
+        self.has_failed = False
+        """Whether the last call that returned has raised an error."""
         self._ask = ask
         self._task: asyncio.Task[object] | None = None
         self._since = 0.0
@@ -125,10 +121,13 @@ class _Probe:
             self._task, self._since = asyncio.ensure_future(self._call()), now
         return now - self._since
 
-    async def _call(self) -> object:
-        with contextlib.suppress(RalnodeError):
-            return await self._ask()
-        return None
+    async def _call(self) -> None:
+        try:
+            await self._ask()
+        except RalnodeError:
+            self.has_failed = True
+        else:
+            self.has_failed = False
 
     def cancel(self) -> None:
         if self._task is not None:
@@ -142,9 +141,16 @@ class StoreProbe:
         self._storage = storage
 
     async def reads(self) -> None:
-        """A document and a list of blocks: a store may keep long lists apart from what is answered at once."""
-        await self._storage.load_state(DOCUMENT)
-        await self._storage.held([KEY])
+        """Ask for a document and a list of blocks, since a store may keep long lists apart from short questions.
+
+        A store that reports a fault has answered. Ending the node would not mend the disk, and would hide the cause.
+        """
+        try:
+            await self._storage.load_state(DOCUMENT)
+            await self._storage.held([KEY])
+        except StorageError:
+            if not has_failed(self._storage.usage()):
+                raise
 
     async def writes(self) -> None:
         """Removes what is not there: no byte is written, but the thread that writes has done it."""

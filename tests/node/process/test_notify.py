@@ -124,12 +124,13 @@ async def test_no_ping_is_sent_while_the_store_does_not_answer(
     task = asyncio.create_task(notifier.watch(never if kind == "hangs" else fails, fails))
     heard: list[str] = []
     async with asyncio.timeout(30):
-        while not heard:
+        while "STATUS=the block store does not answer" not in heard:
             await asyncio.sleep(0.005)
             heard += listener.heard()
     await asyncio.sleep(0.05)
     task.cancel()
-    assert {*heard, *listener.heard()} == {"STATUS=the block store does not answer"}
+    assert ("WATCHDOG=1" in heard) == (kind == "hangs"), "a disk that spins up is no hang"
+    assert listener.heard() == []
 
 
 async def test_the_ping_ends_when_a_write_never_comes_back(systemd: tuple[Systemd, dict[str, str]]) -> None:
