@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -18,12 +18,10 @@ from ralnode.api.workers import Workers
 from ralnode.core.blocktable import BlockTable
 from ralnode.core.keysets import distinct
 from ralnode.core.rows import ABSENT, LINKED
-from ralnode.names.looking import ReadTransaction
-from ralnode.names.rows import NEVER
 from ralnode.node.add.file_index import IndexEntry, Presence
 from ralnode.node.add.model import FILE
 from ralnode.node.watch.model import DISPLACED, LeftOut, Reason, WatchedFolder
-from ralnode.node.watch.publisher import Host
+from ralnode.node.watch.publisher import Host, live_paths
 
 _PAGE_ENTRIES: Final = 4096
 
@@ -87,7 +85,7 @@ class Originals:
     async def _incomplete(self, roots: set[Root]) -> dict[Root, str]:
         """Return the contents that a file of the pool has and that lack a block, each with the path of such a file."""
         lacking = roots - await self.node.namespace.copies.whole(roots)
-        return await self.node.namespace.look(partial(_live_paths, lacking)) if lacking else {}
+        return await self.node.namespace.look(partial(live_paths, lacking)) if lacking else {}
 
     async def _drop_references(self, root: Root) -> bool:
         """Read a referenced block, by which the store notices that its file has gone. Return whether it has."""
@@ -121,11 +119,6 @@ def _having(table: BlockTable, roots: set[Root], state: int) -> set[Root]:
         return set()
     keys, files = table.leaves(table.roots.numbers_of(roots))
     return set(table.roots.at(distinct(files[table.held_of(keys) == state])))
-
-
-def _live_paths(roots: Iterable[Root], names: ReadTransaction) -> dict[Root, str]:
-    where = f"r.root = :root AND r.root != x'' AND r.ended = {NEVER} LIMIT 1"
-    return {root: names.table.shown_path(row) for root in roots for row in list(names.table.rows(where, root=root))}
 
 
 def _never_copied(entry: IndexEntry, pool_path: str) -> LeftOut:

@@ -5,12 +5,12 @@ A kill between the commit and the record is harmless: the file is read again, an
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Final, Protocol
 
-from ralnode.api import LocalError, RalnodeError, Storage, StorageFullError, with_remark
+from ralnode.api import LocalError, RalnodeError, Root, Storage, StorageFullError, with_remark
 from ralnode.api.filenames import escape_name
 from ralnode.api.limits import KIB, MIB
 from ralnode.api.workers import Workers
@@ -19,7 +19,7 @@ from ralnode.names.adding import is_other_machine, machine_mark
 from ralnode.names.keeping_both import has_content
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.policy import Policies
-from ralnode.names.rows import Id, Kind, folders_above, split
+from ralnode.names.rows import NEVER, Content, Id, Kind, folders_above, split
 from ralnode.names.writing import WriteBatch
 from ralnode.node.add.file_index import FileIndex, IndexEntry, Presence, split_local
 from ralnode.node.add.hash import FileChangedError
@@ -36,6 +36,7 @@ from ralnode.node.watch.files import FolderFiles
 from ralnode.node.watch.model import DISPLACED, Candidate, LeftOut, Reason, SavedState, WatchedFolder
 from ralnode.node.watch.privacy import WithheldError
 from ralnode.node.watch.reconcile import LocalFile, Move, Reconciler
+from ralnode.node.watch.rereading import find_unchanged
 from ralnode.node.watch.scanner import digest_of
 from ralnode.node.write.transaction import WritePath
 
@@ -112,11 +113,14 @@ class Publisher:
             is_small and await self.node.writes.admission.fits_here(size_bytes + _SPARE_BYTES)
         )
         options = AddOptions(path, link=not is_copied, skips_failed=True, notes_small_files=False)
-        added = await self.node.ingest.add_items([each.item for each in group], options)
+        items = [each.item for each in group]
+        same = {} if is_small or self.files.can_link else await self._find_stored(items)
+        added = await self.node.ingest.add_items([item for item in items if item not in same], options)
+        stored = [*added.files, *(Made(item, same=content) for item, content in same.items())]
         failures = [_failure(item, error) for item, error in added.failed.items()]
         assert added.transaction is not None
         async with added.transaction as transaction:
-            files = await self.disk.run(partial(self._describe, group, added.files, failures))
+            files = await self.disk.run(partial(self._describe, group, stored, failures))
             files = await self.node.namespace.look(partial(self._name_tops, files))
             entries = [each.now for each in files if self.untouched.has(each.now)]
             files = await self._expand_folders([each for each in files if not self.untouched.has(each.now)], failures)
@@ -137,6 +141,15 @@ class Publisher:
             await self.node.writes.committer.discard(all_keys(unnamed).short_keys())
         await self._mention_links([each.item for each in group if each.item.kind == SYMLINK])
         return failures
+
+    async def _find_stored(self, items: Sequence[Item]) -> dict[Item, Content]:
+        """Return the files whose content has not changed, and of which the pool has a copy under a live name."""
+        found = await self.disk.run(partial(find_unchanged, items, self.node.file_index, self.folder.index_key))
+        if not found:
+            return {}
+        live = await self.node.namespace.look(partial(live_paths, {each.root for each in found.values()}))
+        whole = await self.node.namespace.copies.whole(live)
+        return {item: content for item, content in found.items() if content.root in whole}
 
     def _reconcile(self, files: Sequence[LocalFile], batch: WriteBatch) -> list[Id | RalnodeError]:
         me = self.node.engine.me
@@ -239,6 +252,12 @@ class Publisher:
                 "warning",
                 f"{found[0].pool_path} in {self.folder.path} is stored as a link, without what it leads to{more}",
             )
+
+
+def live_paths(roots: Iterable[Root], names: ReadTransaction) -> dict[Root, str]:
+    """Return those of the contents that a file of the pool has now, each with the path of such a file."""
+    where = f"r.root = :root AND r.root != x'' AND r.ended = {NEVER} LIMIT 1"
+    return {root: names.table.shown_path(row) for root in roots for row in list(names.table.rows(where, root=root))}
 
 
 def _displaced(local: LocalFile) -> Iterator[IndexEntry]:

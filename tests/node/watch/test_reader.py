@@ -11,9 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from home_nodes import until
+from home_nodes import Home, know_each_other, until
 from reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
 from releases import wait_for
+from watch_lab import Lab, watch_lab
 
 from ralnode.api import RefusedError
 from ralnode.api.problems import WATCH_FAILED
@@ -295,3 +296,41 @@ async def test_a_request_to_the_node_cannot_widen_a_grant(lab, reader, folder):
     with pytest.raises(RefusedError, match="root decides"):
         await registry.add(WatchParams(str(folder), private_keys=True))
     assert not lab.node.watchers
+
+
+async def test_a_file_larger_than_this_machine_goes_to_its_peers(tmp_path, reader):
+    home, film = Home(tmp_path), random.Random(1).randbytes(24_000_000)
+    async with home.node("laptop", "20 MB") as laptop, home.node("nas") as nas, home.node("attic") as attic:
+        await until(lambda: know_each_other(laptop, nas, attic))
+        write_as(ANNA, tmp_path, {"watched/film": film})
+        lab = Lab(laptop, tmp_path)
+        lab.reader = reader.address
+        reader.grant(lab.path)
+        lab.start(is_new=True)
+        try:
+            await lab.settle()
+            assert (lab.watcher.left_out(), await lab.pool() == {"film": film}) == ([], True)
+        finally:
+            lab.stop()
+
+
+async def test_a_file_that_is_renamed_or_gets_another_mode_needs_no_room_a_second_time(tmp_path, reader):
+    write_as(ANNA, tmp_path, {"watched/film": random.Random(1).randbytes(24_000_000)})
+    async with watch_lab(tmp_path, "40 MB") as lab:
+        lab.reader = reader.address
+        reader.grant(lab.path)
+        lab.start(is_new=True)
+        await lab.settle()
+        (lab.path / "film").chmod(0o400)
+        await lab.settle()
+        assert (lab.watcher.left_out(), decode_facts((await lab.rows())["film"].facts).mode) == ([], 0o400)
+        (lab.path / "film").rename(lab.path / "movie")
+        await lab.settle()
+        assert (lab.watcher.left_out(), await lab.pool() == {"movie": (lab.path / "movie").read_bytes()}) == ([], True)
+
+        before = (lab.path / "movie").stat()
+        with (lab.path / "movie").open("r+b") as file:
+            file.write(b"other content under the same size and date")
+        os.utime(lab.path / "movie", ns=(before.st_atime_ns, before.st_mtime_ns))
+        await lab.settle()
+        assert lab.left_out() or (await lab.pool())["movie"].startswith(b"other content")
