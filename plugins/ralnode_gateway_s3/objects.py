@@ -187,11 +187,16 @@ class Objects:
         only_if = await self.condition(path, headers)
         return await _with_fitting_facts(lambda each: self._tree.put(path, parts, each, only_if), dated(facts))
 
-    async def stage(self, call: Call, *, is_part: bool = False, earlier_bytes: int = 0) -> Staged:
+    async def stage(self, call: Call, *, is_part: bool = False, earlier_bytes: int = 0, upload_id: str = "") -> Staged:
         """The content of this request. Raises S3Error when it is damaged."""
         path, size_bytes = call.path(writes=True), call.body.size_bytes
         staged = await self._tree.stage(
-            call.body.pieces(), is_part=is_part, path=path, size_bytes=size_bytes, earlier_bytes=earlier_bytes
+            call.body.pieces(),
+            is_part=is_part,
+            path=path,
+            size_bytes=size_bytes,
+            earlier_bytes=earlier_bytes,
+            upload_id=upload_id,
         )
         try:
             check_md5(call.asked.headers, staged.md5)

@@ -1,4 +1,7 @@
-"""Uploads in parts. They are in memory: after a restart of the node a program has to begin again."""
+"""Uploads in parts. They are in memory: after a restart of the node a program has to begin again.
+
+So it has once the node has discarded the parts of an idle upload.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from xml.etree.ElementTree import Element
 
 from starlette.responses import Response
 
-from ralnode.api import Facts, Item, Tree, joined_etag
+from ralnode.api import Facts, Item, NotFoundError, Tree, joined_etag
 from ralnode.api.httprange import Span
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.call import Call, answer
@@ -68,10 +71,10 @@ class Uploads:
         facts = await self._objects.check_before(call)
         if call.asked.key.endswith("/"):
             raise S3Error("InvalidObjectName", "A name that ends with / is a folder; it has no content of its own")
-        now = time.monotonic()
         for name, each in list(self._uploads.items()):
-            if each.touched < now - (_DONE_SECONDS if each.done else KEPT_SECONDS):
-                await self._forget(self._uploads.pop(name))
+            if self._has_ended(each) and name in self._uploads:
+                del self._uploads[name]
+                await self._forget(each)
         if (
             sum(each.done is None and each.program == call.program.name for each in self._uploads.values())
             >= UPLOADS_MAX
@@ -81,7 +84,7 @@ class Uploads:
         headers = call.asked.headers
         summing, conditions = Summing.of(headers), {each: headers[each] for each in CONDITIONS if each in headers}
         self._uploads[name] = Upload(
-            path, facts, call.program.name, time.time_ns() // 1_000_000, now, summing, conditions
+            path, facts, call.program.name, time.time_ns() // 1_000_000, time.monotonic(), summing, conditions
         )
         about = [("Bucket", call.asked.bucket), ("Key", call.asked.key), ("UploadId", name)]
         found = answer("InitiateMultipartUploadResult", about)
@@ -100,10 +103,12 @@ class Uploads:
             new = await self._copied(call, source, upload.summing.algorithm, earlier_bytes)
         else:
             call.body.include(upload.summing.algorithm)
-            staged = await self._objects.stage(call, is_part=True, earlier_bytes=earlier_bytes)
+            staged = await self._objects.stage(
+                call, is_part=True, earlier_bytes=earlier_bytes, upload_id=call.asked.query["uploadId"]
+            )
             new = Part(staged, call.body.checksums)
         async with upload.turn:  # not while its parts become a file
-            if upload.done or self._uploads.get(call.asked.query["uploadId"]) is not upload:
+            if upload.done or self._uploads.get(call.asked.query["uploadId"]) is not upload or self._has_ended(upload):
                 await self._tree.forget(new.staged)
                 raise _ended()
             before = upload.parts.get(number)
@@ -131,7 +136,11 @@ class Uploads:
                     yield piece
 
         staged = await self._tree.stage(
-            summed(), is_part=True, path=call.path(writes=True), earlier_bytes=earlier_bytes
+            summed(),
+            is_part=True,
+            path=call.path(writes=True),
+            earlier_bytes=earlier_bytes,
+            upload_id=call.asked.query["uploadId"],
         )
         return Part(staged, sums.finish({}))
 
@@ -166,7 +175,12 @@ class Uploads:
         call.check_key()
         about_parts = recorded(found, upload.summing.algorithm)
         facts = with_content_facts(replace(upload.facts, etag=joined_etag(staged)), upload.checksums, about_parts)
-        upload.done = await self._objects.name(upload.path, staged, facts, {**upload.conditions, **headers})
+        try:
+            upload.done = await self._objects.name(upload.path, staged, facts, {**upload.conditions, **headers})
+        except NotFoundError as error:
+            if self._has_ended(upload):
+                raise _ended() from error
+            raise
         upload.touched = time.monotonic()
         for number in numbers:
             del upload.parts[number]
@@ -218,6 +232,7 @@ class Uploads:
             bucket, _, key = upload.path.partition("/")
             if (
                 not upload.done
+                and not self._has_ended(upload)
                 and bucket == call.asked.bucket
                 and key.startswith(prefix)
                 and call.program.allows(upload.path)
@@ -246,9 +261,16 @@ class Uploads:
         """Raises S3Error."""
         path = call.path(writes=writes)
         upload = self._uploads.get(call.asked.query.get("uploadId", ""))
-        if upload is None or upload.path != path:
+        if upload is None or upload.path != path or self._has_ended(upload):
             raise _ended()
         return upload
+
+    def _has_ended(self, upload: Upload) -> bool:
+        """Tell whether an upload has expired, or the node has discarded its parts. It discards all at once."""
+        oldest = next(iter(upload.parts.values()), None)
+        if oldest is not None and self._tree.was_discarded(oldest.staged):
+            return True
+        return upload.touched < time.monotonic() - (_DONE_SECONDS if upload.done else KEPT_SECONDS)
 
     async def _forget(self, upload: Upload) -> None:
         for part in upload.parts.values():
@@ -276,4 +298,7 @@ def _copied_span(wanted: str, size_bytes: int) -> Span:
 
 
 def _ended() -> S3Error:
-    return S3Error("NoSuchUpload", "There is no such upload: it was ended, or the node was restarted. Begin again")
+    return S3Error(
+        "NoSuchUpload",
+        "There is no such upload: it was ended, it was idle while its room was needed, or the node was restarted. Begin again",
+    )

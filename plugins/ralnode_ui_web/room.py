@@ -62,6 +62,8 @@ def _reasons(status: ClusterStatus, live: list[Machine], copies: int) -> list[st
             said.append(
                 f"{format_size(unpaired)} on {live[0].name} can't be used: no other {unit} has room for {which}."
             )
+    if status.upload_bytes:
+        said.append(f"Unfinished uploads take {format_size(status.upload_bytes)}.")
     if status.deficit_bytes:
         said.append(f"Copies still to be made need {format_size(status.deficit_bytes)}.")
     said += [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
@@ -32,6 +33,8 @@ from ralnode_ui_web.replies import ForbiddenError, Replies, Trouble, as_json, go
 from ralnode_ui_web.visitors import Visitor
 
 _FOLDER: Final = "there is a folder called {}. Nothing was stored. Give the file another name"
+_REFUSAL_SECONDS: Final = 120.0
+"""A browser whose upload was cut off asks for the reason within this time."""
 _BOTH: Final = "Another file is called {}, so this one is kept as {}."
 
 
@@ -42,6 +45,8 @@ class Uploading:
         self._node = node
         self._replies = replies
         self._running = 0
+        self._refusals: dict[tuple[str, int, int], tuple[float, str]] = {}
+        """Why uploads were refused halfway, and until when that is told; by path, size and date."""
 
     def routes(self) -> list[Route]:
         return [
@@ -74,11 +79,15 @@ class Uploading:
         if not length.isdigit():
             return self._replies.trouble(request, Trouble(411, "The request needs a Content-Length."))
         query, pieces = request.query_params, _pieces(request)
+        content = None
         try:
-            size_bytes = _number(query, "offset", 0) + int(length)
-            answer = await self._add(request.state.who, _content({"size": str(size_bytes), **query}), pieces)
+            content = _content({"size": str(_number(query, "offset", 0) + int(length)), **query})
+            answer = await self._add(request.state.who, content, pieces)
         except RalnodeError as error:
-            await _drain(pieces)
+            if not await _drain(pieces) and content is not None and isinstance(error, StorageFullError):
+                now = time.monotonic()
+                self._refusals = {key: each for key, each in self._refusals.items() if each[0] > now}
+                self._refusals[_attempt(content)] = now + _REFUSAL_SECONDS, str(error)
             return self._replies.trouble(request, trouble_of(error))
         return as_json(answer, 201)
 
@@ -120,7 +129,13 @@ class Uploading:
         raise UsageError("no file was chosen. Nothing was stored")
 
     async def _refusal(self, who: Visitor, content: Content, offset: int) -> str:
-        """Return why the node would refuse the rest of an upload: begin it, and break off before its first byte."""
+        """Return why the node would refuse the rest of an upload: begin it, and break off before its first byte.
+
+        A lack of room shows only while the content arrives, so the reason of the last attempt is told, once.
+        """
+        until, reason = self._refusals.pop(_attempt(content), (0.0, ""))
+        if time.monotonic() < until:
+            return reason
         try:
             _check_allowed(who, content, await self._there(_path(content)))
             with suppress(EOFError):
@@ -172,6 +187,10 @@ def _check_allowed(who: Visitor, content: Content, there: Item | None) -> None:
         raise ForbiddenError("setting copies needs a key with the scope admin; leave copies out. Nothing was stored")
 
 
+def _attempt(content: Content) -> tuple[str, int, int]:
+    return _path(content), content.size_bytes, content.mtime_ns
+
+
 async def _only_file(reader: MultipartReader) -> AsyncIterator[bytes]:
     """The content of the file, which must be the last part: the length of others cannot be known before they end."""
     async for piece in reader.read():
@@ -204,15 +223,17 @@ async def _no_content() -> AsyncIterator[bytes]:
     raise EOFError
 
 
-async def _drain(pieces: AsyncIterator[bytes]) -> None:
-    """Reads on for a while: a browser that is cut off while it sends shows no answer."""
+async def _drain(pieces: AsyncIterator[bytes]) -> bool:
+    """Read on for a while, and return whether the body has ended: a browser that is cut off shows no answer."""
     count = 0
     with suppress(RalnodeError, TimeoutError, RuntimeError):
         async with asyncio.timeout(DRAIN_SECONDS_MAX):
             async for piece in pieces:
                 count += len(piece)
                 if count > DRAIN_BYTES_MAX:
-                    return
+                    return False
+        return True
+    return False
 
 
 def _content(query: Mapping[str, str]) -> Content:

@@ -67,6 +67,16 @@ class FolderSize:
 
 
 @dataclass(frozen=True, slots=True)
+class UnfinishedUpload:
+    """Content that takes room and has no name yet: the parts of an upload, or what an interrupted add has stored."""
+
+    path: str
+    size_bytes: int
+    idle_seconds: int
+    machine: str
+
+
+@dataclass(frozen=True, slots=True)
 class UsagePage:
     """What one step of counting found. A folder's size is the sum over all steps."""
 
@@ -76,3 +86,5 @@ class UsagePage:
     trash_bytes: int = 0
     """What is kept there for old versions and deleted files alone."""
     next: str = ""
+    uploads: tuple[UnfinishedUpload, ...] = ()
+    """The unfinished uploads there. The command `usage` gives them with its first step."""

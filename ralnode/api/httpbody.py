@@ -6,8 +6,10 @@ Not imported by `ralnode.api` itself: only who takes uploads needs it.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from http import HTTPStatus
 from typing import Final
 
 from starlette.datastructures import Headers
@@ -20,6 +22,8 @@ DISCARDED_BYTES_MAX: Final = 64 * 1024 * 1024
 """Of a body that nobody wants; what backup programs send at a time is smaller. Beyond it the connection is closed, and some clients then miss the answer."""
 DISCARDING_SECONDS_MAX: Final = 10.0
 """For all of a body that nobody wants. Whoever has no key must not hold a connection by sending a byte now and then."""
+_REFUSED_SECONDS_MAX: Final = 300.0
+"""For the rest of an upload that ran out of room. A client that is cut off sees no reason, and sends it all again."""
 
 
 class BrokenOffError(Exception):
@@ -32,6 +36,7 @@ class Body:
     def __init__(self, receive: Receive, headers: Headers) -> None:
         self._receive = receive
         self._waits_for_us = "expect" in headers
+        self._has_begun = False
         length = headers.get("content-length", "")
         self.size_bytes = int(length) if length.isascii() and length.isdigit() else None
         """None: the client did not say."""
@@ -40,7 +45,7 @@ class Body:
     async def pieces(self) -> AsyncIterator[bytes]:
         """Raises BrokenOffError."""
         while not self.is_read:
-            self._waits_for_us = False
+            self._waits_for_us, self._has_begun = False, True
             try:
                 async with asyncio.timeout(PIECE_SECONDS_MAX):
                     message = await self._receive()
@@ -74,6 +79,8 @@ class Body:
         A client that waits for `100 Continue` may tire of it and send anyway. Closing at once would fail its sending, and
         hide the answer. So the connection stays until that client has closed it, or has sent everything.
         """
+        if self._has_begun and response.status_code == HTTPStatus.INSUFFICIENT_STORAGE:
+            await self._drop_rest(math.inf, _REFUSED_SECONDS_MAX)
         if not await self.discard():
             response.headers["connection"] = "close"
         if self.is_read or not self._waits_for_us or "content-length" not in response.headers:
@@ -88,10 +95,10 @@ class Body:
             await self._drop_rest()
         await send({"type": "http.response.body"})
 
-    async def _drop_rest(self) -> None:
-        left = DISCARDED_BYTES_MAX
+    async def _drop_rest(self, bytes_max: float = 0, seconds_max: float = 0) -> None:
+        left = bytes_max or DISCARDED_BYTES_MAX
         with suppress(TimeoutError):
-            async with asyncio.timeout(DISCARDING_SECONDS_MAX):
+            async with asyncio.timeout(seconds_max or DISCARDING_SECONDS_MAX):
                 async for piece in self.pieces():
                     left -= len(piece)
                     if left < 0:

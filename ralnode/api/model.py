@@ -230,6 +230,8 @@ class NodeInfo:
     """Equal for the nodes of one machine. Empty from release 0.1.0: such a node is a machine of its own."""
     boot_id: str = ""
     """Equal for nodes on one running kernel. Empty if the owner has chosen `host`."""
+    upload_bytes: int = 0
+    """The size of its unfinished uploads whose programs have paused; 0 from a release before 0.3.0."""
     unreachable: tuple[NodeId, ...] = ()
     """Live peers to which this node cannot open a connection."""
 

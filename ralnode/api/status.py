@@ -251,6 +251,8 @@ class ClusterStatus:
     """False while the machines are still being asked: there are at least so many."""
     offsite: OffsiteStatus | None = None
     """The copy outside the house; None in a pool that has none and expects none."""
+    upload_bytes: int = 0
+    """The size of the unfinished uploads on the machines that are online; `ralnode du` lists them."""
 
     @property
     def stored_health(self) -> Health:

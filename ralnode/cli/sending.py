@@ -10,12 +10,16 @@ from typing import Any
 
 import typer
 
+from ralnode.api import NotFoundError
+from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
-from ralnode.cli.packing import LENT_BYTES_MIN, pack, survey
+from ralnode.cli.lazy import load
+from ralnode.cli.packing import LENT_BYTES_MIN, Offsets, Survey, pack, survey
 from ralnode.cli.progress import Meter, results
 from ralnode.node.add.excludes import Excludes
+from ralnode.node.add.lineage import with_lineage
 from ralnode.node.add.model import SYMLINK, Item
-from ralnode.node.add.tree import Selection, pool_name, resolve, text_of
+from ralnode.node.add.tree import Selection, pool_name, resolve, scan, text_of
 from ralnode.node.commands.answers import AddedAnswer, SkippedFile
 
 
@@ -37,6 +41,8 @@ class Sender:
         params = self._params | ({"link": True} if link else {})
         offsets = _no_offsets if link else self._offsets
         found = survey(self._top, offsets, hidden=hidden, selection=self._selection(excludes))
+        if not fits_unmeasured(self._client, asdict(found) | params):
+            params |= self._measure(found, offsets, excludes, hidden=hidden)
         selection = self._selection(excludes, keeps_sent=lists_stored)
         with self._client.lender() as lender, Meter(self._ctx, pool_name(self._top.name), found.content_bytes) as meter:
             body = pack(
@@ -60,6 +66,13 @@ class Sender:
         ]
         return replace(answer, left_out=(*left_out.values(), *links))
 
+    def _measure(self, found: Survey, offsets: Offsets, excludes: Excludes | None, *, hidden: bool) -> dict[str, int]:
+        measuring = load("ralnode.cli.measuring")
+        items = with_lineage(scan(self._top, hidden=hidden, selection=self._selection(excludes)))
+        with Meter(self._ctx, f"measuring {pool_name(self._top.name)}", found.content_bytes) as meter:
+            blocks = measuring.file_blocks(items, offsets, self._params, meter.advance)
+            return dict(measuring.measure(self._client, self._params, blocks))
+
     def are_stored(self, items: Sequence[Item]) -> Sequence[bool]:
         """Ask whether the content that was read of each file is live and whole in the pool."""
         return [each is True for each in self._ask(items, confirm=True)["stored"]]
@@ -77,6 +90,14 @@ class Sender:
     def _selection(self, excludes: Excludes | None, *, keeps_sent: bool = False) -> Selection | None:
         destination = f"{self._params.get('to', '')}/{self._params['name']}/".lstrip("/")
         return None if excludes is None else Selection(excludes, len(os.fsencode(destination)), keeps_sent=keeps_sent)
+
+
+def fits_unmeasured(client: NodeClient, params: Mapping[str, Any]) -> bool:
+    """Ask whether a write can be sent without being hashed first. A node before 0.3.0 takes no measurement."""
+    try:
+        return bool(client.post("/v1/add-room", params, {})["fits"])
+    except NotFoundError:
+        return True
 
 
 def _no_offsets(items: Sequence[Item]) -> Sequence[int]:

@@ -1250,7 +1250,7 @@ class Engine:
     def _node_changed(self, event: ev.NodeChanged, now: Instant) -> list[Effect]:
         names = (
             "capacity_bytes", "addresses", "page_url", "away_until_ms", "draining", "gateway_port",
-            "replaces",
+            "replaces", "upload_bytes",
         )  # fmt: skip
         if event.least_copies is not None:
             self._letting_go.least_copies = event.least_copies

@@ -295,6 +295,7 @@ class NodeChanged:
     """1: a file may be on one machine only after this one has let go of its copy."""
     replaces: NodeId | None = None
     """The old or dead node whose share this one takes over."""
+    upload_bytes: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

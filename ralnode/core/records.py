@@ -165,7 +165,7 @@ def _pack(record: Record) -> list[Any]:
         info.away_until_ms,
         info.gateway_port,
         [info.disk_total_bytes, info.disk_free_bytes, info.started_unix_ms, info.copied_unix_ms],
-        [info.room_bytes, info.copy_bytes, info.cache_bytes, info.replaces],
+        [info.room_bytes, info.copy_bytes, info.cache_bytes, info.replaces, info.upload_bytes],
         [
             report.digest, report.planned_count, report.planned_bytes, report.missing_count, report.missing_bytes,
             report.nowhere_count, list(report.sums), list(report.missing_files), report.nowhere_files,
@@ -184,7 +184,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
     name, capacity, used, zone, addresses, gossip_port, page_url, version, planner, activity = items[4:14]
     draining, away, gateway, machine, blocks, report, forgotten, sharing = items[14:22]
     total, free, started, copied = fields.array(machine, "the machine", 4)[:4]
-    room, copies, cache, replaces = fields.array(blocks, "the room", 4)[:4]
+    room, copies, cache, replaces, uploads = [*fields.array(blocks, "the room", 4), 0][:5]
     host, boot_id = fields.array(items[24], "the host", 2)[:2] if items[24:] else ("", "")
     unreachable = fields.array(items[25], "the unreachable nodes", 0, UNREACHABLE_MAX) if items[25:] else ()
     info = NodeInfo(
@@ -210,6 +210,7 @@ def _read_node(author: NodeId, clock: int, items: list[Any]) -> Record:
         copy_bytes=fields.integer(copies, "the bytes of copies"),
         cache_bytes=fields.integer(cache, "the bytes of cache"),
         replaces=fields.binary(replaces, "the node replaced", NODE_ID_BYTES),
+        upload_bytes=fields.integer(uploads, "the bytes of uploads"),
         report=_read_report(report),
         problems=problems.unpack(items[23]) if items[23:] else (),
         host=fields.text(host, "the host", SHORT_TEXT_BYTES_MAX),

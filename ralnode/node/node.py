@@ -546,6 +546,7 @@ class Node:
             storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
             guard=self.gc_guard, trash=self.trash,
             destinations=Destinations(self.keeper, self.config.node.copies, self.policies.prepare),
+            say=partial(self.say, "info"),
         )  # fmt: skip
         self.file_index = FileIndex(self.data.path, self.data.monitor)
         before = partial(EarlierAdds, self.file_index, self.keeper, self.namespace.copies.whole)
@@ -588,7 +589,7 @@ class Node:
             "addresses": self._watch_addresses(limits.ADDRESS_SECONDS),
             "next secret": self.rotation.watch(),
             "parts of adds": self.writes.spiller.run(),
-            "abandoned writes": self.writes.run(),
+            "abandoned writes": self.writes.run(lambda size: self.inbox.put(NodeChanged(upload_bytes=size))),
             "names": self.keeper.run(),
             "block lists": self._load_and_save_lists(is_loading=is_loading),
             "repair of names": self.names_guard.repair_when_damaged(),
@@ -630,6 +631,7 @@ class Node:
             gateways=self.open_gateways(),
             check=self.verify_job.state.status,
             readers=self.readers(),
+            upload_bytes=self.writes.unfinished_bytes(),
         )
         return with_offsite(status, self.offsite.current)
 

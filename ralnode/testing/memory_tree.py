@@ -116,6 +116,7 @@ class MemoryTree:
         path: str = "",
         size_bytes: int | None = None,
         earlier_bytes: int = 0,
+        upload_id: str = "",
     ) -> Staged:
         if size_bytes and size_bytes > (await self.room()).free_bytes:
             raise StorageFullError(f"there is no room for {path or 'this upload'}. Nothing was stored")
@@ -127,6 +128,10 @@ class MemoryTree:
         staged = self._keep(bytes(data))
         self._staged[staged.id] = staged.cid
         return staged
+
+    def was_discarded(self, staged: Staged) -> bool:
+        """Return False: this tree ends no upload by itself."""
+        return False
 
     def _keep(self, data: bytes) -> Staged:
         key = cid.make(cid.RAW, data)

@@ -21,13 +21,22 @@ class NoSettings:
     async def resolve(self, place):
         return Destination(place.path)
 
+    async def replaced_bytes(self, _path, _limit_bytes):
+        return 0
+
 
 def lone_writes(storage, index, names=None):
     """Return a write path. Without `names` it cannot commit."""
     engine = SimpleNamespace(
-        seen=dict, made=None, table=BlockTable(), files=Files(), is_listed=lambda: False, left_out=lambda _now: []
+        seen=dict,
+        made=None,
+        table=BlockTable(),
+        files=Files(),
+        is_listed=lambda: False,
+        left_out=lambda _now: [],
+        nodes=list,
     )
     return WritePath(
         storage=storage, index=index, engine=engine, names=names, finder=None, guard=GcGuard(), trash=NoTrash(),
-        destinations=NoSettings(),
+        destinations=NoSettings(), say=print,
     )  # fmt: skip

@@ -164,13 +164,22 @@ class Tree(Protocol):
         path: str = "",
         size_bytes: int | None = None,
         earlier_bytes: int = 0,
+        upload_id: str = "",
     ) -> Staged:
         """Takes content that has no name yet, in pieces of any size. If `source` raises, nothing is left. It may be larger than this
         node. Less than 1 MiB may stay in memory until `put`, unless it `is_part` of an upload that other requests go on with.
 
         Give the `path` that it is meant for and its size, where they are known. Then room is found for that path's copies,
-        and what would be stored now but cannot be committed is refused before `source` is read. `earlier_bytes` is
-        the size of the upload's other parts so far, which count against quotas together with this one."""
+        and content that cannot fit a quota is refused before `source` is read. `earlier_bytes` is
+        the size of the upload's other parts so far, which count against quotas together with this one.
+
+        Give all parts of an upload one `upload_id`; without it, the parts for one path count as one upload."""
+        ...
+
+    def was_discarded(self, staged: Staged) -> bool:
+        """Tell whether the node has ended the upload of this content, which `put` then refuses with NotFoundError.
+
+        An upload that has been idle for an hour gives way to other writes, and the pool's owner can end any."""
         ...
 
     async def forget(self, staged: Staged) -> None:

@@ -7,8 +7,8 @@ from typing import Annotated
 
 import typer
 
-from ralnode.api.finding import FolderSize, UsagePage
-from ralnode.api.quantities import format_size
+from ralnode.api.finding import FolderSize, UnfinishedUpload, UsagePage
+from ralnode.api.quantities import format_duration, format_size
 from ralnode.cli.context import global_options
 from ralnode.cli.output import show_json
 from ralnode.cli.text import argument, clean
@@ -28,7 +28,8 @@ def command(
 ) -> None:
     """Show which folders take the space, largest first.
 
-    A size is the sum of the files at any depth, without their copies on other machines.
+    A size is the sum of the files at any depth, without their copies on other machines. The trash and unfinished
+    uploads are counted apart.
 
     \b
     Examples:
@@ -37,9 +38,10 @@ def command(
       ralnode du photos@7d
     """
     sizes: dict[str, FolderSize] = {}
-    trash_bytes, page = 0, UsagePage("")
+    trash_bytes, page, uploads = 0, UsagePage(""), list[UnfinishedUpload]()
     for page in pages(ctx, UsagePage, "usage", {"path": reference, "depth": depth}):
         trash_bytes += page.trash_bytes
+        uploads += page.uploads
         for part in page.folders:
             known = sizes.get(part.path, FolderSize(part.path))
             sizes[part.path] = FolderSize(
@@ -51,10 +53,10 @@ def command(
         show_json({
             "path": top.path, "time_unix_ms": page.time_unix_ms, "file_count": top.file_count,
             "size_bytes": top.size_bytes, "trash_bytes": trash_bytes if page.time_unix_ms is None else None,
-            "folders": folders,
+            "folders": folders, "upload_bytes": sum(each.size_bytes for each in uploads), "uploads": uploads,
         })  # fmt: skip
     else:
-        typer.echo("\n".join(_lines(top, folders, trash_bytes)))
+        typer.echo("\n".join([*_lines(top, folders, trash_bytes), *_upload_lines(top.path, uploads)]))
 
 
 def _lines(top: FolderSize, folders: list[FolderSize], trash_bytes: int) -> Iterator[str]:
@@ -69,3 +71,13 @@ def _lines(top: FolderSize, folders: list[FolderSize], trash_bytes: int) -> Iter
         where = f" {argument(top.path)}" if top.path else ""
         yield f"\nDeleted files and old versions take another {format_size(trash_bytes)}, {share}% of the whole."
         yield f"To list the deleted ones: ralnode ls --deleted{where}"
+
+
+def _upload_lines(path: str, uploads: list[UnfinishedUpload]) -> Iterator[str]:
+    if not uploads:
+        return
+    yield f"\nUnfinished uploads take another {format_size(sum(each.size_bytes for each in uploads))}:"
+    for each in sorted(uploads, key=lambda each: -each.size_bytes):
+        idle = f", idle for {format_duration(each.idle_seconds)}" if each.idle_seconds else ""
+        yield f"{format_size(each.size_bytes):>9}  {clean(each.path) or '(no name yet)'} (on {clean(each.machine)}{idle})"
+    yield f"To end them: ralnode rm --uploads{f' {argument(path)}' if path else ''}"

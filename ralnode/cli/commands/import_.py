@@ -19,6 +19,7 @@ from ralnode.cli.pathargument import file_path
 from ralnode.cli.placing import Copies, Name, Priority, Replace, To, placed
 from ralnode.cli.progress import Meter, results
 from ralnode.cli.secretargument import taken
+from ralnode.cli.sending import fits_unmeasured
 from ralnode.compat.cli.output import show_added
 from ralnode.dag.car import CarReader
 from ralnode.dag.errors import DagError
@@ -73,6 +74,8 @@ def command(
     try:
         with nullcontext(sys.stdin.buffer) if is_stdin else file.open("rb") as stream:
             size_bytes = 0 if is_stdin else _checked(ctx, file, stream)
+            if size_bytes and not fits_unmeasured(client, params | {"content_bytes": size_bytes, "is_car": True}):
+                params |= _measured(ctx, client, stream, params, size_bytes)
             answers = _send(ctx, client, stream, params | {"content_bytes": size_bytes}, file.name)
     except FileNotFoundError:
         raise NotFoundError(f"there is no file {file}") from None
@@ -96,6 +99,20 @@ def _checked(ctx: typer.Context, file: Path, stream: IO[bytes]) -> int:
         raise UsageError(f"{file} cannot be imported: it names no root. Nothing was sent")
     stream.seek(0)
     return size_bytes
+
+
+def _measured(
+    ctx: typer.Context, client: NodeClient, stream: IO[bytes], params: dict[str, Any], size_bytes: int
+) -> dict[str, int]:
+    """Return the parameters that tell the node how much of the file is new."""
+    measuring = load("ralnode.cli.measuring")
+    with Meter(ctx, "measuring", size_bytes) as meter:
+        try:
+            found = dict(measuring.measure(client, params, measuring.car_blocks(_pieces(stream), meter.advance)))
+        except DagError as error:
+            raise LocalError(f"the file changed while it was read: {error}. Nothing was sent") from error
+    stream.seek(0)
+    return found
 
 
 def _send(

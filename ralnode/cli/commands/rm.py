@@ -18,6 +18,7 @@ from ralnode.cli.output import plain, show
 from ralnode.cli.text import argument, clean, count
 from ralnode.compat.cli.output import ask_and_show
 from ralnode.node.commands.answers import ChangePreview
+from ralnode.node.commands.upload_answers import UploadsAnswer
 
 
 def command(
@@ -36,6 +37,9 @@ def command(
             "--trash", help="Delete for good what was removed before, and old versions: of these paths, or of all."
         ),
     ] = False,
+    uploads: Annotated[
+        bool, typer.Option("--uploads", help="End unfinished uploads and free their room: to these paths, or all.")
+    ] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
 ) -> None:
     """Remove files or folders from the pool.
@@ -49,8 +53,14 @@ def command(
       ralnode rm --now --yes old.iso
       ralnode rm --trash                 free the space of all removed files
       ralnode rm --trash backups         only of those in this folder
+      ralnode rm --uploads               free the space of unfinished uploads
     """
     client = node_client(ctx)
+    if uploads:
+        if now or trash:
+            raise UsageError("--uploads cannot be combined with --now or --trash. Nothing was changed")
+        _end_uploads(ctx, paths or [], yes=yes)
+        return
     if trash:
         if now and paths:
             raise UsageError("--now deletes present files too, --trash does not; leave one out. Nothing was changed")
@@ -82,6 +92,21 @@ def _empty_trash(ctx: typer.Context, paths: list[str], *, yes: bool) -> None:
     confirm(f"delete all removed files and old versions{where} from all machines", " This cannot be undone", yes=yes)
     for params in [{"path": path} for path in paths] or [{}]:
         show(ctx, client.ask(RemovedAnswer, "empty_trash", params), _format_emptied)
+
+
+def _end_uploads(ctx: typer.Context, paths: list[str], *, yes: bool) -> None:
+    if not all(path.strip("/") for path in paths):
+        raise UsageError("a path is empty; leave it out to end all uploads. Nothing was changed")
+    where = f" to {', '.join(map(clean, paths))}" if paths else ""
+    confirm(f"end all unfinished uploads{where}", " Their programs will have to begin again", yes=yes)
+    for path in paths or [""]:
+        show(ctx, node_client(ctx).ask(UploadsAnswer, "uploads", {"path": path, "end": True}), _format_ended)
+
+
+def _format_ended(done: UploadsAnswer) -> Text:
+    size = format_size(sum(each.size_bytes for each in done.uploads))
+    unasked = f"; no answer came from {', '.join(done.unanswered)}" if done.unanswered else ""
+    return plain(f"ended {count(len(done.uploads), 'unfinished upload')} ({size}){unasked}")
 
 
 def _format_emptied(done: RemovedAnswer) -> Text:

@@ -41,6 +41,9 @@ def whole(status: ClusterStatus) -> RenderableType:
     if status.entries:
         size = format_size(sum(entry.size_bytes for entry in status.entries))
         parts.append(Text(f"{count(sum(entry.file_count for entry in status.entries), 'file')}, {size}: ralnode ls"))
+    if status.upload_bytes:
+        size = format_size(status.upload_bytes)
+        parts.append(Text(f"Unfinished uploads take {size}: ralnode du lists them, ralnode rm --uploads ends them."))
     if status.offsite:
         is_well = not status.offsite.failure and not status.offsite.is_overdue(status.unix_ms)
         parts.append(Text(clean(status.offsite.describe(status.unix_ms)), style="" if is_well else "yellow"))

@@ -16,7 +16,8 @@ from ralnode.dag.errors import DagError
 from ralnode.node.add import Added, AddOptions, Progress
 from ralnode.node.add.model import Report
 from ralnode.node.add.publishing import added_by_root
-from ralnode.node.write.transaction import WriteOptions, WritePath, WriteSize, WriteTransaction
+from ralnode.node.write.sizes import Measurement, WriteSize, given
+from ralnode.node.write.transaction import WriteOptions, WritePath, WriteTransaction
 
 READ_BYTES: Final = 4 * MIB
 """Hashed at once in a thread: 3 ms, which is worth the hop."""
@@ -34,7 +35,15 @@ ROOTS_MAX: Final = 1000
 class CarImport:
     """One import. `size_bytes` is the size of the file, 0 if unknown: then nothing is reserved beforehand."""
 
-    def __init__(self, writes: WritePath, options: AddOptions, size_bytes: int, report: Report) -> None:
+    def __init__(
+        self,
+        writes: WritePath,
+        options: AddOptions,
+        size_bytes: int,
+        report: Report,
+        measurement: Measurement | None = None,
+    ) -> None:
+        self._measurement = measurement
         self._writes = writes
         self._options = options
         self._size_bytes = size_bytes
@@ -63,8 +72,7 @@ class CarImport:
             raise UsageError(f"the CAR file names {len(roots)} roots; 1 to {ROOTS_MAX} can be added. Nothing was added")
         name = self._options.name if len(roots) == 1 else ""
         named = {root: replace(self._options, name=name or cid.to_text(root)) for root in roots}
-        stored_bytes = self._size_bytes + self._size_bytes // MEAN_BLOCK_BYTES * BLOCK_OVERHEAD_BYTES + 64 * KIB
-        size = WriteSize(self._size_bytes, stored_bytes) if self._size_bytes else None
+        size = replace(car_bound(self._size_bytes), measure=given(self._measurement)) if self._size_bytes else None
         async with await self._writes.begin(named[roots[0]].place, size, WriteOptions(reserves=True)) as transaction:
             await transaction.put(blocks, partial(self._count, head_bytes))
             async for piece in pieces:
@@ -79,6 +87,11 @@ class CarImport:
     def _count(self, size_bytes: int) -> None:
         self._read_bytes += size_bytes
         self._report(Progress(self._read_bytes, self._size_bytes))
+
+
+def car_bound(size_bytes: int) -> WriteSize:
+    """Return the most that importing a CAR file of this size can take."""
+    return WriteSize(size_bytes, size_bytes + size_bytes // MEAN_BLOCK_BYTES * BLOCK_OVERHEAD_BYTES + 64 * KIB)
 
 
 async def _checked(transaction: WriteTransaction, root: bytes, options: AddOptions) -> Added:

@@ -17,7 +17,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeVar
 
 from ralnode.api import LocalError, UsageError
 from ralnode.api.limits import COPIES_MAX, KIB, NAME_BYTES_MAX
@@ -28,6 +28,7 @@ from ralnode.node.add.assemble import CHECKPOINT_BYTES, Assembly, LinkedRun, Out
 from ralnode.node.add.earlier import EarlierAdds
 from ralnode.node.add.hash import Hasher, Part, Span
 from ralnode.node.add.link import link_runs
+from ralnode.node.add.local_measuring import LocalMeasurer
 from ralnode.node.add.model import FILE, Added, AddOptions, Item, Made, Progress, Report, Stamp, UploadEntry, UploadFile
 from ralnode.node.add.pipeline import in_order
 from ralnode.node.add.resume import Checkpoints
@@ -35,12 +36,11 @@ from ralnode.node.add.sources import Hash, Jobs, local_jobs, proven_jobs, upload
 from ralnode.node.add.spooled import WHOLE_ENTRIES_MAX, SpooledFiles
 from ralnode.node.add.tree import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan
 from ralnode.node.blocks.listing import all_held, all_keys
+from ralnode.node.write.sizes import Measure, Measurement, WriteSize, given
 from ralnode.node.write.spool import Spool
-from ralnode.node.write.transaction import WriteOptions, WritePath, WriteSize, WriteTransaction
+from ralnode.node.write.transaction import WriteOptions, WritePath, WriteTransaction
 
 T = TypeVar("T")
-_Files: TypeAlias = Callable[[], list[Item]]
-"""Looked for only when it matters."""
 
 _THREADS: Final = 2
 """SHA-256 and reads of the disk leave the interpreter to others; two keep a disk and a core busy."""
@@ -107,6 +107,7 @@ class Ingest:
         self._before_last: tuple[AddOptions, float, EarlierAdds | None] | None = None
         self._writes = writes
         self._storage = writes.storage
+        self._measurer = LocalMeasurer(writes.admission)
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="ingest")
 
     def close(self) -> None:
@@ -129,7 +130,7 @@ class Ingest:
         for reuse in (True, False):
             add = self._begin(options, totals, report)
             jobs = local_jobs(iter(items), options.profile, add.checkpoints if reuse else None, self._hashing(add))
-            added = await self._run(add, jobs, partial(_files, items))
+            added = await self._run(add, jobs, partial(self._measure, add, items))
             if added is not None:
                 return added
             await add.checkpoints.forget(_files(items))  # what an earlier add left has gone from the store
@@ -144,9 +145,11 @@ class Ingest:
         report: Report = _silent,
         *,
         spool_folder: Path | None = None,
+        measurement: Measurement | None = None,
     ) -> Added:
         """Adds what a client uploads: depth-first, a single entry with an empty path for a file by itself. `announced`
         is made with `uploaded_totals`. If that is many entries, they are kept in `spool_folder` instead of memory.
+        A client that has hashed the content beforehand gives its `measurement`.
 
         By reference (`options.link`) the entries name files on this machine, and each has been lent as a proof that the client
         may read it. Raises UsageError, StorageFullError before anything is stored, LocalError."""
@@ -157,7 +160,8 @@ class Ingest:
         add = self._begin(replace(options, name=name), announced, report, spool)
         make = partial(proven_jobs, failed=add.failed) if options.link else uploaded_jobs
         try:
-            added = await self._run(add, make(entries, options.profile, add.checkpoints, self._hashing(add)))
+            jobs = make(entries, options.profile, add.checkpoints, self._hashing(add))
+            added = await self._run(add, jobs, given(measurement))
         finally:
             self._before_last = None
         if added is None:
@@ -213,15 +217,10 @@ class Ingest:
             last = self._before_last = options, now, self.earlier(options)
         return last[2]
 
-    async def _run(self, add: _Add, jobs: Jobs, files: _Files = list) -> Added | None:
-        """Store an add in a transaction. Return None if a block that an earlier add of `files` had left is gone."""
-        totals, is_linked = add.totals, add.options.link
-
-        async def present_bytes() -> int:
-            return sum([await add.checkpoints.here_bytes(item) for item in await asyncio.to_thread(files)])
-
-        needed_bytes = totals.linked_bytes if is_linked else max(0, totals.stored_bytes - totals.here_bytes)
-        size = WriteSize(totals.content_bytes, needed_bytes, present_bytes)
+    async def _run(self, add: _Add, jobs: Jobs, measure_source: Measure | None) -> Added | None:
+        """Store an add in a transaction. Return None if a block that an earlier add had left is gone."""
+        is_linked = add.options.link
+        size = replace(upper_bound(add.totals, is_linked=is_linked), measure=measure_source)
         options = WriteOptions(
             reserves=True,
             is_resumable=True,
@@ -237,6 +236,12 @@ class Ingest:
         if added is None:
             await transaction.abort()
         return added
+
+    async def _measure(self, add: _Add, items: Sequence[Item]) -> Measurement:
+        options = add.options
+        copies = (await self._writes.destinations.resolve(options.place)).policy.copies
+        jobs_for = partial(local_jobs, profile=options.profile, checkpoints=None, hashing=self._hashing(add))
+        return await self._measurer.measure(items, options.profile, copies, jobs_for)
 
     def _hashing(self, add: _Add) -> Hash:
         options = add.options
@@ -317,6 +322,12 @@ class Ingest:
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
+
+
+def upper_bound(totals: Totals, *, is_linked: bool) -> WriteSize:
+    """Return the most that an add with these totals can take."""
+    stored_bytes = totals.linked_bytes if is_linked else max(0, totals.stored_bytes - totals.here_bytes)
+    return WriteSize(totals.content_bytes, stored_bytes, is_linked=is_linked)
 
 
 def uploaded_totals(content_bytes: int, entry_count: int, profile: Profile = V1_2025, here_bytes: int = 0) -> Totals:

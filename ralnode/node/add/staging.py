@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from functools import partial
 from typing import Final, TypeVar
@@ -20,7 +21,8 @@ from ralnode.names.rows import Content
 from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks.writer import Budget
 from ralnode.node.write.commit import content_of
-from ralnode.node.write.transaction import WriteOptions, WritePath, WriteSize, WriteTransaction
+from ralnode.node.write.sizes import WriteSize
+from ralnode.node.write.transaction import WriteOptions, WritePath, WriteTransaction
 
 T = TypeVar("T")
 _TURNS: Final = 4
@@ -53,17 +55,32 @@ class Staging:
         self._summer.stop()
 
     async def stage(
-        self, source: AsyncIterator[bytes], path: str, size_bytes: int | None, earlier_bytes: int, *, is_part: bool
+        self,
+        source: AsyncIterator[bytes],
+        path: str,
+        size_bytes: int | None,
+        earlier_bytes: int,
+        *,
+        is_part: bool,
+        upload_id: str,
     ) -> Staged:
         """Store an upload in a transaction that stays open. See `ralnode.api.Tree.stage`."""
         chunks = _Chunks(source)
         may_be_small = not is_part and (size_bytes or 0) < V1_2025.chunk_bytes
         if may_be_small and (content := await chunks.all_if_small()) is not None:
             return _in_memory(content) if len(content) <= _QUICK_BYTES else await asyncio.to_thread(_in_memory, content)
-        async with await self._writes.begin(Place(path), _size(size_bytes), self._options) as transaction:
-            if is_part or not size_bytes:
-                transaction.expect_unsized_file(earlier_bytes)
-            return await self._store(chunks, transaction)
+        uploads = self._writes.uploads
+        with uploads.receiving(upload_id or (f"/{path}" if is_part else secrets.token_hex(8)), path) as upload:
+            async with await self._writes.begin(Place(path), _size(size_bytes), self._options) as transaction:
+                if is_part or not size_bytes:
+                    transaction.expect_unsized_file(earlier_bytes)
+                staged = await self._store(chunks, transaction)
+            uploads.add_part(upload, transaction.id, transaction.as_part(staged.size_bytes))
+        return staged
+
+    def was_discarded(self, staged: Staged) -> bool:
+        """Tell whether the node has ended the upload of this content."""
+        return self._writes.uploads.was_ended(staged.id)
 
     async def forget(self, staged: Staged) -> None:
         """Discard an upload that will not be committed."""
@@ -74,6 +91,10 @@ class Staging:
         """Commit staged parts as one file, which `name` writes to `path`. After a refusal the parts stay staged."""
         if len(parts) == 1 and parts[0].content is not None:
             return await self._writes.write_block(path, Block(parts[0].cid, parts[0].content), name)
+        with self._writes.uploads.joining([part.id for part in parts]):
+            return await self._commit(path, parts, name)
+
+    async def _commit(self, path: str, parts: Sequence[Staged], name: Callable[[Content, WriteBatch], T]) -> T:
         async with await self._writes.begin(Place(path), options=self._options) as transaction:
             aligned = await self._aligned(parts, transaction)
             built, dag = await self._join(aligned, transaction)

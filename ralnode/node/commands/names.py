@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from ralnode.api.damaged import DamagedPage
 from ralnode.api.finding import FoundPage, UsagePage
 from ralnode.api.tree_answers import (
@@ -31,6 +33,8 @@ from ralnode.node.commands.params import (
     UsageParams,
     WalkParams,
 )
+from ralnode.node.commands.upload_answers import UploadsParams
+from ralnode.node.commands.uploads import uploads
 from ralnode.node.node import Node
 
 
@@ -66,7 +70,10 @@ async def walk(node: Node, params: WalkParams) -> FoundPage:
 
 
 async def usage(node: Node, params: UsageParams) -> UsagePage:
-    return await node.tree.usage(params.path, params.depth, params.start)
+    page = await node.tree.usage(params.path, params.depth, params.start)
+    if params.start or page.time_unix_ms is not None:
+        return page
+    return replace(page, uploads=(await uploads(node, UploadsParams(page.path))).uploads)
 
 
 async def damaged(node: Node, params: DamagedParams) -> DamagedPage:
@@ -78,7 +85,10 @@ async def show(node: Node, params: PathParams) -> FileAnswer:
 
 
 async def remove(node: Node, params: RemoveParams) -> RemovedAnswer:
-    return await node.tree.remove(params.path.strip("/"), for_good=params.now)
+    removed = await node.tree.remove(params.path.strip("/"), for_good=params.now)
+    if params.now:
+        await uploads(node, UploadsParams(removed.path, end=True))
+    return removed
 
 
 async def empty_trash(node: Node, params: EmptyTrashParams) -> RemovedAnswer:

@@ -57,6 +57,8 @@ from ralnode.node.commands.params import (
 )
 from ralnode.node.commands.preview import preview
 from ralnode.node.commands.tokens import token
+from ralnode.node.commands.upload_answers import UploadsParams
+from ralnode.node.commands.uploads import uploads
 from ralnode.node.commands.wire import VERSION, decode, decode_answer, encode, error_table
 from ralnode.node.node import Node
 from ralnode.node.process.background import plugin_errors
@@ -112,6 +114,7 @@ _TABLE: Final = (
     Command("plan_view", planning.plan_view),
     Command("rm", names.remove, RemoveParams, from_page=True),
     Command("empty_trash", names.empty_trash, EmptyTrashParams, from_page=True),
+    Command("uploads", uploads, UploadsParams),
     Command("set", names.set_policy, SetParams, from_page=True),
     Command("preview_set", names.preview_policy, SetParams, from_page=True),
     Command("undelete", names.undelete, UndeleteParams, from_page=True),

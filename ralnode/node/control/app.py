@@ -75,6 +75,8 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
         StarletteRoute("/v1/backup", Route(downloads.backup, reads_body=False), methods=["GET"]),
         StarletteRoute("/v1/add", Route(uploads.add, reads_body=True), methods=["POST"]),
         StarletteRoute("/v1/add-offsets", Route(uploads.offsets, reads_body=True), methods=["POST"]),
+        StarletteRoute("/v1/add-room", Route(uploads.room, reads_body=True), methods=["POST"]),
+        StarletteRoute("/v1/add-blocks", Route(uploads.blocks, reads_body=True), methods=["POST"]),
         StarletteRoute("/v1/add-path", refuse_add_path, methods=["POST"]),
         StarletteRoute("/v1/add-from", Route(uploads.add_from, reads_body=False), methods=["POST"]),
         StarletteRoute("/v1/import", Route(uploads.import_car, reads_body=True), methods=["POST"]),

@@ -1,4 +1,7 @@
-"""`POST /v1/add`, `/v1/add-offsets`, `/v1/add-from`, `/v1/import`: content in, NDJSON progress and the result out."""
+"""`POST /v1/add`, `/v1/add-offsets`, `/v1/add-from`, `/v1/import`: content in, NDJSON progress and the result out.
+
+With `/v1/add-room` and `/v1/add-blocks`, a client measures its source first if the node is short of room.
+"""
 
 from __future__ import annotations
 
@@ -10,15 +13,16 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import RalnodeError, UsageError
-from ralnode.api.limits import COPIES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
+from ralnode.api.limits import BLOCK_BYTES_MAX, COPIES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
 from ralnode.compat.node.added import describe_added
 from ralnode.dag import cid
 from ralnode.dag.errors import DagError
 from ralnode.dag.profile import V1_2025, choose
 from ralnode.names.adding import Outcome, machine_mark
 from ralnode.node.add import Added, AddOptions, Progress, UploadEntry, UploadFile
-from ralnode.node.add.car_in import CarImport
-from ralnode.node.add.ingest import uploaded_totals
+from ralnode.node.add.car_in import CarImport, car_bound
+from ralnode.node.add.ingest import uploaded_totals, upper_bound
+from ralnode.node.add.measuring import BLOCKS_ASKED_MAX
 from ralnode.node.add.model import DIRECTORY, Report
 from ralnode.node.add.tree import brief_reason
 from ralnode.node.commands.answers import AddedAnswer, AddProgress, RenamedFile, SkippedFile
@@ -28,6 +32,7 @@ from ralnode.node.control.entries import Take, UploadStream
 from ralnode.node.control.streams import JSON, NDJSON, Answer
 from ralnode.node.node import Node
 from ralnode.node.settings.options import parse_query
+from ralnode.node.write.sizes import Measurement
 
 PROGRESS_SECONDS: Final = 0.2
 """Between two lines of progress."""
@@ -70,6 +75,11 @@ class AddQuery:
     checksum: bool = False
     confirm: bool = False
     """Of `add-offsets`: ask which files are stored, before their originals are removed."""
+    is_car: bool = False
+    """Of `add-room`: the source is a CAR file."""
+    new_bytes: int | None = None
+    changed_bytes: int = 0
+    """The `Measurement` of a client that has hashed its source."""
 
     def __post_init__(self) -> None:
         if self.keep_both and (self.replace or self.mirror):
@@ -78,10 +88,14 @@ class AddQuery:
             raise ValueError(f"copies = {self.copies}: from 1 to {COPIES_MAX} copies can be kept")
         if self.priority is not None and abs(self.priority) > PRIORITY_MAX:
             raise ValueError(f"priority = {self.priority}: from -{PRIORITY_MAX} to {PRIORITY_MAX} are possible")
-        if min(self.content_bytes, self.here_bytes, self.entry_count) < 0:
+        if min(self.content_bytes, self.here_bytes, self.entry_count, self.new_bytes or 0, self.changed_bytes) < 0:
             raise ValueError("sizes must not be negative")
         if FORBIDDEN_IN_NAMES.search(self.name) or len(self.name.encode("utf-8", "replace")) > 1024:
             raise ValueError(f"name = {self.name[:80]!r}: must be printable and at most 1,024 bytes")
+
+    @property
+    def measurement(self) -> Measurement | None:
+        return None if self.new_bytes is None else Measurement(self.new_bytes, self.changed_bytes)
 
     def options(self, machine: str = "") -> AddOptions:
         """`machine`: where the client runs, so that equal paths on two are told apart. Raises UsageError for parameters of the cut that make
@@ -122,7 +136,15 @@ class Uploads:
         ingest, earlier = self._node.ingest, self._node.ingest.earlier(options)
 
         async def work(report: Report) -> list[Added]:
-            added = await ingest.add_tree(name, entries, announced, options, report, spool_folder=self._node.data.path)
+            added = await ingest.add_tree(
+                name,
+                entries,
+                announced,
+                options,
+                report,
+                spool_folder=self._node.data.path,
+                measurement=asked.measurement,
+            )
             assert added.transaction is not None
             async with added.transaction:
                 if added.failed and not (stream.accepts_partial and added.files):
@@ -147,7 +169,7 @@ class Uploads:
         options = await self._options(asked)
 
         def work(report: Report) -> Awaitable[list[Added]]:
-            return CarImport(self._node.writes, options, asked.content_bytes, report).run(body)
+            return CarImport(self._node.writes, options, asked.content_bytes, report, asked.measurement).run(body)
 
         await self._tell(answer, work)
 
@@ -177,6 +199,26 @@ class Uploads:
         found = await (ingest.release(files, options) if asked.confirm else ingest.resume_offsets(files, options))
         await answer.begin(JSON)
         await answer.end(json.dumps({"stored" if asked.confirm else "offsets": found}).encode())
+
+    async def room(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
+        """Answer `{"fits": true}` if the write with this query fits even if all of it is new. Else the client measures it."""
+        asked, writes = parse_query(AddQuery, query, "add-room"), self._node.writes
+        await _whole(body)
+        options = await self._options(asked)
+        totals = uploaded_totals(asked.content_bytes, asked.entry_count, options.profile, asked.here_bytes)
+        size = car_bound(asked.content_bytes) if asked.is_car else upper_bound(totals, is_linked=asked.link)
+        fits = await writes.fits_unmeasured(await writes.destinations.resolve(options.place), size)
+        await answer.begin(JSON)
+        await answer.end(json.dumps({"fits": fits}).encode())
+
+    async def blocks(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
+        """Take `{"blocks": [[short key, size], …]}`, and answer `{"new_bytes": […]}` with the room that each would need."""
+        asked, writes = parse_query(AddQuery, query, "add-blocks"), self._node.writes
+        keys, sizes = _blocks(await _whole(body))
+        destination = await writes.destinations.resolve((await self._options(asked)).place)
+        found = await writes.admission.measure_blocks(keys, sizes, destination.policy.copies)
+        await answer.begin(JSON)
+        await answer.end(json.dumps({"new_bytes": found}).encode())
 
     async def _tell(self, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]]) -> None:
         """Runs the work; a line of progress now and then, at last one per source, or one with the error."""
@@ -264,7 +306,7 @@ async def _whole(body: AsyncIterator[bytes]) -> bytes:
     async for piece in body:
         data += piece
         if len(data) > OFFSETS_BYTES_MAX:
-            raise UsageError(f"add-offsets: more than {OFFSETS_BYTES_MAX} bytes")
+            raise UsageError(f"the request has more than {OFFSETS_BYTES_MAX} bytes")
     return bytes(data)
 
 
@@ -278,6 +320,19 @@ def _files(data: bytes) -> list[UploadFile]:
     if len(files) > FILES_ASKED_MAX or not all(_is_plain(file) for file in files):
         raise UsageError(f"add-offsets: malformed, or more than {FILES_ASKED_MAX} files")
     return files
+
+
+def _blocks(data: bytes) -> tuple[list[int], list[int]]:
+    try:
+        pairs = [(key, size_bytes) for key, size_bytes in json.loads(data)["blocks"]]
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
+        raise UsageError(f"add-blocks: malformed: {error}") from error
+    are_plain = all(
+        type(key) is type(size) is int and 0 <= key < 1 << 64 and 0 <= size <= BLOCK_BYTES_MAX for key, size in pairs
+    )
+    if len(pairs) > BLOCKS_ASKED_MAX or not are_plain:
+        raise UsageError(f"add-blocks: malformed, or more than {BLOCKS_ASKED_MAX} blocks")
+    return [key for key, _ in pairs], [size for _, size in pairs]
 
 
 def _is_plain(file: UploadFile) -> bool:

@@ -65,10 +65,20 @@ class ContentWriter:
         return self._writes.syncing(path)
 
     async def stage(
-        self, source: AsyncIterator[bytes], path: str, size_bytes: int | None, earlier_bytes: int, *, is_part: bool
+        self,
+        source: AsyncIterator[bytes],
+        path: str,
+        size_bytes: int | None,
+        earlier_bytes: int,
+        *,
+        is_part: bool,
+        upload_id: str,
     ) -> Staged:
         await self._namespace.check_write(path)
-        return await self._staging.stage(source, path, size_bytes, earlier_bytes, is_part=is_part)
+        return await self._staging.stage(source, path, size_bytes, earlier_bytes, is_part=is_part, upload_id=upload_id)
+
+    def was_discarded(self, staged: Staged) -> bool:
+        return self._staging.was_discarded(staged)
 
     async def forget(self, staged: Staged) -> None:
         await self._staging.forget(staged)

@@ -180,8 +180,12 @@ class NodeTree:
         path: str = "",
         size_bytes: int | None = None,
         earlier_bytes: int = 0,
+        upload_id: str = "",
     ) -> Staged:
-        return await self._contents.stage(source, path, size_bytes, earlier_bytes, is_part=is_part)
+        return await self._contents.stage(source, path, size_bytes, earlier_bytes, is_part=is_part, upload_id=upload_id)
+
+    def was_discarded(self, staged: Staged) -> bool:
+        return self._contents.was_discarded(staged)
 
     async def forget(self, staged: Staged) -> None:
         await self._contents.forget(staged)

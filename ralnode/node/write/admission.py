@@ -1,18 +1,22 @@
 """Decides whether a write fits, and finds room for its blocks: here, then on peers, then in old trash.
 
 A write is refused if it exceeds a quota, or if neither this machine has room for it nor the pool for all its copies.
-Where a user has set `copies` or `sync`, only the pool counts. Trash and interrupted writes go when blocks that
-have arrived need their room, never on an announcement alone.
+Where a user has set `copies` or `sync`, only the pool counts. Only new blocks count, so an upper bound never refuses
+a write: a source that can be read twice is measured first, and a stream is judged as it arrives. Interrupted writes,
+idle uploads and trash go, in this order, when blocks that have arrived need their room.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Final, Protocol
+
+import numpy as np
+import numpy.typing as npt
 
 from ralnode.api import Block, Demand, Held, Keys, Reservation, Storage, StorageFullError
 from ralnode.api.limits import MIB
@@ -20,10 +24,15 @@ from ralnode.api.measures import host_rooms
 from ralnode.api.quantities import format_size
 from ralnode.core.engine import Engine
 from ralnode.core.room import lacking_bytes, storable_bytes
+from ralnode.core.rows import COPY
+from ralnode.dag import cid as cids
+from ralnode.names.rows import is_within
 from ralnode.node.blocks.writer import Put
 from ralnode.node.clock import clock
 from ralnode.node.limits import ROOM_SECONDS
+from ralnode.node.write.commit import Committer
 from ralnode.node.write.destination import Destination
+from ralnode.node.write.giving_way import GivingWay
 from ralnode.node.write.spill import Spill, Spiller
 
 _INDEX_BYTES: Final = 256
@@ -40,6 +49,8 @@ _LISTED_COPIES_MAX: Final = 200_000
 """A larger store is not looked through each time that a write waits for room."""
 _FREEING_SECONDS: Final = 30.0
 """The longest that the blocks of evicted trash may take to become free."""
+_STEP_PARTS: Final = 8
+"""Room for a stream is freed in steps of one part in so many of what it has stored, since its rest may need none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,10 +88,25 @@ class Claim:
     """As announced, or as much as has come."""
     is_withdrawn: bool = False
     can_link: bool = False
+    unseen_bytes: int = 0
+    """The part of an upper bound that has not arrived yet. A measured write has `spill.left_bytes` instead."""
+    repeated_bytes: int = 0
+    """The blocks that have arrived and needed no room."""
+    replaced_bytes: int = 0
+    """The size of the version that the write replaces."""
+
+    @property
+    def expected_bytes(self) -> int:
+        """Return the room that the rest of a stream must be able to get before anything gives way to it.
+
+        A stream that has begun to repeat stored blocks is expected to repeat the rest of the version that it replaces.
+        """
+        spared_bytes = max(0, self.replaced_bytes - self.repeated_bytes) if self.repeated_bytes else 0
+        return max(0, self.unseen_bytes - spared_bytes)
 
 
 class Admission:
-    """One per node. `discard` is `Committer.discard`."""
+    """One per node."""
 
     def __init__(
         self,
@@ -88,7 +114,8 @@ class Admission:
         engine: Engine,
         spiller: Spiller,
         trash: Trash,
-        discard: Callable[[Keys], Awaitable[None]],
+        committer: Committer,
+        giving_way: GivingWay,
     ) -> None:
         self.interrupted: dict[str, Interrupted] = {}
         """By path. They yield to whatever needs their room."""
@@ -96,7 +123,8 @@ class Admission:
         self._engine = engine
         self._spiller = spiller
         self._trash = trash
-        self._discard = discard
+        self._committer = committer
+        self._giving_way = giving_way
         self._queue: list[object] = []
         """Groups get room in the order in which they came: leaves can only become a part after those before them."""
         self._queue_moved = asyncio.Event()
@@ -113,7 +141,7 @@ class Admission:
     def lacking_bytes(self, size_bytes: int = 0, copies: int = 0) -> int | None:
         """Return how much the pool must free for its files, the open writes and this content. None without peers."""
         spills = self._spiller.spills.values()
-        pending = [(each.leaf_bytes + each.left_bytes * each.is_active, each.copies) for each in spills]
+        pending = [(each.new_bytes + each.left_bytes * each.is_active, each.copies) for each in spills]
         return self._shortfall([*pending, (size_bytes, copies)])[1] if self._has_peers() else None
 
     def unplaced_bytes(self) -> int:
@@ -147,6 +175,36 @@ class Admission:
     def _has_peers(self) -> bool:
         return self._engine.made is not None and len(self._engine.made.view.nodes) > 1
 
+    def _machine_count(self) -> int:
+        return max(1, len(host_rooms(self._engine.made.view.nodes))) if self._engine.made else 1
+
+    def new_sizes(self, keys: Keys, sizes: npt.ArrayLike, copies: int) -> npt.NDArray[np.int64]:
+        """Return the bytes that each of these blocks adds to the pool, for each of so many copies.
+
+        A block that the pool has adds nothing, unless it gets more copies; then it adds that share of its size.
+        """
+        table, found = self._engine.table, np.array(sizes, np.int64)
+        if self._has_peers():
+            rows, are_pooled = table.lookup(keys)
+            wanted = min(copies, self._machine_count())
+            found[are_pooled] = found[are_pooled] * np.maximum(0, wanted - rows.copies.astype(np.int64)) // wanted
+        else:
+            found[table.held_of(keys) == COPY] = 0
+        return found
+
+    async def measure_blocks(self, short_keys: Sequence[int], sizes: Sequence[int], copies: int) -> list[int]:
+        """Return the `new_sizes` of the blocks of a source that is being measured.
+
+        Blocks that another open write has stored here are free too, and so are copies that the engine does not know yet.
+        """
+        keys = np.array(short_keys, np.uint64)
+        stored = await self._storage.find(np.unique(keys[~self._engine.table.has(keys)]))
+        stored_keys = cids.short_keys(stored)
+        are_copies = np.array([how is Held.COPY for how in await self._storage.held(stored)], bool)
+        found = self.new_sizes(keys, sizes, copies)
+        found[np.isin(keys, stored_keys[are_copies | self._committer.uncommitted.are_needed(stored_keys)])] = 0
+        return [int(each) for each in found]
+
     def _shortfall(self, extra: Sequence[tuple[int, int]] = (), demand: Demand | None = None) -> tuple[int, int]:
         """Return the bytes of copies without a place, given `extra` (size, copies), and the bytes to free for them."""
         if not self._has_peers():
@@ -178,15 +236,28 @@ class Admission:
                 await self._trash.check_quotas(destination.path, new_bytes)
 
     async def check_copies(self, destination: Destination, new_bytes: int) -> None:
-        """Raise StorageFullError if the destination needs all its copies, and old trash cannot make them fit."""
+        """Raise StorageFullError if the destination needs all its copies, and no room can be made for them."""
         began = time.monotonic()
-        while destination.needs_all_copies:
-            unplaced, to_free = self._shortfall([(new_bytes, destination.policy.copies)])
-            if not unplaced or unplaced <= self.unplaced_bytes() or await self._can_free(to_free, destination.path):
+        while to_free := self._lacking_for_copies(destination, new_bytes):
+            if await self._can_free(to_free, destination.path, with_staged=False):
                 return
             if time.monotonic() - began > _SETTLED_SECONDS or not self._may_grow():
                 raise self.refusal(destination, to_free)
             await asyncio.sleep(ROOM_SECONDS)
+
+    def _lacking_for_copies(self, destination: Destination, new_bytes: int) -> int:
+        if not destination.needs_all_copies:
+            return 0
+        unplaced, to_free = self._shortfall([(new_bytes, destination.policy.copies)])
+        return to_free if unplaced and unplaced > self.unplaced_bytes() else 0
+
+    async def fits_policy(self, destination: Destination, size_bytes: int) -> bool:
+        """Tell whether the quotas and the copies of a destination allow this much, even if all of it is new."""
+        try:
+            await self.check_quotas(destination, size_bytes)
+        except StorageFullError:
+            return False
+        return not self._lacking_for_copies(destination, size_bytes)
 
     async def try_reserve(self, size_bytes: int) -> Reservation | None:
         """Reserve room on this machine, if it has that much."""
@@ -200,8 +271,14 @@ class Admission:
             await reservation.release()
         return reservation is not None
 
+    async def admit_stream(self, claim: Claim) -> None:
+        """Prepare for a stream whose upper bound does not fit here. If it fits the pool, peers take blocks at once."""
+        self._spiller.expect(claim.spill, claim.unseen_bytes)
+        if not self.interrupted and self.lacking_bytes(claim.unseen_bytes, claim.spill.copies) == 0:
+            await self._spiller.activate(claim.spill)
+
     async def admit_oversize(self, claim: Claim, size_bytes: int) -> None:
-        """Admit a write that does not fit here now, if interrupted writes, peers or old trash have the room.
+        """Admit a measured write that does not fit here now, if peers have the room or it can be made.
 
         Raises StorageFullError.
         """
@@ -211,13 +288,16 @@ class Admission:
             return
         await self.drop_interrupted()
         await self._expire_trash()
+        await self._storage.measure()  # the table of names may have shrunk a moment ago
         while not await self.fits_here(size_bytes):
-            lacking = self.lacking_bytes(size_bytes, destination.policy.copies)
+            lacking = self._lacking_for(claim.spill, size_bytes)
+            freeable_bytes = sum(each.staged_bytes for each in await self._giving_way.candidates(destination.path))
             if lacking is None:
-                if await self.fits_here(size_bytes - await self._trash.reclaimable_bytes(destination.path)):
-                    return
+                freeable_bytes += await self._trash.reclaimable_bytes(destination.path)
             elif not lacking or await self._can_free(lacking, destination.path):
                 await self._spiller.activate(claim.spill)
+                return
+            if freeable_bytes and await self.fits_here(size_bytes - freeable_bytes):
                 return
             if time.monotonic() - began > _SETTLED_SECONDS or not (self._may_grow() or await self._is_freeing()):
                 if await self.fits_here(size_bytes):  # freed while the store was read
@@ -225,7 +305,9 @@ class Admission:
                 raise self.refusal(destination, lacking or self._lacking_here(size_bytes), can_link=claim.can_link)
             await asyncio.sleep(ROOM_SECONDS)
 
-    def refusal(self, destination: Destination, missing_bytes: int, *, can_link: bool = False) -> StorageFullError:
+    def refusal(
+        self, destination: Destination, missing_bytes: int, *, can_link: bool = False, is_upper_bound: bool = False
+    ) -> StorageFullError:
         """Return the error with which every entrance refuses a write for lack of room."""
         copies = destination.policy.copies
         purpose = f" for {copies} copies of it" if self._has_peers() and copies > 1 else ""
@@ -234,9 +316,10 @@ class Admission:
         if self._is_disk_full():
             disk = f"The disk of {self._engine.me.name} is full, apart from what `[node] disk_floor` keeps free. "
             remedy = "make room on that disk"
+        missing = f"{'up to ' if is_upper_bound else ''}{format_size(missing_bytes)} are missing{purpose}"
         return StorageFullError(
-            f"there is no room for {destination.path or 'this upload'}: {format_size(missing_bytes)} are missing{purpose}. "
-            f"Nothing was stored. {disk}{self._trash.advice()}You can add a machine or a disk, {remedy}, {link}"
+            f"there is no room for {destination.path or 'this upload'}: {missing}. Nothing was stored. {disk}"
+            f"{self._giving_way.advice()}{self._trash.advice()}You can add a machine or a disk, {remedy}, {link}"
             "or delete other files for good (ralnode rm --now)"
         )
 
@@ -252,11 +335,10 @@ class Admission:
 
         A full store may refuse in spite of a reservation, since the names and the index grow without one.
         """
-        spill, size_bytes = claim.spill, _stored_bytes(blocks)
         for margin_bytes in _MARGINS_BYTES:
             reservation = await self._reserve(claim, blocks, margin_bytes)
             if not margin_bytes:
-                spill.left_bytes = max(0, spill.left_bytes - size_bytes)
+                self._count(claim, blocks)
             try:
                 await put(reservation)
                 break
@@ -265,6 +347,21 @@ class Admission:
                     raise
             finally:
                 await asyncio.shield(reservation.release())
+
+    def _new_blocks(self, spill: Spill, blocks: Sequence[Block]) -> dict[int, int]:
+        """Return the bytes that these blocks add to the pool and to their write, by short key."""
+        keys = cids.short_keys([block.key for block in blocks])
+        sizes = self.new_sizes(keys, [len(block.data) for block in blocks], spill.copies)
+        found = zip(keys.tolist(), sizes.tolist(), strict=True)
+        return {key: size_bytes for key, size_bytes in found if size_bytes and key not in spill.new_sizes}
+
+    def _count(self, claim: Claim, blocks: Sequence[Block]) -> None:
+        """Record that a group of blocks has got its room."""
+        spill, new = claim.spill, self._new_blocks(claim.spill, blocks)
+        spill.count_new(new)
+        spill.left_bytes = max(0, spill.left_bytes - sum(new.values()))
+        claim.unseen_bytes = max(0, claim.unseen_bytes - _stored_bytes(blocks))
+        claim.repeated_bytes += sum(len(block.data) for block in blocks) - sum(new.values())
 
     async def _reserve(self, claim: Claim, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
         size_bytes = _stored_bytes(blocks) + margin_bytes
@@ -302,8 +399,9 @@ class Admission:
     async def _wait_for_room(self, claim: Claim, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
         spill, began = claim.spill, time.monotonic()
         held = await self._storage.held([block.key for block in blocks])
-        size_bytes = _stored_bytes([block for block, how in zip(blocks, held, strict=True) if how is not Held.COPY])
-        size_bytes += margin_bytes
+        here = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)  # cache may have gone since the first attempt
+        absent = {block.key: block for block, how in zip(blocks, held, strict=True) if how not in here}
+        size_bytes = _stored_bytes(list(absent.values())) + margin_bytes
         may_leave = self._engine.files.trash_bytes or self._may_grow() or self._spiller.has_blocks()
         full_disk_seconds = _SETTLED_SECONDS if may_leave else 2 * ROOM_SECONDS
         while True:
@@ -315,21 +413,31 @@ class Admission:
                 return reservation
             if await self.drop_interrupted():
                 continue
-            waited, rest_bytes = time.monotonic() - began, max(size_bytes, spill.left_bytes)
-            lacking = self.lacking_bytes(rest_bytes - spill.left_bytes, spill.copies)
+            group_bytes = sum(self._new_blocks(spill, blocks).values()) if self._has_peers() else size_bytes
+            waited, needed_bytes = time.monotonic() - began, max(group_bytes, spill.left_bytes)
+            lacking = self._lacking_for(spill, needed_bytes)
             if not self._is_disk_full() or await self._disk_may_empty():
                 full_disk_seconds = max(full_disk_seconds, waited + _FREEING_SECONDS)
             has_hope = not claim.is_withdrawn and waited < min(_PATIENCE_SECONDS, full_disk_seconds)
             if has_hope and lacking == 0:
                 await self._spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
-            elif not (has_hope and (self._may_grow() or await self._evict_for(claim, lacking, rest_bytes))):
+            elif not (has_hope and (self._may_grow() or await self._free_for(claim, needed_bytes))):
+                await self._storage.measure()
                 if (reservation := await self.try_reserve(size_bytes)) is not None:  # freed while the trash was read
                     return reservation
                 if not claim.is_withdrawn:
                     claim.is_withdrawn = True
                     self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
-                raise self.refusal(claim.destination, lacking or self._lacking_here(rest_bytes))
+                rest_bytes = max(needed_bytes, claim.unseen_bytes)
+                missing_bytes = self._lacking_for(spill, rest_bytes) or self._lacking_here(max(size_bytes, rest_bytes))
+                raise self.refusal(
+                    claim.destination, missing_bytes, can_link=claim.can_link, is_upper_bound=rest_bytes > needed_bytes
+                )
             await asyncio.sleep(ROOM_SECONDS)
+
+    def _lacking_for(self, spill: Spill, rest_bytes: int) -> int | None:
+        """Return `lacking_bytes` if the rest of a write has this size."""
+        return self.lacking_bytes(rest_bytes - spill.left_bytes * spill.is_active, spill.copies)
 
     async def _disk_may_empty(self) -> bool:
         """Tell whether blocks are on their way out: copies that the plan gives to others, or those of files that have gone."""
@@ -342,39 +450,68 @@ class Admission:
         has_capacity = usage.capacity_bytes - usage.used_bytes > usage.disk_free_bytes + 2 * _HEADROOM_BYTES
         return bool(usage.disk_total_bytes) and usage.disk_free_bytes < _HEADROOM_BYTES and has_capacity
 
-    async def drop_interrupted(self, older_than_seconds: float = 0) -> bool:
-        """Turn the blocks of interrupted writes into cache. Return whether there were any."""
+    async def drop_interrupted(self, older_than_seconds: float = 0, folder: str = "") -> bool:
+        """Turn the blocks of the interrupted writes at or below a path into cache. Return whether there were any."""
         before = time.monotonic() - older_than_seconds
-        going = [self.interrupted.pop(path) for path, each in list(self.interrupted.items()) if each.since <= before]
+        paths = [path for path, each in self.interrupted.items() if each.since <= before and is_within(path, folder)]
+        going = [self.interrupted.pop(path) for path in paths]
         for each in going:
-            await self._discard(each.keys)
+            await self._committer.discard(each.keys)
         return bool(going)
 
-    # --- trash ------------------------------------------------------------------------------------------------------
+    # --- idle uploads and trash -------------------------------------------------------------------------------------
 
     async def make_room_for_copies(self, path: str) -> None:
-        """Evict old trash if that gives every copy of the committed files a place."""
-        if self._engine.files.trash_bytes and (to_free := self._shortfall()[1]) and await self._can_free(to_free, path):
+        """End idle uploads and evict old trash, if that gives every copy of the committed files a place."""
+        if not (self._engine.files.trash_bytes or self._spiller.has_blocks()):
+            return
+        if (to_free := self._shortfall()[1]) and await self._can_free(to_free, path, with_staged=False):
             await self._expire_trash()
-            if to_free := self._shortfall()[1]:
-                await self._trash.make_room(to_free, path)
+            idle, to_free = await self._giving_way.candidates(path), self._shortfall()[1]
+            sizes = [each.pool_bytes(self._machine_count(), with_staged=False) for each in idle]
+            await self._giving_way.end(idle, sizes, to_free, path)
+            if to_free > sum(sizes):
+                await self._trash.make_room(to_free - sum(sizes), path)
 
-    async def _evict_for(self, claim: Claim, lacking: int | None, rest_bytes: int) -> bool:
-        """Evict old trash if that makes the rest of a write fit. Return whether room is on its way."""
-        path = claim.destination.path
+    async def make_room_for_planned(self, size_bytes: int) -> None:
+        """End idle uploads if that lets this machine store so many bytes of the copies that are planned here."""
+        idle = await self._giving_way.candidates(None)
+        sizes = [each.staged_bytes for each in idle]
+        if idle and not await self.fits_here(size_bytes) and await self.fits_here(size_bytes - sum(sizes)):
+            await self._giving_way.end(idle, sizes, self._lacking_here(size_bytes), "copies of files")
+
+    async def _free_for(self, claim: Claim, needed_bytes: int) -> bool:
+        """End idle uploads or evict old trash, if the rest of a write can fit that way. Return whether room is coming.
+
+        `needed_bytes` is the room that the write is sure to need.
+        """
+        path, spill, rest_bytes = claim.destination.path, claim.spill, max(needed_bytes, claim.expected_bytes)
         if await self._expire_trash() or await self._is_freeing():
             return True
-        reclaimable = await self._trash.reclaimable_bytes(path)
+        step_bytes = min(rest_bytes, max(needed_bytes, (spill.new_bytes + spill.spilled_bytes) // _STEP_PARTS))
+        idle, reclaimable = await self._giving_way.candidates(path), await self._trash.reclaimable_bytes(path)
+        sizes, lacking = [each.staged_bytes for each in idle], self._lacking_for(spill, rest_bytes)
         if lacking is None:
-            if await self.fits_here(rest_bytes):
+            if await self.fits_here(needed_bytes):
                 return True
-            lacking = min(rest_bytes, reclaimable) if await self.fits_here(rest_bytes - reclaimable) else 0
-        if not 0 < lacking <= reclaimable:
+            can_fit, to_free = await self.fits_here(rest_bytes - sum(sizes) - reclaimable), step_bytes
+        elif any(sizes) and await self.fits_here(rest_bytes - sum(sizes)):
+            can_fit, to_free = True, step_bytes
+        else:
+            sizes = [each.pool_bytes(self._machine_count()) for each in idle]
+            can_fit, to_free = lacking <= sum(sizes) + reclaimable, self._lacking_for(spill, step_bytes) or 0
+        if not (can_fit and to_free and (any(sizes) or reclaimable)):
             return False
         await self.check_quotas(claim.destination, claim.content_bytes)  # nothing goes for a write that cannot commit
-        return await self._trash.make_room(lacking, path)
+        if any(sizes):
+            await self._giving_way.end(idle, sizes, to_free, path or "an upload")
+            return True
+        return await self._trash.make_room(min(to_free, reclaimable), path)
 
-    async def _can_free(self, size_bytes: int, path: str) -> bool:
+    async def _can_free(self, size_bytes: int, path: str, *, with_staged: bool = True) -> bool:
+        """Tell whether idle uploads and old trash hold this much of the pool's room."""
+        idle = await self._giving_way.candidates(path)
+        size_bytes -= sum(each.pool_bytes(self._machine_count(), with_staged=with_staged) for each in idle)
         return size_bytes <= await self._trash.reclaimable_bytes(path)
 
     async def _expire_trash(self) -> bool:

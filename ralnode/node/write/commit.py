@@ -10,7 +10,7 @@ from typing import TypeAlias, TypeVar
 
 import numpy as np
 
-from ralnode.api import Keys, Root, Storage, UnavailableError
+from ralnode.api import BlockKey, Held, Keys, Root, Storage, UnavailableError
 from ralnode.core.engine import Engine
 from ralnode.core.events import Listed
 from ralnode.core.keysets import NO_KEYS, distinct
@@ -90,12 +90,26 @@ class Committer:
         for start in range(0, len(keys), DELETE_BLOCKS_MAX):
             found = await self._storage.find(distinct(keys[start : start + DELETE_BLOCKS_MAX]))
             short = cids.short_keys(found)
-            unused = engine.table.of_no_file(short[self._guard.free(short) & ~self.uncommitted.are_needed(short)])
+            unneeded = short[self._guard.free(short) & ~self.uncommitted.are_needed(short)]
+            unused = engine.table.of_no_file(unneeded)
             are_files_known = engine.is_listed() and not engine.files.is_lost
             chosen = set(unused.tolist())
             with self._guard.removing(unused):
                 going = [key for key in found if cids.short_key(key) in chosen]
                 await self._storage.release(going, staged_only=not are_files_known)
+            if shared := set(unneeded.tolist()) - chosen:
+                await self._unstage([key for key in found if cids.short_key(key) in shared])
+
+    async def _unstage(self, keys: Sequence[BlockKey]) -> None:
+        """End a write's reliance on blocks that files have too. Otherwise they would outlast those files by a day."""
+        async with self._guard.protecting(distinct(cids.short_keys(keys))):
+            held = await self._storage.held(keys)
+            are_needed = self.uncommitted.are_needed(cids.short_keys(keys))
+            free = [(key, how) for key, how, is_needed in zip(keys, held, are_needed, strict=True) if not is_needed]
+            await asyncio.gather(
+                self._storage.release([key for key, how in free if how is Held.CACHED], staged_only=True),
+                self._storage.keep([key for key, how in free if how is Held.COPY]),
+            )
 
 
 def _distinct_short_keys(keys: KeyList) -> Keys:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from ralnode.api import Root
 from ralnode.api.policy import Policy, PolicyChange
 from ralnode.names.adding import Place
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.policy import Policies
-from ralnode.names.rows import Content, Kind
+from ralnode.names.rows import Content, Kind, is_within
+from ralnode.names.table import within
 from ralnode.node.namespace.db import NamespaceDb
 
 
@@ -28,6 +30,16 @@ class Destination:
     def needs_all_copies(self) -> bool:
         """Tell whether room for a first copy is not enough. A raised priority takes its room from other files."""
         return self.policy.sync or ("copies" in self.policy.set_at and self.policy.priority <= 0)
+
+
+class QuotaFolders(NamedTuple):
+    """The paths that have a quota."""
+
+    every: frozenset[str]
+
+    def over(self, path: str) -> frozenset[str]:
+        """Return those whose quotas count a file at this path."""
+        return frozenset(folder for folder in self.every if is_within(path, folder))
 
 
 class Destinations:
@@ -60,21 +72,28 @@ class Destinations:
 
         return await self._names.look(read)
 
-    async def new_bytes(self, path: str, size_bytes: int) -> int:
-        """Return the least that a write of this size adds at a path: what is there may be sent again unchanged."""
+    async def quota_folders(self) -> QuotaFolders:
+        """Return all paths of the pool that have a quota."""
+        found = await self._names.look(lambda names: Policies(names.table).within(""))
+        return QuotaFolders(frozenset(path for path, settings in found.items() if "quota_bytes" in settings))
+
+    async def least_charged_bytes(self, path: str, size_bytes: int) -> int:
+        """Return the least that quotas count for an unread write of this size, which may repeat what they count already."""
 
         def read(names: ReadTransaction) -> int:
-            row = names.table.shown_at(path)
-            if row is not None and row.content.kind is Kind.FILE:
-                return 0 if row.content.size_bytes == size_bytes else size_bytes
-            left_bytes = size_bytes
-            for _, each in names.below(path):
-                left_bytes -= each.content.size_bytes
-                if left_bytes <= 0:
-                    return 0
-            return left_bytes
+            settings = Policies(names.table).along(path)
+            folder = min((each for each in settings if "quota_bytes" in settings[each]), key=len, default=path)
+            where, values = within(folder)
+            if list(names.table.rows(f"r.size = :size AND {where} LIMIT 1", size=size_bytes, **values)):
+                return 0
+            is_file = names.table.kind_at(path) is Kind.FILE
+            return size_bytes if is_file else size_bytes - _shown_bytes(names, path, size_bytes)
 
         return await self._names.look(read)
+
+    async def replaced_bytes(self, path: str, limit_bytes: int) -> int:
+        """Return the size of the files at and below a path, but at most `limit_bytes`."""
+        return await self._names.look(lambda names: _shown_bytes(names, path, limit_bytes)) if path else 0
 
     async def wanted_copies(self, path: str) -> dict[Root, int]:
         """Return the contents at and below a path, with the most copies that one of their files there inherits."""
@@ -103,3 +122,12 @@ class Destinations:
             return found
 
         return await self._names.look(read)
+
+
+def _shown_bytes(names: ReadTransaction, path: str, limit_bytes: int) -> int:
+    size_bytes = 0
+    for _, row in names.below(path):
+        size_bytes += row.content.size_bytes
+        if size_bytes >= limit_bytes:
+            return limit_bytes
+    return size_bytes

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -52,7 +52,7 @@ class Spill:
     priority: int = 0
     name: str = field(default_factory=lambda: HIDDEN + secrets.token_hex(8))
     left_bytes: int = 0
-    """Announced, and still to be stored."""
+    """The new bytes of a measured write that are still to be stored."""
     part_bytes: int = _PART_BYTES
     part_count: int = 0
     is_active: bool = False
@@ -60,6 +60,23 @@ class Spill:
     leaves: list[Leaf] = field(default_factory=list)
     """Durable, and in no part yet."""
     leaf_bytes: int = 0
+    new_sizes: dict[int, int] = field(default_factory=dict)
+    """The bytes that the stored blocks add to the pool, by short key, until they are in a part."""
+    new_bytes: int = 0
+    """The sum of `new_sizes`."""
+    spilled_bytes: int = 0
+    """The bytes that the parts have added to the pool."""
+
+    def count_new(self, sizes: Mapping[int, int]) -> None:
+        """Add blocks to `new_sizes`. A block that is there already counts once."""
+        self.new_bytes += sum(size_bytes - self.new_sizes.get(key, 0) for key, size_bytes in sizes.items())
+        self.new_sizes.update(sizes)
+
+    def count_spilled(self, leaves: Sequence[Leaf]) -> None:
+        """Record that these leaves are in a part, where the pool's own figures count them."""
+        size_bytes = sum(self.new_sizes.pop(cids.short_key(leaf.cid), 0) for leaf in leaves)
+        self.new_bytes -= size_bytes
+        self.spilled_bytes += size_bytes
 
     def add(self, leaves: Sequence[Leaf]) -> None:
         self.leaves += leaves
@@ -105,9 +122,14 @@ class Spiller:
         if self.spills.pop(spill.name, None) is not None and spill.part_count:
             self._closed.set()
 
+    def expect(self, spill: Spill, size_bytes: int) -> None:
+        """Make the parts of a write large enough for this much content."""
+        spill.part_bytes = max(spill.part_bytes, size_bytes // _PARTS)
+
     async def activate(self, spill: Spill) -> None:
         """Mark a write as short of room, and set aside what publishing its parts will take."""
-        spill.is_active, spill.part_bytes = True, max(spill.part_bytes, spill.left_bytes // _PARTS)
+        spill.is_active = True
+        self.expect(spill, spill.left_bytes)
         if self._spare is None:
             await self._renew_spare()
 
@@ -137,6 +159,7 @@ class Spiller:
             spill.add(leaves)
             return
         dag = await self._index.walk(built.cid)
+        spill.count_spilled(leaves)
         await self._committer.commit("a file", [(built.cid, dag)], partial(spill.write_parts, [content_of(built, dag)]))
         if spill.name not in self.spills:
             self._closed.set()

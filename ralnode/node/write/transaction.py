@@ -23,8 +23,8 @@ from typing import Final, TypeVar
 import numpy as np
 
 from ralnode.api import Block, BlockKey, Keys, RalnodeError, Reservation, Root, Storage, StorageFullError
+from ralnode.api.finding import UnfinishedUpload
 from ralnode.api.limits import MIB
-from ralnode.api.policy import QuotaError
 from ralnode.core.engine import Engine
 from ralnode.core.keysets import Flags
 from ralnode.core.rows import ABSENT
@@ -32,7 +32,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.names.adding import Place
-from ralnode.names.rows import Content, Kind, entry_of
+from ralnode.names.rows import Content, Kind, entry_of, is_within
 from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks.copies import Copies
 from ralnode.node.blocks.finder import BlockFinder, Wanted
@@ -46,11 +46,14 @@ from ralnode.node.write.admission import Admission, Claim, Interrupted, Trash
 from ralnode.node.write.commit import Committer, Dags
 from ralnode.node.write.copy_check import CopyCheck
 from ralnode.node.write.destination import Destination, Destinations
+from ralnode.node.write.giving_way import GivingWay, peers_upload_bytes
 from ralnode.node.write.group_commit import GroupCommit, NeedsTransactionError
+from ralnode.node.write.sizes import WriteSize
 from ralnode.node.write.spill import Spiller, leaves_among
 from ralnode.node.write.spool import Record, Spool
 from ralnode.node.write.sync import SyncCommitter
 from ralnode.node.write.uncommitted import UncommittedBlocks
+from ralnode.node.write.unfinished import Part, UnfinishedUploads
 
 T = TypeVar("T")
 UNCOMMITTED_SECONDS: Final = 86_400.0
@@ -64,17 +67,6 @@ _GROUP_BYTES: Final = 2 * MIB
 _BUFFER_BYTES: Final = 32 * MIB
 _SPOOLED_KEYS: Final = 1 << 17
 """Moved to the spool at a time."""
-
-
-@dataclass(frozen=True, slots=True)
-class WriteSize:
-    """What a producer expects to write."""
-
-    content_bytes: int
-    stored_bytes: int
-    """What it will take in this machine's store."""
-    present_bytes: Callable[[], Awaitable[int]] | None = None
-    """Counts how much of that is here already. Called only when room is short."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +108,7 @@ class WriteTransaction:
         self._put_bytes = 0
         self._limit_bytes = 0
         self._staged_bytes = 0
+        self._is_measured = False
         if options.is_resumable and (earlier := writes.admission.interrupted.pop(destination.path, None)):
             self._track(earlier.keys)
             self._staged_bytes = earlier.size_bytes
@@ -146,28 +139,56 @@ class WriteTransaction:
             await asyncio.shield(self._end_storing(error))
 
     async def admit(self, size: WriteSize) -> None:
-        """Check that a write of this size can be committed. Raises StorageFullError or QuotaError, nothing changed."""
-        admission, destination, needed_bytes = self._writes.admission, self.destination, size.stored_bytes
-        self._claim.content_bytes = size.content_bytes
-        if destination.policy.quota_bytes or destination.needs_all_copies:
-            new_bytes = await self._writes.destinations.new_bytes(destination.path, size.content_bytes)
-            self._claim.content_bytes = new_bytes
-            try:
-                await admission.check_quotas(destination, size.content_bytes)
-            except QuotaError:  # some of it may be there already; the commit knows exactly
-                await admission.check_quotas(destination, new_bytes)
-            await admission.check_copies(destination, new_bytes)
-        reservation = await admission.try_reserve(needed_bytes)
-        if reservation is None and size.present_bytes is not None:
-            needed_bytes = max(0, needed_bytes - await size.present_bytes())
-            reservation = await admission.try_reserve(needed_bytes)
-        self._spill.left_bytes = needed_bytes
-        if reservation is None:
-            await admission.admit_oversize(self._claim, needed_bytes)
-        elif self._options.reserves:
-            self._reservation = reservation
-        else:
-            await reservation.release()
+        """Refuse a write that is sure not to fit. Raises StorageFullError or QuotaError, and nothing is changed.
+
+        It may be called again once more is known about the size.
+        """
+        admission, claim = self._writes.admission, self._claim
+        claim.content_bytes, claim.unseen_bytes = size.content_bytes, size.stored_bytes
+        fits_policy = await admission.fits_policy(self.destination, size.content_bytes)
+        if fits_policy and await self._take_room(size.stored_bytes):
+            return
+        if size.measure is not None and not (fits_policy and size.is_linked):
+            new_bytes, claim.content_bytes = await size.measure()
+            await admission.check_quotas(self.destination, claim.content_bytes)
+            await admission.check_copies(self.destination, new_bytes)
+            await self._admit_exactly(size.stored_bytes if size.is_linked else new_bytes, may_reserve=size.is_linked)
+            return
+        if not fits_policy:
+            await self._check_least_charge(size.content_bytes)
+        if size.is_linked:
+            await self._admit_exactly(size.stored_bytes, may_reserve=True)
+        elif fits_policy or not await self._take_room(size.stored_bytes):
+            claim.replaced_bytes = await self._writes.destinations.replaced_bytes(
+                self.destination.path, size.content_bytes
+            )
+            await admission.admit_stream(claim)
+
+    async def _check_least_charge(self, size_bytes: int) -> None:
+        """Refuse unread content that exceeds a quota even if it repeats what is there. The commit knows exactly."""
+        if self.destination.policy.quota_bytes:
+            least_bytes = await self._writes.destinations.least_charged_bytes(self.destination.path, size_bytes)
+            self._claim.content_bytes = least_bytes
+            await self._writes.admission.check_quotas(self.destination, least_bytes)
+
+    async def _take_room(self, size_bytes: int) -> bool:
+        """Tell whether this machine has so much room, and reserve it if the producer has asked for that."""
+        if not self._options.reserves:
+            return await self._writes.admission.fits_here(size_bytes)
+        self._reservation = await self._writes.admission.try_reserve(size_bytes)
+        return self._reservation is not None
+
+    async def _admit_exactly(self, size_bytes: int, *, may_reserve: bool) -> None:
+        """Admit so many new bytes. A measured write reserves nothing, since blocks that only peers have pass through."""
+        admission = self._writes.admission
+        self._claim.unseen_bytes, self._spill.left_bytes, self._is_measured = 0, size_bytes, True
+        if not await (self._take_room(size_bytes) if may_reserve else admission.fits_here(size_bytes)):
+            await admission.admit_oversize(self._claim, size_bytes)
+
+    def as_part(self, size_bytes: int) -> Part:
+        """Describe this transaction as a stored part. From now on it expires with its upload, not by itself."""
+        self.expires_at = float("inf")
+        return Part(size_bytes, self._spill, self.abort)
 
     def expect_unsized_file(self, earlier_bytes: int) -> None:
         """Count the blocks as one file of which so much came earlier, and have `put` stop it once it outgrows its quota."""
@@ -182,9 +203,10 @@ class WriteTransaction:
             await self._spool_keys(self._options.spool)
         leaves = leaves_among(blocks) if self._reservation is None else []
         self._put_bytes += sum(leaf.stored_bytes for leaf in leaves)
-        self._claim.content_bytes = max(self._claim.content_bytes, self._put_bytes)
-        if 0 < self._limit_bytes < self._claim.content_bytes:
-            await self._writes.admission.check_quotas(self.destination, self._claim.content_bytes)
+        if not self._is_measured and not self._claim.repeated_bytes:  # else a quota may count it already
+            self._claim.content_bytes = max(self._claim.content_bytes, self._put_bytes)
+        if 0 < self._limit_bytes < self._put_bytes:
+            await self._writes.admission.check_quotas(self.destination, self._put_bytes)
 
         size_bytes = sum(len(block.data) for block in blocks)
 
@@ -341,10 +363,11 @@ class WriteTransaction:
         self._spooled, self._spooled_counts = [], None
         self._writes.spiller.close(self._spill)
         self._writes.open.pop(self.id, None)
+        self._writes.uploads.remove_part(self.id)
         return keys
 
     async def _unpooled_bytes(self, dags: Dags) -> int:
-        """Return the size of the leaves that no file of the pool has yet."""
+        """Return the size of the leaves that no file of the pool has yet, or has with fewer copies."""
         if not dags:
             return 0
 
@@ -355,11 +378,14 @@ class WriteTransaction:
             return keys, np.concatenate([dag.leaves.sizes() for _, dag in dags])[first]
 
         keys, sizes = await aside(count_of([dag for _, dag in dags]), distinct_leaves)
-        return int(sizes[~self._writes.engine.table.has(keys)].sum())
+        return int(self._writes.admission.new_sizes(keys, sizes, self.destination.policy.copies).sum())
 
 
 class WritePath:
-    """One per node. `run`, `spiller.run` and `group_commit.run` are essential services."""
+    """One per node. `run`, `spiller.run` and `group_commit.run` are essential services.
+
+    `say` takes a line for the event log.
+    """
 
     def __init__(
         self,
@@ -372,6 +398,7 @@ class WritePath:
         guard: GcGuard,
         trash: Trash,
         destinations: Destinations,
+        say: Callable[[str], None],
     ) -> None:
         self.storage = storage
         self.names = names
@@ -382,7 +409,9 @@ class WritePath:
         self.copies = CopyCheck(engine, finder, index)
         self.committer = Committer(storage, guard, names, engine, Copies(engine, finder))
         self.spiller = Spiller(storage, index, engine, names, self.committer)
-        self.admission = Admission(storage, engine, self.spiller, trash, self.committer.discard)
+        self.uploads = UnfinishedUploads()
+        giving_way = GivingWay(self.uploads, destinations, self.spiller, engine, say)
+        self.admission = Admission(storage, engine, self.spiller, trash, self.committer, giving_way)
         self.sync = SyncCommitter(engine, names, self.copies, self.committer, self.spiller, self.admission)
         self.group_commit = GroupCommit(storage, guard, names)
         self.open: dict[str, WriteTransaction] = {}
@@ -410,6 +439,11 @@ class WritePath:
             await transaction.__aexit__(None, error, None)
             raise
         return transaction
+
+    async def fits_unmeasured(self, destination: Destination, size: WriteSize) -> bool:
+        """Tell whether `admit` would take a write by its upper bound, so that its source need not be hashed first."""
+        fits_policy = await self.admission.fits_policy(destination, size.content_bytes)
+        return fits_policy and (size.is_linked or await self.admission.fits_here(size.stored_bytes))
 
     async def write_block(self, path: str, block: Block, name: Callable[[Content, WriteBatch], T]) -> T:
         """Write a file of one raw block. `name` must raise its refusals before it changes anything.
@@ -459,14 +493,49 @@ class WritePath:
         rooms = [node.room_bytes for node in self.engine.made.view.nodes] if self.engine.made else []
         return untrusted_bounds(max(self.storage.usage().capacity_bytes, sum(rooms)))
 
-    async def run(self) -> None:
-        """Clean up after abandoned writes until cancelled. Interrupted ones yield to the copies planned here."""
+    def unfinished(self, folder: str = "") -> list[UnfinishedUpload]:
+        """List the uploads and the interrupted adds at or below a path that hold room on this machine."""
+        found = [(each.path, each.size_bytes, each.idle_seconds) for each in self.uploads.all()]
+        found += [
+            (path, each.size_bytes, time.monotonic() - each.since) for path, each in self.admission.interrupted.items()
+        ]
+        return [
+            UnfinishedUpload(path, size_bytes, int(idle_seconds), self.engine.me.name)
+            for path, size_bytes, idle_seconds in found
+            if size_bytes and is_within(path, folder)
+        ]
+
+    def unfinished_bytes(self) -> int:
+        """Return the size of the unfinished uploads here and on the peers that are online."""
+        return sum(each.size_bytes for each in self.unfinished()) + peers_upload_bytes(self.engine)
+
+    async def end_unfinished(self, folder: str = "") -> list[UnfinishedUpload]:
+        """End what `unfinished` lists, except the uploads that are being completed, and return what was ended."""
+        going = [each for each in self.uploads.all() if is_within(each.path, folder) and not each.is_joining]
+        staying = {each.path for each in self.uploads.all() if each.is_joining}
+        ended = [each for each in self.unfinished(folder) if each.idle_seconds or each.path not in staying]
+        await self.uploads.end(going)
+        await self.admission.drop_interrupted(folder=folder)
+        return ended
+
+    async def run(self, announce: Callable[[int], Awaitable[None]]) -> None:
+        """Clean up after abandoned writes until cancelled. They yield to the copies that are planned here.
+
+        `announce` tells the other machines how many bytes wait in uploads whose programs have paused.
+        """
         while True:
             await asyncio.sleep(_TEND_SECONDS)
             self.admission.note_offers()
             for transaction in [each for each in self.open.values() if each.expires_at < time.monotonic()]:
                 await transaction.abort()
+            await self.uploads.expire()
+            paused_bytes = sum(each.size_bytes for each in self.unfinished() if each.idle_seconds >= _TEND_SECONDS // 2)
+            if paused_bytes != self.engine.me.upload_bytes:
+                await announce(paused_bytes)
             if self.admission.interrupted:
                 with suppress(RalnodeError):  # the disk: it is tried again
                     has_room = await self.admission.fits_here(self.engine.table.figures().missing_bytes + _GROUP_BYTES)
                     await self.admission.drop_interrupted(UNCOMMITTED_SECONDS if has_room else 0)
+            if self.uploads.idle() and (missing_bytes := self.engine.table.figures().missing_bytes):
+                with suppress(RalnodeError):  # the disk: it is tried again
+                    await self.admission.make_room_for_planned(missing_bytes)

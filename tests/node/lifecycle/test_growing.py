@@ -78,7 +78,9 @@ async def test_an_upload_that_breaks_off_leaves_nothing_behind(pool: list[Node])
 async def test_what_all_machines_together_have_no_room_for_is_refused_at_once(pool: list[Node], tmp_path: Path) -> None:
     film = tmp_path / "film"
     with film.open("wb") as file:
-        file.truncate(200_000_000)
+        for number in range(200):  # holes alone would fit
+            file.seek(number << 20)
+            file.write(b"block %d" % number)
     with pytest.raises(StorageFullError, match="are missing for 2 copies of it"):
         await pool[0].ingest.add_path(film, AddOptions())
     assert not pool[0].engine.files.parts()

@@ -4,7 +4,7 @@ import asyncio
 import os
 
 import pytest
-from home_nodes import Home, know_each_other, until, whole
+from home_nodes import Home, add, know_each_other, until, whole
 
 from ralnode.api import Content, RefusedError, StorageFullError, UnavailableError
 
@@ -36,7 +36,7 @@ async def test_a_lone_node_evicts_trash_only_for_content_that_has_come_and_will_
             await node.tree.delete(name)
         assert (await node.tree.room()).free_bytes > 20 * MB
         with pytest.raises(StorageFullError, match="trash holds 20"):
-            await node.tree.stage(noise(0, breaks=True), path="new", size_bytes=31 * MB)
+            await node.tree.stage(noise(31), path="new", size_bytes=31 * MB)
         with pytest.raises(ConnectionResetError):
             await node.tree.stage(noise(2, breaks=True), path="new", size_bytes=22 * MB)
         assert node.engine.files.trash_bytes == 20 * MB
@@ -54,7 +54,7 @@ async def test_an_interrupted_add_yields_its_room(tmp_path):
         await put(node, "other", 35)
 
 
-async def test_copies_that_the_pool_cannot_honour_are_refused_before_a_byte_is_read(tmp_path, monkeypatch):
+async def test_copies_that_the_pool_cannot_honour_are_refused(tmp_path, monkeypatch):
     home = Home(tmp_path)
     async with home.node("large", "60 MB") as large, home.node("small", "20 MB") as small:
         await until(lambda: know_each_other(large, small) and len(large.engine.made.holders) == 2)
@@ -62,7 +62,7 @@ async def test_copies_that_the_pool_cannot_honour_are_refused_before_a_byte_is_r
             patch.setattr(large.engine, "lacking_feature", lambda _feature: ["small"])
             await large.api.add(Content("a", MB, copies=1, folder="films"), noise(0, breaks=True))
         with pytest.raises(StorageFullError, match="for 2 copies"):
-            await large.api.add(Content("a", 22 * MB, copies=2), noise(0, breaks=True))
+            await large.api.add(Content("a", 22 * MB, copies=2), noise(22))
         await large.api.add(Content("a", 22 * MB), noise(22))  # by default, room for a first copy is enough
         assert large.writes.admission.unplaced_bytes()
 
@@ -158,3 +158,50 @@ async def test_parts_that_together_exceed_a_quota_take_no_trash_from_other_folde
         with pytest.raises(StorageFullError, match="quota of db"):
             await node.tree.stage(noise(16), **part, earlier_bytes=16 * MB)
         assert node.engine.files.trash_bytes == 20 * MB
+
+
+async def send(node, path, data):
+    async def pieces():
+        yield bytes(data)
+
+    await node.tree.put(path, [await node.tree.stage(pieces(), path=path, size_bytes=len(data))])
+
+
+async def test_an_image_whose_blocks_are_mostly_on_peers_can_be_updated(tmp_path):
+    home, image = Home(tmp_path), bytearray(os.urandom(30 * MB))
+    async with home.node("ann", "22 MB") as ann, home.node("bob", "45 MB") as bob, home.node("cy", "45 MB") as cy:
+        await until(lambda: know_each_other(ann, bob, cy) and len(ann.engine.made.holders) == 3)
+        await send(bob, "image", image)
+        await until(lambda: all(each.status().health == "healthy" and each.engine.files.entries for each in (ann, cy)))
+        image[:7] = b"changed"
+        await send(ann, "image", image)
+        assert await whole(ann, "image") == image
+
+
+async def test_a_measured_add_takes_only_the_trash_that_its_new_blocks_need(tmp_path):
+    async with Home(tmp_path).node("solo", "36 MB") as node:
+        await add(node, image := tmp_path / "image", 15 * MB)
+        for name in "abc":
+            await put(node, name, 4)
+            await node.tree.delete(name)
+        old = image.read_bytes()
+        image.write_bytes(os.urandom(20 * MB) + old)
+        with pytest.raises(StorageFullError, match="are missing"):
+            await add(node, image)
+        assert node.engine.files.trash_bytes == 12 * MB
+        image.write_bytes(os.urandom(5 << 20) + old[5 << 20 :])
+        await add(node, image)
+        assert sum(await asyncio.gather(*(is_kept(node, name) for name in "abc"))) in (1, 2)
+
+
+async def is_kept(node, path):
+    return bool(await node.keeper.look(lambda names: [row for row in names.versions_at(path) if row.content.root]))
+
+
+async def test_a_refused_update_does_not_hold_the_blocks_of_a_file_that_is_then_erased(tmp_path):
+    async with Home(tmp_path).node("solo", "30 MB") as node:
+        await send(node, "image", image := os.urandom(16 << 20))
+        with pytest.raises(StorageFullError):
+            await send(node, "image", image + os.urandom(16 << 20))
+        await node.tree.remove("image", for_good=True)
+        await put(node, "other", 18)

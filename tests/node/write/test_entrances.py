@@ -184,6 +184,19 @@ def test_a_full_pool_refuses_and_keeps_trash_that_would_not_help(case, trash_is_
     assert case.node.engine.files.trash_bytes == MB
 
 
+def test_repeated_blocks_and_zeros_need_no_room_and_cost_no_trash(case, trash_is_old):
+    case.set(copies=3)
+    case.make_trash(MB // 10)
+    image = bytearray(case.write(3 << 20))
+    case.await_copies()
+    image[MB : MB + 7] = b"changed"
+    image += bytes(21 << 20)
+    case.pool.doors.write(case.entrance, case.path, bytes(image))
+    assert case.await_copies()["copies"] == 3
+    assert case.pool.doors.read(case.path) == image
+    assert case.pool.run(case.node.tree.versions("other/0"))[0].size_bytes == MB // 10
+
+
 @pytest.mark.parametrize("size_bytes", [200_000, 3 * MB])
 def test_a_quota_refuses(case, size_bytes):
     case.set(quota_bytes=100_000)

@@ -72,3 +72,21 @@ async def test_deleting_the_listed_keys_empties_a_bucket_whose_folders_stay(conn
         await s3.delete_objects(Bucket="b", Delete={"Objects": [{"Key": key} for key in ("x", "d", "e\u0301")]})
         await s3.delete_bucket(Bucket="b")
         assert not await node.tree.list("")
+
+
+async def test_an_upload_that_gave_way_is_no_longer_listed_and_cannot_go_on(connect, node, tmp_path) -> None:
+    async with Home(tmp_path / "home").node("attic", "30 MB") as attic:
+        node.tree, s3 = attic.api.tree, connect()
+        await s3.create_bucket(Bucket="b")
+        upload = {"Bucket": "b", "Key": "k"}
+        upload["UploadId"] = (await s3.create_multipart_upload(**upload))["UploadId"]
+        part = await s3.upload_part(**upload, PartNumber=1, Body=random.Random(1).randbytes(15 * MIB))
+        attic.writes.uploads.all()[0].active_at -= 3601
+        other = io.BytesIO(random.Random(2).randbytes(15 * MIB))
+        await s3.upload_fileobj(other, "b", "k", Config=TransferConfig(multipart_chunksize=5 * MIB))
+        assert "Uploads" not in await s3.list_multipart_uploads(Bucket="b")
+        parts = {"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]}
+        with pytest.raises(ClientError, match="NoSuchUpload"):
+            await s3.complete_multipart_upload(**upload, MultipartUpload=parts)
+        with pytest.raises(ClientError, match="NoSuchUpload"):
+            await s3.upload_part(**upload, PartNumber=2, Body=b"x")

@@ -3,6 +3,8 @@
 Its nodes are fetched from the root down, several at once. One that is missing is asked for with all that is below it, as a CAR, if the
 client makes such. Then the DAG is walked in the store, and the leaves that are missing are fetched. What is here is not asked for again, so
 the same command goes on where an earlier one stopped. What a pull that failed has left is cache: it goes when room is needed.
+
+If the size that the root states does not fit, no CAR is read. The nodes then tell which leaves are new before any is fetched.
 """
 
 from __future__ import annotations
@@ -31,12 +33,13 @@ from ralnode.dag.keys import LeafKeys
 from ralnode.dag.node import FsNode, open_node
 from ralnode.dag.walk import Dag
 from ralnode.node.add import Added, AddOptions, Progress
+from ralnode.node.add.measuring import BLOCKS_ASKED_MAX, HashedBlock, Tally
 from ralnode.node.add.model import Report
 from ralnode.node.add.publishing import added_by_root
 from ralnode.node.add.pull.carstream import CarStream
-from ralnode.node.add.pull.present import present_bytes
 from ralnode.node.limits import SILENT_SECONDS
-from ralnode.node.write.transaction import WritePath, WriteSize, WriteTransaction
+from ralnode.node.write.sizes import Measurement, WriteSize
+from ralnode.node.write.transaction import WritePath, WriteTransaction
 
 LOOK_KEYS: Final = 16_384
 """Leaves looked up in the index at once: more than may be on their way into the store."""
@@ -77,10 +80,11 @@ class Pull:
         self._came_count = 0
         self._done_bytes = 0
         self._total_bytes = 0
+        self._is_short_of_room = False
 
     async def run(self, root: bytes, size_bytes: int | None = None) -> Added:
         """`size_bytes`: of the content; anything else is refused, before its leaves are fetched where that can be told. Raises UsageError for
-        what is no file or folder; StorageFullError, as soon as the root is here; NotFoundError, UnavailableError, PeerError, RefusedError: what
+        what is no file or folder; StorageFullError; NotFoundError, UnavailableError, PeerError, RefusedError: what
         came by then stays until room is needed, and the same pull goes on from there."""
         self._root, self._size_bytes = cids.to_key(root), size_bytes
         options = replace(self._options, name=self._options.name or cids.to_text(root))
@@ -106,6 +110,9 @@ class Pull:
             dag = await self._walk(root)
             self._check_content(dag.content_bytes)
             self._at(dag.interior_bytes, dag.interior_bytes + dag.leaves.total_bytes)
+            if self._is_short_of_room:
+                size = WriteSize(dag.content_bytes, dag.leaves.total_bytes, partial(self._measure, dag))
+                await self._transaction.admit(size)
             await self._leaves(dag.leaves)
         finally:
             await self._transaction.flush(waits=False)  # what came stays as cache, whatever has failed
@@ -168,7 +175,7 @@ class Pull:
 
     async def _by_car(self, root: BlockKey) -> bytes | None:
         """The root's block. What is wrong with the rest shows when it is asked for by itself."""
-        pieces = self._client.car(root) if self._cars_left and cids.codec_of(root) == cids.DAG_PB else None
+        pieces = self._client.car(root) if self._cars_left > 0 and cids.codec_of(root) == cids.DAG_PB else None
         if pieces is None:
             return None
         stream, block = CarStream(root), None
@@ -179,8 +186,12 @@ class Pull:
                     block = stream.root_block  # of a piece that raised nothing
                     if block is not None:
                         await self._expect(root, block)
+                        if self._is_short_of_room:
+                            await self._store([Block(root, block)])
+                            break
                     await self._store(blocks)
-            stream.finish()
+                else:
+                    stream.finish()
         except (PeerError, DagError):
             self._cars_left -= 1
         async with self._writing:
@@ -188,14 +199,27 @@ class Pull:
         return block
 
     async def _expect(self, key: BlockKey, block: bytes) -> None:
-        """How much there is to come, by the word of the root. Raises StorageFullError when there is no room for it."""
+        """How much there is to come, by the word of the root. Raises QuotaError if a quota cannot take it."""
         if key == self._root and not self._total_bytes:
             node = self._top = open_node(key, block)
             if node.is_file:
                 self._check_content(node.size_bytes)
             self._at(self._done_bytes, node.size_bytes or sum(link.tsize for link in node.links()))
-            present = partial(present_bytes, self._writes.storage, key, block)
-            await self._transaction.admit(WriteSize(self._total_bytes, self._total_bytes, present))
+            size = WriteSize(self._total_bytes, self._total_bytes)
+            if not await self._writes.fits_unmeasured(self._transaction.destination, size):
+                self._is_short_of_room, self._cars_left = True, 0
+            await self._transaction.admit(size)
+
+    async def _measure(self, dag: Dag) -> Measurement:
+        """Add up the leaves that the pool lacks. For a quota, all of the DAG is one file."""
+        tally, copies = Tally(), self._transaction.destination.policy.copies
+        keys, sizes = await asyncio.to_thread(lambda: (dag.leaves.keys.short_keys(), dag.leaves.sizes()))
+        for start in range(0, len(keys), BLOCKS_ASKED_MAX):
+            some_keys, some_sizes = (each[start : start + BLOCKS_ASKED_MAX].tolist() for each in (keys, sizes))
+            blocks = [HashedBlock(*each, 0, dag.content_bytes) for each in zip(some_keys, some_sizes, strict=True)]
+            tally.add(blocks, await self._writes.admission.measure_blocks(some_keys, some_sizes, copies))
+            await asyncio.sleep(0)
+        return tally.measurement
 
     def _check_content(self, size_bytes: int) -> None:
         if self._size_bytes is not None and size_bytes != self._size_bytes:

@@ -261,13 +261,15 @@ class TestLies:
 
 class TestTrouble:
     @pytest.mark.parametrize("makes_cars", [True, False])
-    async def test_what_does_not_fit_is_refused_at_its_root(self, origin, make_store, film, makes_cars) -> None:
+    async def test_what_does_not_fit_is_refused_before_its_leaves_are_fetched(
+        self, origin, make_store, film, makes_cars
+    ) -> None:
         origin.serve(film)
         origin.makes_cars = makes_cars
         store = make_store(100_000)
-        with pytest.raises(StorageFullError, match=r"22.9 kB are missing"):
+        with pytest.raises(StorageFullError, match=r"24.9 kB are missing"):
             await store.pull(origin.url, film.root)
-        assert len(origin.asked_blocks) <= 1
+        assert not [key for key in origin.asked_blocks if cids.codec_of(key) == cids.RAW]
         await store.storage.put([block_of(99_000)])
 
     async def test_what_is_here_already_needs_no_room(self, origin, make_store, tools) -> None:

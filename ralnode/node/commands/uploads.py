@@ -1,0 +1,40 @@
+"""The command `uploads`, which lists or ends the unfinished uploads of all machines that are online."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import asdict, replace
+from typing import Final
+
+from ralnode.api import NodeInfo, RalnodeError
+from ralnode.node.commands.jsonable import from_jsonable
+from ralnode.node.commands.upload_answers import UploadsAnswer, UploadsParams
+from ralnode.node.commands.wire import decode_answer, encode
+from ralnode.node.node import Node
+
+_ANSWER_SECONDS: Final = 10.0
+"""A peer that has just gone offline holds up `du` and `rm` for no longer."""
+
+
+async def uploads(node: Node, params: UploadsParams) -> UploadsAnswer:
+    """List or end the uploads here, and on the peers whose records say that they have some."""
+    engine, path = node.engine, await node.tree.resolve(params.path.strip("/"))
+    own = await node.writes.end_unfinished(path) if params.end else node.writes.unfinished(path)
+    peers = [
+        each for each in engine.nodes() if each.upload_bytes and each.id != engine.me.id and each.id in engine.live()
+    ]
+    passed_on = replace(params, path=path, only_here=True)
+    answers = [] if params.only_here else await asyncio.gather(*(_ask(node, peer, passed_on) for peer in peers))
+    return UploadsAnswer(
+        (*own, *(upload for answer in answers for upload in answer.uploads)),
+        tuple(name for answer in answers for name in answer.unanswered),
+    )
+
+
+async def _ask(node: Node, peer: NodeInfo, params: UploadsParams) -> UploadsAnswer:
+    try:
+        async with asyncio.timeout(_ANSWER_SECONDS):
+            answer = await node.transport.command(node.engine.peer(peer.id), encode("uploads", asdict(params)))
+        return from_jsonable(UploadsAnswer, decode_answer(answer))
+    except (RalnodeError, TimeoutError):
+        return UploadsAnswer(unanswered=(peer.name,))

@@ -1,0 +1,43 @@
+"""The two ways to state the size of a write: an upper bound that is known at once, and a measurement that hashes it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import NamedTuple, TypeAlias
+
+
+class Measurement(NamedTuple):
+    """What hashing the source of a write has shown."""
+
+    new_bytes: int
+    """The size of the distinct blocks that the pool lacks."""
+    changed_bytes: int
+    """The size of the files that have such a block. A quota counts at least this much."""
+
+
+Measure: TypeAlias = Callable[[], Awaitable[Measurement]]
+
+
+def given(measurement: Measurement | None) -> Measure | None:
+    """Return the `measure` of a write that its client has measured, or None if it has not."""
+    if measurement is None:
+        return None
+
+    async def measure() -> Measurement:
+        return measurement
+
+    return measure
+
+
+@dataclass(frozen=True, slots=True)
+class WriteSize:
+    """The upper bound of a write, which counts holes, repeats and the blocks that the pool already has."""
+
+    content_bytes: int
+    stored_bytes: int
+    """The most that the write takes in this machine's store."""
+    measure: Measure | None = None
+    """Hashes a source that can be read twice. It is called only if the upper bound does not fit."""
+    is_linked: bool = False
+    """The content stays in the user's files, so `stored_bytes` is needed whatever the measurement says."""
