@@ -93,7 +93,8 @@ def setting_lines(answer: PolicyAnswer) -> list[SettingLine]:
 
 def format_quota_use(use: QuotaUse) -> str:
     trash = f", {format_size(use.trash_bytes)} of it for trash" if use.trash_bytes else ""
-    return f"{use.folder} uses {format_size(use.used_bytes)} of its {format_size(use.quota_bytes)}{trash}"
+    names = f", {format_size(use.name_bytes)} of it for names" if use.name_bytes else ""
+    return f"{use.folder} uses {format_size(use.used_bytes)} of its {format_size(use.quota_bytes)}{trash}{names}"
 
 
 def format_loss(preview: PolicyPreview) -> str:

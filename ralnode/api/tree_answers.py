@@ -13,8 +13,10 @@ class QuotaUse:
     folder: str
     quota_bytes: int
     used_bytes: int
-    """Files and trash together. Copies and equal contents count once."""
+    """Files, trash and names together. Copies and equal contents count once."""
     trash_bytes: int
+    name_bytes: int = 0
+    """What the names count, former ones included."""
 
 
 @dataclass(frozen=True, slots=True)

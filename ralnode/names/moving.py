@@ -7,6 +7,7 @@ from typing import Final
 from unicodedata import normalize
 
 from ralnode.names.depth import is_too_deep
+from ralnode.names.name_sizes import NAME_BYTES_SQL, PATH_COPIES
 from ralnode.names.policy import Policies
 from ralnode.names.rows import PATH_BYTES_MAX, Row, check_path, is_within, joined
 from ralnode.names.table import COLUMNS, SUBTREE, Table
@@ -32,6 +33,12 @@ def listed(table: Table, old: str, new: str) -> Iterator[tuple[str, Row]]:
         place += len(page)
         for shown, *columns in page:
             yield joined(new + columns[2][len(old) :], shown), table.row(columns)
+
+
+def listed_name_bytes(table: Table, old: str, new: str) -> int:
+    """Return the size that the names of the listed rows will have below `new`."""
+    count, size_bytes = table.db.execute(f"SELECT count(*), total({NAME_BYTES_SQL}) {_LISTED}").fetchone()
+    return int(size_bytes + count * PATH_COPIES * (len(new.encode()) - len(old.encode())))
 
 
 def is_plain(table: Table, policies: Policies, old: str, new: str) -> bool:

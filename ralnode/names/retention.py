@@ -6,7 +6,7 @@
    earlier to make room for the same file. Not under a `keep` that a user has set.
 4. A replaced row is held until a later version has its copies, or the file is deleted. That overrides the rules above.
 5. Making room blanks rows, and never moves the date of the trash.
-6. A quota counts a folder's files and its trash, and makes room only there.
+6. A quota counts a folder's files, its trash and its names, and makes room only there. It never refuses a deletion.
 
 Holds and rule 3 are encoded in `until` (rows.py), which all releases merge by taking the minimum.
 """
@@ -21,6 +21,7 @@ from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
 from ralnode.names.marks import marked_row
+from ralnode.names.name_sizes import FREE_NAME_BYTES, NAME_BYTES_SQL, name_bytes
 from ralnode.names.policy import Policies
 from ralnode.names.rows import DAY_MS, HOLD_MS, NEVER, STALE_MS, Content, Row, split
 from ralnode.names.table import Table, within
@@ -38,6 +39,16 @@ class Victim(NamedTuple):
     root: Root
     size_bytes: int
     rows: Sequence[Row]
+
+
+class Usage(NamedTuple):
+    """What counts against the quota of a folder."""
+
+    used_bytes: int
+    trash_bytes: int
+    """The part of `used_bytes` that only deleted files and old versions take."""
+    name_bytes: int
+    """The part of `used_bytes` that names take, present and former ones."""
 
 
 class Hold(NamedTuple):
@@ -132,44 +143,100 @@ def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list
     return sorted(found, key=lambda victim: max(map(rank, victim.rows)))
 
 
-def usage(table: Table, folder: str) -> tuple[int, int]:
-    """Return the bytes that count against a folder's quota, and how many of them are trash. Equal contents count once."""
+def usage(table: Table, folder: str) -> Usage:
+    """Return what counts against a folder's quota. Equal contents count once."""
+    content_bytes, trash_bytes, all_name_bytes = _totals(table, folder)
+    charged_bytes = max(0, all_name_bytes - FREE_NAME_BYTES)
+    return Usage(content_bytes + charged_bytes, trash_bytes, charged_bytes)
+
+
+def _totals(table: Table, folder: str) -> tuple[int, int, int]:
+    """Return the bytes of the contents at and below a path, of the trash among them, and of all names."""
     where, values = within(folder)
-    total, trash = table.db.execute(
-        f"SELECT total(size), total(size * (ended < {NEVER})) FROM (SELECT max(r.size) AS size, max(r.ended) AS ended "
-        f"FROM rows r WHERE {where} GROUP BY +r.root)",
+    content, trash, names = table.db.execute(
+        f"SELECT total(size), total(size * (ended < {NEVER})), total(names) FROM (SELECT max(r.size) AS size, "
+        f"max(r.ended) AS ended, total({NAME_BYTES_SQL}) AS names FROM rows r WHERE {where} GROUP BY +r.root)",
         values,
     ).fetchone()
-    return int(total), int(trash)
+    return int(content), int(trash), int(names)
 
 
-def room_in_quotas(table: Table, policies: Policies, path: str, content: Content, now_ms: int) -> list[Row]:
+def room_in_quotas(
+    table: Table, policies: Policies, path: str, content: Content, now_ms: int, new_name_bytes: int | None = None
+) -> list[Row]:
     """Return the trash that must go for this content to fit every quota over `path`. Raises QuotaError if it cannot.
 
-    For the connection that writes, which keeps an upper bound of each folder's usage.
+    `new_name_bytes` is the size of the rows that come with it, by default that of one row without facts. Call this with
+    the connection that writes, which keeps an upper bound of each folder's usage, and write the content next.
     """
-    found: list[Row] = []
+    new_name_bytes = name_bytes(path) if new_name_bytes is None else new_name_bytes
+    found, bounds, having_content = list[Row](), table.usage_bounds, list[str]()
     for folder, settings in reversed(policies.along(path).items()):
-        quota_bytes = settings.get("quota_bytes")
-        if not quota_bytes or table.usage_bounds.get(folder, NEVER) + content.size_bytes <= quota_bytes:
-            continue
-        if not content.size_bytes or (content.root and _count_rows(table, content.root, folder, 1)):
-            continue
-        used_bytes, trash_bytes = usage(table, folder)
-        table.usage_bounds[folder] = used_bytes
-        lacking_bytes, going = used_bytes + content.size_bytes - quota_bytes, {row.content.root for row in found}
-        candidates = victims(table, now_ms, path, folder) if lacking_bytes > 0 else []
-        for victim in sorted(candidates, key=lambda victim: victim.root not in going):
-            if lacking_bytes > 0:
-                found += victim.rows
-                lacking_bytes -= victim.size_bytes
-        if lacking_bytes > 0:
-            raise QuotaError(
-                f"{path} ({format_size(content.size_bytes)}) does not fit the quota of {folder}: {format_size(used_bytes)} "
-                f"of {format_size(quota_bytes)} are used. Nothing was changed. {trash_advice(trash_bytes, folder)}"
-                f"To raise the quota: ralnode set --quota SIZE {path_argument(folder)}"
-            )
+        quota_bytes, size_bytes = settings.get("quota_bytes"), content.size_bytes
+        if quota_bytes and bounds.get(folder, NEVER) + size_bytes + new_name_bytes > quota_bytes:
+            if content.root and _count_rows(table, content.root, folder, 1):
+                having_content.append(folder)
+                size_bytes = 0
+            if size_bytes + new_name_bytes and bounds.get(folder, NEVER) + size_bytes + new_name_bytes > quota_bytes:
+                going = {row.content.root for row in found}
+                found += _room_in_quota(
+                    table, _Charge(path, content.root, size_bytes, new_name_bytes), folder, quota_bytes, going, now_ms
+                )
+    for folder in (
+        bounds.keys() & having_content
+    ):  # the new row will raise the bound, although its content counts already
+        bounds[folder] -= content.size_bytes
     return found
+
+
+class _Charge(NamedTuple):
+    """What a write adds to one folder."""
+
+    path: str
+    root: Root
+    size_bytes: int
+    name_bytes: int
+
+
+def _room_in_quota(
+    table: Table, charge: _Charge, folder: str, quota_bytes: int, going: set[Root], now_ms: int
+) -> list[Row]:
+    """Return the trash that must go from one folder, preferring the contents that are `going` for another quota."""
+    content_bytes, trash_bytes, all_name_bytes = _totals(table, folder)
+    charged_name_bytes = max(0, all_name_bytes - FREE_NAME_BYTES)
+    used_bytes = table.usage_bounds[folder] = content_bytes + charged_name_bytes
+    added_bytes = charge.size_bytes + max(0, all_name_bytes + charge.name_bytes - FREE_NAME_BYTES) - charged_name_bytes
+    lacking_bytes, found = used_bytes + added_bytes - quota_bytes if added_bytes else 0, list[Row]()
+    candidates = victims(table, now_ms, charge.path, folder) if lacking_bytes > 0 else []
+    for victim in sorted(candidates, key=lambda victim: victim.root not in going):
+        if lacking_bytes > 0 and victim.root != charge.root:
+            found += victim.rows
+            lacking_bytes -= victim.size_bytes
+    if lacking_bytes > 0:
+        raise QuotaError(
+            f"{charge.path} ({format_size(added_bytes)}) does not fit the quota of {folder}: {format_size(used_bytes)} "
+            f"of {format_size(quota_bytes)} are used. Nothing was changed. {trash_advice(trash_bytes, folder)}"
+            f"{names_advice(charged_name_bytes, folder)}To raise the quota: ralnode set --quota SIZE {path_argument(folder)}"
+        )
+    return found
+
+
+def names_exceed_quota(table: Table, policies: Policies, path: str, factor: int = 1) -> bool:
+    """Tell whether the names alone take more than `factor` times one of the quotas over a path."""
+    for folder, settings in policies.along(path).items():
+        limit_bytes = factor * settings.get("quota_bytes", 0)
+        if limit_bytes and table.usage_bounds.get(folder, NEVER) > limit_bytes:
+            found = usage(table, folder)
+            table.usage_bounds[folder] = found.used_bytes
+            if found.name_bytes > limit_bytes:
+                return True
+    return False
+
+
+def names_advice(charged_bytes: int, folder: str) -> str:
+    """Return the sentence for a refusal that says how much of a quota the names take; empty if they take nothing."""
+    command = f"ralnode rm --trash {path_argument(folder)}"
+    return f"Names take {format_size(charged_bytes)}; `{command}` frees the former ones. " if charged_bytes else ""
 
 
 def trash_advice(trash_bytes: int, folder: str = "") -> str:

@@ -95,6 +95,6 @@ def too_many_rows() -> RefusedError:
     """Return the refusal of a write past `NAME_ROWS_MAX`."""
     return RefusedError(
         f"a pool holds at most {limits.NAME_ROWS_MAX:,} files, old versions and former names, and has no room for these. "
-        "Nothing was changed. Pack small files into archives, or remove files: they stop counting when their time in "
-        "the trash is over"
+        "Nothing was changed. Pack small files into archives, or delete files for good (ralnode rm --now, "
+        "ralnode rm --trash)"
     )

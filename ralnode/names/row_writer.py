@@ -9,6 +9,7 @@ from typing import Any
 from ralnode.api import Root
 from ralnode.core.files import HIDDEN
 from ralnode.names.checksums import COMPUTED, ROW_FIELDS, row_checksum
+from ralnode.names.name_sizes import name_bytes
 from ralnode.names.rows import (
     HOLD_MS,
     NEVER,
@@ -140,7 +141,9 @@ class RowWriter:
         )  # fmt: skip
         checksum = row_checksum(self.table.writer_of(row[0]), values)
         for folder in self.table.usage_bounds:
-            self.table.usage_bounds[folder] += content.size_bytes if is_within(path, folder) else 0
+            self.table.usage_bounds[folder] += (
+                content.size_bytes + name_bytes(path, facts) if is_within(path, folder) else 0
+            )
         return (*row, self.touch(path, content.root), *values[1:], shown, checksum)
 
     def insert_moved(self, old: str, new: str) -> None:

@@ -21,6 +21,7 @@ from ralnode.core.files import HIDDEN
 from ralnode.names import contents, lacking
 from ralnode.names.checking import damage_in
 from ralnode.names.checksums import DamagedError, digest_of
+from ralnode.names.compaction import Compactor
 from ralnode.names.keys import KEYS, keys_in
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.merging import News, frames_for, merge, merge_whole, read_news
@@ -56,6 +57,7 @@ class Names:
         self.machine = machine
         self.node = me
         self._witness: Witness | None = None
+        self._compactor = Compactor()
         self._begin(place if isinstance(place, Table) else Table(place), token, lost_ms)
 
     def _begin(self, table: Table, token: bytes, lost_ms: int) -> None:
@@ -194,6 +196,12 @@ class Names:
         """Record that `check_all` has passed, which lifts what `Table.is_checked` holds back."""
         self.table.is_checked = True
         return self._changed(Touched())
+
+    def compact(self) -> None:
+        """Give the disk back the room of rows that have gone, if that is much. Raises sqlite3.Error."""
+        if self.table.is_checked:
+            self._compactor.run(self.table)
+            self.size_bytes = self.table.size_bytes()
 
     def accept_loss(self, now_ms: int) -> NamesChanged:
         """Stop waiting for names that are gone. If they do come back, they are still no removal."""

@@ -3,28 +3,35 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import Final
 
+from ralnode.api.policy import QuotaError
 from ralnode.names.clashing import resolve_one
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.marks import BOTH, DELETION, END, VERSION, hidden_parts, mark_path, original_of, with_original
 from ralnode.names.modes import keep_private
+from ralnode.names.retention import names_exceed_quota
 from ralnode.names.room import admit_blank_deletion
 from ralnode.names.rows import NEVER, Content, Id, Kind, Row
 from ralnode.names.timeline import Step, deletion, timeline
 from ralnode.names.writing import WriteBatch
 
+_UNDOING_FACTOR: Final = 2
+"""Removing a deletion writes a row. A folder whose names fill its quota can still be emptied version by version, but
+deleting and undoing in turns ends when they take so many times the quota."""
+
 
 def add_deletion(batch: WriteBatch, path: str) -> Step | None:
     """Delete the file at a path if there is one, and return the new deletion. Raises BadNameError.
 
-    None: no file is there, and too many such deletions are kept. They end no row, so no other node misses one.
+    None: no file is there, and too many such deletions or names are kept. They end no row, so no other node misses one.
     """
     batch.check_name(path)
     if (row := batch.table.shown_at(path)) and row.content.kind is Kind.FILE:
         batch.delete(path)
         if found := deletion(batch.table, path):  # none if it stood beside another file, whose name it has
             return found
-    elif admit_blank_deletion(batch.table, batch.clock):
+    elif not names_exceed_quota(batch.table, batch.policies, path) and admit_blank_deletion(batch.table, batch.clock):
         batch.has_added = True
     else:
         return None
@@ -42,7 +49,10 @@ def successor(steps: Sequence[Step], is_chosen: Callable[[Step], bool]) -> Row |
 
 
 def withdraw(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bool]) -> list[Step]:
-    """Hide the chosen steps of a file, make the newest of the others hold, and return the chosen. Raises OccupiedError."""
+    """Hide the chosen steps of a file, make the newest of the others hold, and return the chosen.
+
+    Raises OccupiedError, and QuotaError if that would bring back a deleted file in a folder that is flooded with names.
+    """
     table, steps = batch.table, timeline(batch.table, path)
     chosen, shown = list(filter(is_chosen, steps)), table.shown_at(path)
     rows = ReadTransaction(table).versions_at(path)
@@ -53,6 +63,11 @@ def withdraw(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bool]) ->
             hidden[step.row.id] = hidden.get(step.row.id, "" if step.row.content.root else VERSION) + END
     staying = {step.row.id for step in steps if step.is_deletion and not is_chosen(step)}
     if earlier := successor(steps, is_chosen):
+        if shown is None and names_exceed_quota(table, batch.policies, path, _UNDOING_FACTOR):
+            raise QuotaError(
+                f"{path} cannot be brought back, because the names in its folder are far beyond the quota. Nothing was "
+                "changed. The pool's owner can free the former ones with `ralnode rm --trash`"
+            )
         _make_current(batch, path, earlier)
     elif shown and shown.id in hidden:
         batch.delete(path)

@@ -16,6 +16,7 @@ from ralnode.names.depth import check_depth
 from ralnode.names.lineage import CHOSEN, twins_of
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.modes import inherit_mode, keep_private, with_folder_mode
+from ralnode.names.name_sizes import name_bytes
 from ralnode.names.policy import Policies
 from ralnode.names.row_writer import BLANK, RowWriter
 from ralnode.names.rows import (
@@ -64,6 +65,7 @@ class WriteBatch:
         self._claimed: set[str] = set()
         """Top-level names that have their default options."""
         self._is_restoring = False
+        self._are_names_free = False
         self._is_keeping_depth = False
         """A move is under way that takes no path deeper, so the depth limit does not apply."""
         self.has_added = False
@@ -102,7 +104,7 @@ class WriteBatch:
         takes_vacant = self.check_free(path, content.kind, before)
         if before is not None and (before.content, before.facts) == (content, facts) and not is_new:
             return before.id
-        self._admit(path, content)
+        self._admit(path, content, facts)
         if takes_vacant:
             self.unlink(path)
             before, count = None, self.table.live_count(path)
@@ -124,7 +126,7 @@ class WriteBatch:
         if not self.table.is_unused(path):
             return None
         self._check_folders_above(path)
-        self._admit(path, content)
+        self._admit(path, content, facts)
         if is_separate and self._has_ended(content.root):
             self.rows.clock += 1
         return self.rows.insert_live(path, content, facts)
@@ -143,11 +145,9 @@ class WriteBatch:
         if row is not None and row.content.kind is not Kind.FOLDER:
             raise OccupiedError(f"{path} is a file. Nothing was changed")
         had_added, dated = self.has_added, replace(facts, mtime_ms=facts.mtime_ms or self.clock)
-        self.put(
-            path,
-            Content(Kind.FOLDER),
-            inherit_mode(folders.folder_facts(dated, is_marked=True) if is_marked else folders.IMPLIED, row),
-        )
+        new_facts = inherit_mode(folders.folder_facts(dated, is_marked=True) if is_marked else folders.IMPLIED, row)
+        with self.with_free_names(are_free=not is_marked):
+            self.put(path, Content(Kind.FOLDER), new_facts)
         self.has_added = had_added or is_marked  # clearing the mark is how S3 removes a folder
 
     def set_folder_mode(self, path: str, mode: int | None) -> None:
@@ -159,10 +159,10 @@ class WriteBatch:
 
     def put_new(self, path: str, content: Content, facts: bytes = b"") -> None:
         """Where nothing is, and no folder above is a file: the caller knows that. Raises QuotaError."""
-        self._admit(path, content)
+        self._admit(path, content, facts)
         self.rows.insert_live(path, content, facts)
 
-    def _admit(self, path: str, content: Content) -> None:
+    def _admit(self, path: str, content: Content, facts: bytes) -> None:
         """Apply the policy of a path to a file that is about to be written there. Raises BadNameError and QuotaError."""
         if not (self._is_restoring or self._is_keeping_depth):
             check_depth(self.table, path if content.kind is Kind.FOLDER else split(path)[0])
@@ -170,7 +170,7 @@ class WriteBatch:
         self.has_added |= not (self._is_restoring or path.startswith(HIDDEN))
         along = {} if self._is_restoring else self.policies.along(path)
         if along:
-            self.evict(retention.room_in_quotas(self.table, self.policies, path, content, self.clock), room_for=path)
+            self._charge(path, content, 0 if self._are_names_free else name_bytes(path, facts))
         self.claim(entry_of(path))
         for where, settings in along.items():
             # Settings outlive their folder, for its trash. A new one of that name must not get fewer copies by them.
@@ -178,6 +178,20 @@ class WriteBatch:
                 inherited = self.policies.for_write(split(where)[0], self._rules.default_copies)
                 if settings["copies"] < inherited.copies:
                     self._write_settings(where, {"copies": None})
+
+    def _charge(self, path: str, content: Content, new_name_bytes: int) -> None:
+        """Make room in the quotas over a path. Raises QuotaError before it changes anything."""
+        going = retention.room_in_quotas(self.table, self.policies, path, content, self.clock, new_name_bytes)
+        self.evict(going, room_for=path)
+
+    @contextmanager
+    def with_free_names(self, *, are_free: bool = True) -> Iterator[None]:
+        """Write rows whose names no quota may refuse. They count against it afterwards, like any other."""
+        before, self._are_names_free = self._are_names_free, self._are_names_free or are_free
+        try:
+            yield
+        finally:
+            self._are_names_free = before
 
     def _check_spelling(self, path: str) -> None:
         """Raise OccupiedError for a new spelling of a path with settings, unless that path is being renamed."""
@@ -269,7 +283,8 @@ class WriteBatch:
         changes meanwhile stays under the old name. `may_shorten`: see `carry_settings`. Raises NotFoundError, RefusedError."""
         self._is_keeping_depth = new.count("/") <= old.count("/")
         try:
-            self._move(old, new, may_shorten=may_shorten)
+            with self.with_free_names():  # they are charged together, before anything changes
+                self._move(old, new, may_shorten=may_shorten)
         finally:
             self._is_keeping_depth = False
 
@@ -280,6 +295,9 @@ class WriteBatch:
         has_below = moving.list_below(self.table, old)
         if top is None and not has_below:
             raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
+        if self.policies.along(new):
+            top_bytes = name_bytes(new, top.facts) if top else 0
+            self._charge(new, Content(Kind.FOLDER), top_bytes + moving.listed_name_bytes(self.table, old, new))
         self.take_options_along(old, new, may_shorten=may_shorten)
         self.unlink(old)  # what it holds stays held: the file is not deleted
         is_plain = has_below and moving.is_plain(self.table, self.policies, old, new)
@@ -288,7 +306,7 @@ class WriteBatch:
         if is_plain:
             path, row = next(moving.listed(self.table, old, new))
             self._check_folders_above(path)
-            self._admit(path, row.content)  # what this does for one row holds for all
+            self._admit(path, row.content, row.facts)  # what this does for one row holds for all
             self.rows.insert_moved(old, new)
         elif has_below:
             for path, row in moving.listed(self.table, old, new):

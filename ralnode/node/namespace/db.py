@@ -193,6 +193,16 @@ class NamespaceDb:
         """See `Names.tend`."""
         await self._carry(partial(self._names.tend, until_ms, self._clock().unix_ms))
 
+    async def compact(self) -> None:
+        """See `Names.compact`. Changes wait meanwhile."""
+
+        async def run() -> None:
+            async with self._lock:
+                if not self.is_damaged.is_set():
+                    await self._in(self._writer, self._names.compact)
+
+        await self._shielded(run())
+
     async def accept_loss(self) -> None:
         """See `Names.accept_loss`."""
         await self._carry(partial(self._names.accept_loss, self._clock().unix_ms))

@@ -18,6 +18,7 @@ from ralnode.node.blocks.reading import Reader
 from ralnode.node.namespace.db import NamespaceDb
 from ralnode.node.tree.damaged import DamageIndex
 from ralnode.node.tree.expander import DagExpander
+from ralnode.node.tree.former_names import FormerNames
 from ralnode.node.tree.replacement_guard import ReplacementGuard
 from ralnode.node.write.checks import WriteChecks
 from ralnode.node.write.sync import wait_until_known
@@ -47,6 +48,7 @@ class NamespaceAccess:
         self.damaged = DamageIndex(keeper, engine, self.reader, now)
         self.expander = DagExpander(finder, keeper)
         self.copies = Copies(engine, finder)
+        self.former_names = FormerNames(keeper, engine, finder)
         self.replacements = ReplacementGuard(keeper, engine, self.reader, self.copies, now)
 
     # --- questions --------------------------------------------------------------------------------------------------

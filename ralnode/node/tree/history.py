@@ -12,6 +12,7 @@ from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, 
 from ralnode.dag import cid
 from ralnode.names import deleted, retention, totals
 from ralnode.names.checksums import digest_of
+from ralnode.names.former_names import former_bytes
 from ralnode.names.looking import ReadTransaction, Version
 from ralnode.names.policy import Policies
 from ralnode.names.restoring import Restored, restore_as_of, restore_deleted
@@ -88,7 +89,14 @@ class History:
             found, kept = await self._namespace.look(
                 lambda names: (totals.shown_totals(names.table, path), totals.keep_times(names.table, path))
             )
-        await self._namespace.remove(lambda writing: writing.erase(path) if for_good else writing.delete(path))
+
+        def work(writing: WriteBatch) -> int:
+            (writing.erase if for_good else writing.delete)(path)
+            return writing.clock
+
+        removed_ms = await self._namespace.remove(work)
+        if for_good:
+            await self._namespace.former_names.free(path, removed_ms)
         return RemovedAnswer(path, *found, for_good, kept)
 
     async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
@@ -149,16 +157,21 @@ class History:
     async def empty_trash(self, path: str) -> RemovedAnswer:
         path = await self._namespace.reader.resolve(path, with_trash=True)
 
-        def work(writing: WriteBatch) -> RemovedAnswer:
+        def work(writing: WriteBatch) -> tuple[RemovedAnswer, int]:
             deleted.note_trash(writing.table, path)
             count = writing.empty_trash(path)
-            return RemovedAnswer(path, count, deleted.freed_bytes(writing.table), is_for_good=True, keep_seconds=(0,))
+            size_bytes = deleted.freed_bytes(writing.table)
+            return RemovedAnswer(path, count, size_bytes, is_for_good=True, keep_seconds=(0,)), writing.clock
 
         if not await self._namespace.look(
-            lambda names: names.stat(path) or totals.version_totals(names.table, path)[0]
+            lambda names: (
+                names.stat(path) or totals.version_totals(names.table, path)[0] or former_bytes(names.table, path)
+            )
         ):
             raise await self._namespace.reader.unknown(path)
-        return await self._namespace.remove(work)
+        answer, emptied_ms = await self._namespace.remove(work)
+        await self._namespace.former_names.free(path, emptied_ms)
+        return answer
 
 
 def _restore_answer(

@@ -74,6 +74,7 @@ class PathPolicies:
         for use in answer.quotas:
             if use.used_bytes > use.quota_bytes:
                 advice = retention.trash_advice(use.trash_bytes, use.folder)
+                advice += retention.names_advice(use.name_bytes, use.folder)
                 yield f"{use.folder} is over its quota. Its files stay, but new ones are refused until they fit. {advice}".strip()
 
     async def preview(self, path: str, change: PolicyChange) -> PolicyPreview:
@@ -102,7 +103,8 @@ class PathPolicies:
             if not writing.table.exists(path):
                 if not (makes_folder or has_key):
                     raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")
-                writing.put(path, Content(Kind.FOLDER))
+                with writing.with_free_names():  # or the quota of a deleted folder could not be raised
+                    writing.put(path, Content(Kind.FOLDER))
             writing.set_policy(path, change)
 
         await self._namespace.change(work)

@@ -529,6 +529,8 @@ class WritePath:
             for transaction in [each for each in self.open.values() if each.expires_at < time.monotonic()]:
                 await transaction.abort()
             await self.uploads.expire()
+            with suppress(RalnodeError):  # the disk: it is tried again
+                await self.names.compact()
             paused_bytes = sum(each.size_bytes for each in self.unfinished() if each.idle_seconds >= _TEND_SECONDS // 2)
             if paused_bytes != self.engine.me.upload_bytes:
                 await announce(paused_bytes)
