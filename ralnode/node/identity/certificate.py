@@ -20,10 +20,13 @@ from ralnode.api.errors import PeerError
 from ralnode.api.model import NodeId
 
 NOT_BEFORE: Final = datetime(2020, 1, 1, tzinfo=UTC)
-"""Far in the past: a machine whose battery clock says 2021 may join."""
+"""Nodes of 0.2.0 and earlier check this date, so they meet nobody while their clock shows an earlier one."""
 
 NOT_AFTER: Final = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 """RFC 5280 section 4.1.2.5: "no well-defined expiration date". A member is removed by a record, not by a date."""
+
+IGNORE_DATES: Final = 0x200000
+"""OpenSSL's X509_V_FLAG_NO_CHECK_TIME, which `ssl` does not name. A machine that starts in 1970 must meet its peers."""
 
 _CERTIFICATE_BYTES_MAX: Final = 4096
 

@@ -90,6 +90,7 @@ class NodeIdentity:
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         context.check_hostname = False  # nodes are known by their key, not by a name
         context.verify_mode = ssl.CERT_REQUIRED
+        context.verify_flags |= certificate.IGNORE_DATES
         context.load_verify_locations(cadata=certificate.to_pem(certificate.make_ca(ca_key)).decode())
         pem = certificate.to_pem(leaf) + certificate.key_to_pem(self._key)
         with secret_file.readable_path(pem, self._data_dir) as path:
