@@ -38,7 +38,7 @@ def installed(name: str, folder: Path) -> Path:
     program.chmod(0o755)
     place = folder / "etc/systemd/system"
     place.mkdir(parents=True)
-    for target in ("sysinit", "basic", "multi-user", "network-online", "shutdown"):
+    for target in ("sysinit", "basic", "multi-user", "network-online", "time-sync", "shutdown"):
         (place / f"{target}.target").write_text(f"[Unit]\nDescription={target}\n")
     for slice_ in ("system", "-"):
         (place / f"{slice_}.slice").write_text("[Unit]\nDescription=a slice\n")
