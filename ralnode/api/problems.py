@@ -25,9 +25,10 @@ NAMES_DAMAGED: Final = "names damaged"
 NAMES_MISSING: Final = "names missing"
 NAMES_DIFFERED: Final = "names differed"
 NAMES_TOO_LARGE: Final = "names too large"
+CLOCK_WRONG: Final = "clock wrong"
 OFFSITE_OVERDUE: Final = "off-site copy overdue"
 """Of the whole pool: each node shows it as its own, and tells no other."""
-RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST, NAMES_DAMAGED, NAMES_TOO_LARGE)
+RUNNING_KINDS: Final = (*DISK_KINDS, UNREACHABLE, NAMES_STUCK, COPIES_LOST, NAMES_DAMAGED, NAMES_TOO_LARGE, CLOCK_WRONG)
 """These matter only while their node is online: afterwards its copies are replaced like those of any other."""
 
 _ACCEPT: Final = "`ralnode verify --accept-loss` on that machine"
@@ -51,6 +52,7 @@ _WORDS: Final = {
     NAMES_MISSING: ("list of files is incomplete", "lists of files are incomplete", f"switch on the other machines, or restore a backup; if the missing names are gone for good, run {_ACCEPT}"),
     NAMES_TOO_LARGE: ("list of files does not fit the capacity", "lists of files do not fit the capacity", "share more of that machine's disk with `ralnode capacity`"),
     NAMES_DIFFERED: ("file differed from another machine's list", "files differed from another machine's list", f"bring back what you miss from `ralnode ls --deleted`, then run {_ACCEPT}"),
+    CLOCK_WRONG: ("clock is wrong", "clocks are wrong", "set it right on that machine: timedatectl set-ntp true"),
     OFFSITE_OVERDUE: ("off-site copy is overdue", "off-site copies are overdue", "see `ralnode offsite`, and `journalctl -u ralnode-offsite` on the machine that makes it; `ralnode offsite off` ends this warning"),
 }  # fmt: skip
 """For each kind: singular, plural and advice."""

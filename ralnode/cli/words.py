@@ -60,6 +60,7 @@ CLI_COMMANDS: Final = (
     CliCommand("login-link", "Print a one-time sign-in link for the status page.", NODE),
     CliCommand("key", "Create, list or remove keys for other programs.", NODE),
     CliCommand("capacity", "Show or change how much space this machine shares.", NODE),
+    CliCommand("clock", "Show whether this machine's clock is trusted, or confirm it.", NODE),
     CliCommand("disk", "Add, list or remove the disks of this machine's service.", NODE),
     CliCommand("verify", "Check every block on disk against its hash.", NODE),
     CliCommand("rebuild-index", "Rebuild the block index; stop the node first.", NODE),

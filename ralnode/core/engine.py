@@ -42,13 +42,14 @@ from ralnode.api import (
     limits,
 )
 from ralnode.api.problems import COPIES_LOST, DISK_FILLED, NAMES_STUCK, READ_ONLY, UNREACHABLE, UNREADABLE, Problem
-from ralnode.api.quantities import format_duration
 from ralnode.core import dagcbor, questions
 from ralnode.core import events as ev
 from ralnode.core.announcing import Announcing, told_free_bytes
 from ralnode.core.blocktable import UNUSED_KEYS_MAX, BlockTable
 from ralnode.core.border import Border
 from ralnode.core.catalogue import TOO_FAR_AHEAD, Catalogue, Merged
+from ralnode.core.clock_guard import DOCUMENT as CLOCK_DOCUMENT
+from ralnode.core.clock_guard import ClockGuard
 from ralnode.core.damage import Damaged
 from ralnode.core.engine_options import EngineOptions
 from ralnode.core.events import Effect, Event
@@ -67,7 +68,6 @@ from ralnode.core.letting_go import LettingGo
 from ralnode.core.listing import ASKED_FILES_MAX, Listing
 from ralnode.core.losses import Losses
 from ralnode.core.membership import LIVE, Membership
-from ralnode.core.peerclocks import PeerClocks
 from ralnode.core.placement import Placement
 from ralnode.core.planchanges import Moves, PlanChanges
 from ralnode.core.planning import Made, Planning
@@ -81,12 +81,13 @@ from ralnode.core.rounds import Rounds
 from ralnode.core.rows import ABSENT, CACHED, COPY
 from ralnode.core.runs import Runs
 from ralnode.core.sentence import listed
-from ralnode.core.sync import decode_sync
+from ralnode.core.sync import SyncBody, decode_sync
 
 LOOKING_FOR_PEERS: Final = "looking for others"
 _ABSENCES: Final = b"catalogue/absences"
 """The document of how long this node has waited for others."""
 _MAINTAIN_SECONDS: Final = 3600.0
+_CLOCK_REPORT_SECONDS: Final = 10.0
 _SAID_MAX: Final = 5
 """Names that one change writes into the event log."""
 _CHANGE_TOLD_MS: Final = 600_000
@@ -179,7 +180,7 @@ class Engine:
         self._announcing = Announcing(
             options.record_interval_seconds, options.announce_interval_seconds, lambda: len(self._membership.live())
         )
-        self._clocks = PeerClocks()
+        self.clocks = ClockGuard(self.me, self._membership, self._catalogue, self._files, self._name)
         self._runs = Runs()
         self._status = StatusMaker(self._table, self._files)
         self._turned_away: dict[NodeId, Member] = {}
@@ -217,6 +218,7 @@ class Engine:
         self._said: list[Effect] = []
         self._fetch_again = False
         self._is_clock_wrong = False
+        self._clock_reported_at = float("-inf")
         self._complaints: list[float] = []
         """When the last ones of what peers send were written to the log."""
         self._retry_at = float("inf")
@@ -385,32 +387,8 @@ class Engine:
         return self.me.draining and self._activity() == DRAINED
 
     def clock_fault(self, now: Instant) -> str:
-        """Why nothing can be added or removed here: this machine's clock is wrong, and so would be the date of
-        every change. Empty when the other machines' clocks agree, or there are none."""
-        others = self._membership.live_others()
-        fault = self._clocks.fault(others, now)
-        if fault is None:
-            is_ahead = self._catalogue.is_ahead(now) or self._files.latest_ms > now.unix_ms + limits.CLOCK_AHEAD_MS_MAX
-            if others and is_ahead:
-                return (
-                    "This machine's clock is behind changes that it already has. It is being compared with the other "
-                    "machines; try again in a few seconds."
-                )
-            return ""
-        if fault.rival is None:
-            how = "ahead of" if fault.ahead_ms > 0 else "behind"
-            what = f"This machine's clock is {format_duration(abs(fault.ahead_ms) / 1000)} {how} the other machines' clocks. Set it"
-        else:
-            what = f"The clocks of {self.me.name} and {self._name(fault.rival)} differ by {format_duration(abs(fault.ahead_ms) / 1000)}. "
-            what += "Set the wrong one"
-        return f"{what} right (timedatectl set-ntp true). Until then nothing can be added or removed here."
-
-    def agreeing(self, now: Instant) -> int | None:
-        """How many machines agree with this one on the time; None while its clock may be wrong."""
-        others = self._membership.live_others()
-        if self._clocks.fault(others, now) is not None:
-            return None
-        return sum(self._clocks.is_compared([node], now) and not self._clocks.ahead_ms(node, now) for node in others)
+        """Say why nothing can be added or removed here: this machine's clock is wrong, or may be. Empty otherwise."""
+        return self.clocks.fault(now)
 
     def status(
         self,
@@ -421,6 +399,7 @@ class Engine:
         """Make the status. `problems` are this node's at this moment; its record follows them with a delay."""
         own = self.me.problems if problems is None else problems
         infos = [replace(info, problems=own) if info.id == self.me.id else info for info in self._all_nodes()]
+        infos = [self.clocks.with_problem(info, now) for info in infos]
         is_urgent, twins = self._planning.is_urgent(), self._on_one_kernel()
         facts = Facts(
             me=self.me.id,
@@ -449,6 +428,8 @@ class Engine:
             alarm=self._alarm(now),
         )
         status = with_problems(self._status.make(facts))
+        if jump := self.clocks.jump(now):
+            status = replace(status, sentence=f"{status.sentence} {jump}")
         if twins:
             advice = (
                 f"{listed([info.name for info in twins], 'and')} run on one computer: give them the same `[node] host`."
@@ -524,18 +505,7 @@ class Engine:
             return "another machine was started with a copy of its disk. Start that one with a new data folder (--data)"
         if self._runs.are_two(info.id, now.seconds):
             return "two machines run as this node, one of them on a copy of its disk. Switch that one off"
-        fault = self._clocks.fault(self._membership.live_others(), now)
-        if fault is None:
-            ahead_ms = self._clocks.ahead_ms(info.id, now)
-        elif info.id != self.me.id:  # measured by a clock that is wrong
-            return ""
-        elif fault.rival is not None:
-            far = format_duration(abs(fault.ahead_ms) / 1000)
-            return f"its clock and that of {self._name(fault.rival)} differ by {far}"
-        else:
-            ahead_ms = fault.ahead_ms
-        far = format_duration(abs(ahead_ms) / 1000)
-        return f"its clock is {far} {'ahead' if ahead_ms > 0 else 'behind'}" if ahead_ms else ""
+        return self.clocks.warning_of(info.id, now)
 
     def _described(self) -> NodeInfo:
         """This node's record as it should read now."""
@@ -597,6 +567,7 @@ class Engine:
         self._machines = None
         self._files.is_loading = is_loading
         self._listing.ask(self._files.take(names).new, is_old=True)
+        self.clocks.start(saved.get(CLOCK_DOCUMENT, b""), now)
         self._usage_measured(ev.UsageMeasured(usage), now)  # what their interior nodes take is not offered
         transport_port = self.me.addresses[0].port if self.me.addresses else 0
         member = Member(self.me.id, self.me.name, self._gossip_address, transport_port)
@@ -895,7 +866,7 @@ class Engine:
         self._marks[peer] = news.body.names
         if news.body.names == self._files.mark:
             self._failed_pulls.clear(peer)
-        return effects + self._pull(peer) + self._clock_compared(peer, news.body.unix_ms, now)
+        return effects + self._pull(peer) + self._clock_compared(peer, news.body, now)
 
     def _pull(self, peer: NodeId) -> list[Effect]:
         """Both ask when their tables differ: nobody knows who lacks something."""
@@ -919,25 +890,28 @@ class Engine:
         self._failed_pulls.clear(event.peer)
         return self._pull(event.peer) if self._marks.get(event.peer) != mark else []
 
-    def _clock_compared(self, peer: NodeId, unix_ms: int, now: Instant) -> list[Effect]:
+    def _clock_compared(self, peer: NodeId, body: SyncBody, now: Instant) -> list[Effect]:
         """Says whose clock is wrong, once; the catalogue is tended only while this machine's own is known to be right."""
-        was_ahead_ms = self._clocks.ahead_ms(peer, now)
-        self._clocks.heard(peer, unix_ms, now, self._catalogue.dated_unix_ms(peer))
-        others = self._membership.live_others()
-        is_wrong = self._clocks.fault(others, now) is not None
-        if is_wrong != self._is_clock_wrong:
-            self._is_clock_wrong = is_wrong
-            right = "this machine's clock agrees with the other machines' again"
-            self._say(now, "warning" if is_wrong else "info", self.clock_fault(now) if is_wrong else right)
-        ahead_ms = self._clocks.ahead_ms(peer, now)
-        if ahead_ms and not was_ahead_ms and not is_wrong:
-            how = f"{format_duration(abs(ahead_ms) / 1000)} {'ahead' if ahead_ms > 0 else 'behind'}"
-            self._say(
-                now, "warning", f"the clock of node {self._name(peer)} is {how}: changes made there do not count yet"
-            )
+        was_warned = self.clocks.warning_of(peer, now)
+        self.clocks.heard(peer, body, now)
+        self._report_clock(now)
+        if not was_warned and (warning := self.clocks.warning_of(peer, now)):
+            self._say(now, "warning", f"node {self._name(peer)}: {warning}, so nothing can be added or removed there")
         is_due = now.seconds >= self._maintain_at or self._catalogue.is_ahead(now)
-        if is_wrong or not is_due or not self._clocks.is_compared(others, now):
-            return []
+        return self._maintain_catalogue(now) if is_due and self.clocks.is_agreed(now) else []
+
+    def _report_clock(self, now: Instant) -> None:
+        """Log when this machine's clock begins or ceases to be in doubt."""
+        doubt, self._clock_reported_at = self.clock_fault(now) or self.clocks.jump(now), now.seconds
+        if bool(doubt) != self._is_clock_wrong:
+            self._is_clock_wrong = bool(doubt)
+            self._say(now, "warning" if doubt else "info", doubt or "this machine's clock is no longer in doubt")
+
+    def _time_confirmed(self, _event: ev.TimeConfirmed, now: Instant) -> list[Effect]:
+        self.clocks.confirm(now)
+        return self._maintain_catalogue(now)
+
+    def _maintain_catalogue(self, now: Instant) -> list[Effect]:
         self._maintain_at = now.seconds + _MAINTAIN_SECONDS
         return self._catalogue_changed(self._catalogue.maintain(now), now)
 
@@ -1294,12 +1268,18 @@ class Engine:
             self._announcing.announce_soon(now)
 
     def _stopping(self, event: ev.Stopping, now: Instant) -> list[Effect]:
+        self._documents[CLOCK_DOCUMENT] = self.clocks.document(now)
         return self._carry(self._gossip.leave(now), now) if event.for_good else []
 
     # --- what follows -----------------------------------------------------------------------------------------------
 
     def _advance(self, now: Instant) -> list[Effect]:
         effects: list[Effect] = []
+        self.clocks.follow(now)
+        if now.seconds >= self._clock_reported_at + _CLOCK_REPORT_SECONDS:
+            self._report_clock(now)
+        if self.clocks.is_save_due(now):
+            self._documents[CLOCK_DOCUMENT] = self.clocks.document(now)
         if now.seconds >= self._gossip.wake_at:
             effects += self._carry(self._gossip.tick(now), now)
         if now.seconds >= self._announcing.record_at:
@@ -1451,6 +1431,7 @@ _HANDLERS: Final[dict[type, Callable[[Engine, Any, Instant], list[Effect]]]] = {
     ev.NodeForgotten: Engine._node_forgotten,
     ev.ReadersChosen: Engine._readers_chosen,
     ev.FeatureActivated: Engine._feature_activated,
+    ev.TimeConfirmed: Engine._time_confirmed,
     ev.Stopping: Engine._stopping,
 }
 

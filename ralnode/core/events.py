@@ -327,6 +327,11 @@ class ReadersChosen:
 
 
 @dataclass(frozen=True, slots=True)
+class TimeConfirmed:
+    """The owner says that this machine's clock is right."""
+
+
+@dataclass(frozen=True, slots=True)
 class Stopping:
     """The node goes down now. `for_good`: it leaves the cluster."""
 
@@ -365,6 +370,7 @@ Event: TypeAlias = (
     | NodeForgotten
     | ReadersChosen
     | FeatureActivated
+    | TimeConfirmed
     | Stopping
 )
 

@@ -15,12 +15,15 @@ from ralnode.api.limits import AUTHORS_MAX, CLOCK_AHEAD_MS_MAX
 WRONG_MS: Final = CLOCK_AHEAD_MS_MAX // 2
 """Two clocks that are each right by this always take each other's records."""
 
-_SET_MS: Final = 60_000
+STEP_MS: Final = 60_000
 """A wall clock that has moved by more against the monotonic one was set (or the machine has slept)."""
 
 
-_WRITTEN_MS: Final = 1_672_531_200_000
+EARLIEST_MS: Final = 1_672_531_200_000
 """2023: this program is younger, so a clock that shows less is wrong."""
+
+_APART_SECONDS: Final = 2.0
+"""A message that was under way while the clock was set shows a difference too, but not for so long."""
 
 
 class _Seen(NamedTuple):
@@ -30,6 +33,9 @@ class _Seen(NamedTuple):
     """Our wall clock less our monotonic one at that time."""
     is_wrong: bool
     """For certain: it agreed with ours and then changed at once, or shows a time before something that it has dated."""
+    differs_since: float | None
+    """Monotonic seconds since which every comparison has shown a difference."""
+    has_own_clock: bool
 
 
 class Fault(NamedTuple):
@@ -49,14 +55,21 @@ class PeerClocks:
     def heard(self, peer: NodeId, unix_ms: int, now: Instant, dated_unix_ms: int = 0) -> None:
         """The peer's clock said so a moment ago. `dated_unix_ms`: of a record that it has made, and that was taken here."""
         before, ahead_ms, is_wrong = self._current(peer, now), unix_ms - now.unix_ms, False
+        differs_since, has_own_clock = None, self.has_own_clock(peer)
         if abs(ahead_ms) > WRONG_MS:
-            is_wrong = unix_ms < max(_WRITTEN_MS, dated_unix_ms - CLOCK_AHEAD_MS_MAX)
+            differs_since = now.seconds if before is None or before.differs_since is None else before.differs_since
+            has_own_clock |= now.seconds - differs_since >= _APART_SECONDS
+            is_wrong = unix_ms < max(EARLIEST_MS, dated_unix_ms - CLOCK_AHEAD_MS_MAX)
             if before is not None:
                 was_right = abs(before.ahead_ms) <= WRONG_MS
-                is_wrong |= before.is_wrong or (was_right and abs(ahead_ms - before.ahead_ms) > _SET_MS)
+                is_wrong |= before.is_wrong or (was_right and abs(ahead_ms - before.ahead_ms) > STEP_MS)
         if peer not in self._seen and len(self._seen) >= AUTHORS_MAX:
             del self._seen[next(iter(self._seen))]
-        self._seen[peer] = _Seen(ahead_ms, _origin_ms(now), is_wrong)
+        self._seen[peer] = _Seen(ahead_ms, origin_ms(now), is_wrong, differs_since, has_own_clock)
+
+    def has_own_clock(self, peer: NodeId) -> bool:
+        """Tell whether the peer's clock has ever differed from ours, which proves that they are not the same clock."""
+        return peer in self._seen and self._seen[peer].has_own_clock
 
     def is_compared(self, peers: Sequence[NodeId], now: Instant) -> bool:
         """Whether any of them has told its time since this machine's clock was set."""
@@ -70,6 +83,8 @@ class PeerClocks:
     def fault(self, peers: Sequence[NodeId], now: Instant) -> Fault | None:
         """What is wrong with this machine's clock, as far as these peers can tell."""
         seen = {peer: found for peer in peers if (found := self._current(peer, now))}
+        if now.unix_ms >= EARLIEST_MS:  # machines that have lost their date do not outvote one that has it
+            seen = {peer: found for peer, found in seen.items() if now.unix_ms + found.ahead_ms >= EARLIEST_MS}
         clocks = sorted([0, *(found.ahead_ms for found in seen.values())])
         middle = (clocks[(len(clocks) - 1) // 2], clocks[len(clocks) // 2])
         if min(map(abs, middle)) > WRONG_MS:
@@ -82,8 +97,9 @@ class PeerClocks:
 
     def _current(self, peer: NodeId, now: Instant) -> _Seen | None:
         seen = self._seen.get(peer)
-        return seen if seen is not None and abs(seen.origin_ms - _origin_ms(now)) <= _SET_MS else None
+        return seen if seen is not None and abs(seen.origin_ms - origin_ms(now)) <= STEP_MS else None
 
 
-def _origin_ms(now: Instant) -> int:
+def origin_ms(now: Instant) -> int:
+    """Return the wall clock less the monotonic one, which changes only when the wall clock is set."""
     return now.unix_ms - round(now.seconds * 1000)

@@ -213,8 +213,11 @@ def _decoded(portion: bytes) -> Any:
     return decode_plain(portion, 8, _ELEMENTS_MAX)
 
 
-def read_news(data: bytes | Spool, now_ms: int) -> News:
-    """Raises PeerError: malformed, or dated so late that a clock must be wrong."""
+def read_news(data: bytes | Spool, now_ms: int, known_ms: int = 0) -> News:
+    """Raises PeerError: malformed, or dated so late that a clock must be wrong.
+
+    `known_ms` is the latest date in the own table. If that lies in the future, so must every change that follows it.
+    """
     try:
         values = fields.array(decode_plain(next(_portions(data)), 8, _ELEMENTS_MAX), "the news", 6)
         version, expired, latest, writers, entries, held = values[:6]
@@ -233,7 +236,7 @@ def read_news(data: bytes | Spool, now_ms: int) -> News:
         )
     except ValueError as error:
         raise _malformed(error) from error
-    if news.latest > now_ms + CLOCK_AHEAD_MS_MAX:
+    if news.latest > (known_ms if known_ms > now_ms + CLOCK_AHEAD_MS_MAX else now_ms) + CLOCK_AHEAD_MS_MAX:
         raise PeerError("the names that another node has sent are dated ahead: one of the two clocks is wrong")
     return news
 

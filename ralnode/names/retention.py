@@ -98,7 +98,7 @@ def overdue(table: Table, now_ms: int) -> list[Row]:
     for path, settings in policies.within("").items():
         if settings.get("keep_seconds", NEVER) * 1000 < DAY_MS:
             where, values = within(path)
-            since_ms = now_ms - settings["keep_seconds"] * 1000
+            since_ms = table.ages(now_ms).date_before(settings["keep_seconds"] * 1000)
             for row in table.rows(f"{ENDED} AND r.ended <= :since AND {where}", since=since_ms, **values):
                 if not row.is_held and policies.at(row.path).set_at["keep_seconds"] == path:
                     found[row.id] = row
@@ -121,12 +121,13 @@ def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list
     With a `folder`, only its rows count. A content is left out if any row that must stay names it too.
     """
     policies, due = Policies(table), {row.id for row in overdue(table, now_ms)}
+    stale_ms = table.ages(now_ms).date_before(STALE_MS)
 
     def rank(row: Row) -> int:
         if row.id in due:
             return 0
         is_spare = row.path == path and row.is_intermediate
-        if not (is_spare or row.ended <= now_ms - STALE_MS) or "keep_seconds" in policies.at(row.path).set_at:
+        if not (is_spare or row.ended <= stale_ms) or "keep_seconds" in policies.at(row.path).set_at:
             return NEVER
         return 0 if is_spare else row.ended
 

@@ -8,7 +8,9 @@ from typing import Any
 
 from ralnode.api import Root
 from ralnode.core.files import HIDDEN
+from ralnode.core.trusted_time import Ages
 from ralnode.names.checksums import COMPUTED, ROW_FIELDS, row_checksum
+from ralnode.names.marks import MARKS
 from ralnode.names.name_sizes import name_bytes
 from ralnode.names.rows import (
     HOLD_MS,
@@ -25,6 +27,11 @@ from ralnode.names.rows import (
 from ralnode.names.table import BELOW, Table
 
 BLANK = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
+_MARKS_A_ROW = (
+    "EXISTS (SELECT 1 FROM rows m WHERE m.number = CAST(r.name AS INTEGER) "
+    f"AND m.writer = (SELECT id FROM writers WHERE '{MARKS}' || lower(hex(writer)) = r.parent))"
+)
+"""A mark is younger than its row and has fewer gaps to make up for, but must not go first."""
 _FETCHED_AT_ONCE = 1000
 _INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
 """Any error rolls the whole transaction back. Without OR FAIL, SQLite journals ten pages a row to undo it singly."""
@@ -217,13 +224,21 @@ class RowWriter:
         return self.table.number_of(row.id.writer), row.id.number
 
     def expire(self, until: int) -> None:
-        """Lets go what is kept no longer. The clock of the trash only grows, and is a fact of the pool, never read from one node's own
-        clock."""
+        """Move the date of the trash forward, and delete the rows that were kept until then. All nodes adopt that date."""
         self.expired = max(until, self.expired)
         self.table.set_value("expired", self.expired)
+        self._delete_due(f"r.until < {NEVER} AND r.until <= :expired", {"expired": self.expired})
+
+    def expire_aged(self, ages: Ages) -> None:
+        """Delete the rows that have had their time in the trash, not counting gaps. The date of the trash stays."""
+        skipped = " + ".join(f"max(0, min({gap.size_ms}, {gap.end_ms} - r.ended))" for gap in ages.gaps) or "0"
+        due = f"r.until < {NEVER} AND r.until <= :now AND r.until + {skipped} <= :now"
+        for kind in (f"r.parent NOT GLOB '{MARKS}*'", f"r.parent GLOB '{MARKS}*' AND NOT {_MARKS_A_ROW}"):
+            self._delete_due(f"{due} AND {kind}", {"now": ages.now_ms})
+
+    def _delete_due(self, due: str, values: Mapping[str, int]) -> None:
         db = self.table.db
-        due, values = f"r.until < {NEVER} AND r.until <= :expired", {"expired": self.expired}
-        self._forget_folders()
+        self._forget_folders(due, values)
         if not self.touch_where(due, values):
             return
         entries = db.execute(f"SELECT DISTINCT +entry FROM rows r WHERE {due}", values).fetchall()
@@ -239,28 +254,10 @@ class RowWriter:
             [(entry, f"{HIDDEN}*") for (entry,) in entries],
         )
 
-    def _forget_folders(self) -> None:
+    def _forget_folders(self, due: str, values: Mapping[str, int]) -> None:
         """Of whose CIDs this node has made the blocks: they cannot be made again without what expires now."""
         below = BELOW.replace(":path", "f.path")
-        was_there = (
-            f"r.until < {NEVER} AND r.until <= ? AND r.born <= f.time AND r.ended > f.time AND (f.path = '' OR {below})"
-        )
+        was_there = f"{due} AND r.born <= f.time AND r.ended > f.time AND (f.path = '' OR {below})"
         db = self.table.db
-        db.execute(f"DELETE FROM folders AS f WHERE EXISTS (SELECT 1 FROM rows r WHERE {was_there})", (self.expired,))
+        db.execute(f"DELETE FROM folders AS f WHERE EXISTS (SELECT 1 FROM rows r WHERE {was_there})", values)
         db.execute("DELETE FROM folder_blocks WHERE folder NOT IN (SELECT id FROM folders)")
-
-    def redate(self, limit_ms: int, now_ms: int) -> None:
-        """Own rows that a wrong clock had put into the future, where nobody takes them, are dated now."""
-        db = self.table.db
-        late = "SELECT writer, number, entry, root FROM rows WHERE born > :limit OR (ended > :limit AND ended < :never)"
-        found = db.execute(late, {"limit": limit_ms, "never": NEVER}).fetchall()
-        db.executemany(
-            "UPDATE rows SET born = min(born, ?), ended = iif(ended = ?, ended, min(ended, ?)), until = iif(until = ?, until, until - max(0, ended - ?)) "
-            "WHERE writer = ? AND number = ?",
-            [(now_ms, NEVER, now_ms, NEVER, now_ms, *row[:2]) for row in found],
-        )
-        self.changed.update(row[:2] for row in found)
-        self.touched.entries.update(row[2] for row in found)
-        self.touched.add_roots(row[3] for row in found if row[3])
-        self.table.set_value("clock", now_ms)
-        self.clock = now_ms

@@ -97,6 +97,13 @@ def add_link(writing: WriteBatch, asked: SharedLink) -> SharedLink:
         raise RefusedError(f"there are {LINKS_MAX:,} links already; remove one first. Nothing was changed")
     link = replace(asked, content=found.content, latest_ms=_latest_births(looking, found.entry))
     facts = _facts_of(link, writing.clock)
+    ages = writing.table.ages(asked.created_unix_ms)  # a clock that is ahead must not delete links
+    live |= {
+        each.id
+        for each in links_in(looking)
+        if each.pool == asked.pool
+        and each.created_unix_ms > ages.date_before(each.expires_unix_ms - each.created_unix_ms)
+    }
     for name in sorted(looking.files_in(LINKS).keys() - live):
         writing.delete(joined(LINKS, name))
     writing.put(joined(LINKS, link.id), Content(Kind.FOLDER), facts)

@@ -18,7 +18,8 @@ from ralnode.api.database import database_error
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.core.events import ContentsChanged, NamesChanged
 from ralnode.core.files import HIDDEN
-from ralnode.names import contents, lacking
+from ralnode.core.trusted_time import Gap
+from ralnode.names import contents, lacking, redating
 from ralnode.names.checking import damage_in
 from ralnode.names.checksums import DamagedError, digest_of
 from ralnode.names.compaction import Compactor
@@ -29,7 +30,7 @@ from ralnode.names.overflow import Overflow
 from ralnode.names.policy import Policies
 from ralnode.names.room import Room, has_more_rows_than, too_many_rows
 from ralnode.names.row_writer import Touched
-from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer
+from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer, node_of
 from ralnode.names.spool import Spool
 from ralnode.names.table import FILE, Table
 from ralnode.names.witness import Witness
@@ -58,6 +59,8 @@ class Names:
         self.node = me
         self._witness: Witness | None = None
         self._compactor = Compactor()
+        self._renewed: Gap | None = None
+        """The dates for which `renew_trash` has done its work."""
         self._begin(place if isinstance(place, Table) else Table(place), token, lost_ms)
 
     def _begin(self, table: Table, token: bytes, lost_ms: int) -> None:
@@ -159,15 +162,25 @@ class Names:
 
         `asked`: the counters that it was given. If they were empty, its news also mend this table.
         """
-        news, overflow = read_news(data, now_ms), Overflow(self.table.folder)
+        ages = self.table.ages(now_ms)
+        news = read_news(data, now_ms, self.table.value("clock"))
+        overflow = Overflow(self.table.folder)
         try:
-            return self._merge(news, len(data), now_ms, asked, overflow)
+            changed = self._merge(news, len(data), now_ms, asked, overflow, ages.misdated)
         except BaseException:
             overflow.close()
             raise
+        self._renewed = ages.misdated
+        return changed
 
     def _merge(
-        self, news: News, news_bytes: int, now_ms: int, asked: Mapping[Writer, int] | None, overflow: Overflow
+        self,
+        news: News,
+        news_bytes: int,
+        now_ms: int,
+        asked: Mapping[Writer, int] | None,
+        overflow: Overflow,
+        misdated: Gap | None,
     ) -> NamesChanged:
         with self._transaction():
             if asked and lacking.beyond(asked, self.table.seen()):
@@ -177,6 +190,7 @@ class Names:
             if asked and lacking.beyond(theirs, asked) and not lacking.beyond(theirs, self.table.seen()):
                 news = replace(news, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
             writing = self._writing(now_ms)
+            self._renew_trash(writing, misdated)  # first, since the news may move the date of the trash
             room = Room(self.table, self.capacity_bytes(), news_bytes)
             if self.told_max is not None:
                 writing.rows.drain = overflow.drain
@@ -218,21 +232,40 @@ class Names:
             self.table.set_value("lost", 0)
 
     def tend(self, until: int, now_ms: int) -> NamesChanged:
-        """Moves the clock of the trash, and dates own rows again that a wrong clock had put into the future. Only while this machine's
-        clock is known to be right."""
+        """Move the date of the trash forward to a date that has certainly passed."""
+        return self.change(lambda writing: writing.rows.expire(until), now_ms)[1]
+
+    def age_trash(self, now_ms: int) -> NamesChanged:
+        """Delete the rows that have had their time in the trash by this node's running time."""
+        return self.change(lambda writing: writing.rows.expire_aged(self.table.ages(now_ms)), now_ms)[1]
+
+    def redate(self, now_ms: int, taken_ms: int, nodes: Set[NodeId]) -> NamesChanged:
+        """Bring back to the present what these nodes have dated in the future, and later than any peer has taken.
+
+        The time must have been confirmed.
+        """
 
         def work(writing: WriteBatch) -> None:
-            if self.table.value("clock") > now_ms + CLOCK_AHEAD_MS_MAX:
-                writing.rows.redate(now_ms + CLOCK_AHEAD_MS_MAX, now_ms)
-            if (
-                writing.rows.expired > now_ms + AHEAD_MS_MAX + DAY_MS
-                and len({writer[:32] for writer in self.table.seen()}) <= 1
-            ):
+            limit_ms = max(now_ms + CLOCK_AHEAD_MS_MAX, taken_ms)
+            if self.table.value("clock") > limit_ms:
+                redating.redate(writing, now_ms, limit_ms, nodes)
+            is_alone = all(node_of(writer) in nodes for writer in self.table.seen())
+            if is_alone and writing.rows.expired > now_ms + AHEAD_MS_MAX + DAY_MS:
                 self.table.set_value("expired", now_ms)  # no other machine would take this table
-            elif until > writing.rows.expired:
-                writing.rows.expire(until)
 
         return self.change(work, now_ms)[1]
+
+    def renew_trash(self, now_ms: int) -> NamesChanged:
+        """Give their time in the trash to the files that this node removed while its clock was behind."""
+        misdated = self.table.ages(now_ms).misdated
+        changed = self.change(lambda writing: self._renew_trash(writing, misdated), now_ms)[1]
+        self._renewed = misdated
+        return changed
+
+    def _renew_trash(self, writing: WriteBatch, misdated: Gap | None) -> None:
+        if misdated is not None and misdated != self._renewed:
+            redating.renew_trash(writing, self.node, misdated)
+            self.table.set_value("clock", writing.clock)
 
     # --- exchange ---------------------------------------------------------------------------------------------------
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 from ralnode.api import LocalError
 from ralnode.api.database import database_uri
 from ralnode.api.migrations import migrate
+from ralnode.core.trusted_time import Ages
 from ralnode.names import checksums
 from ralnode.names.checking import check_all, check_parts, check_side_tables, check_structure, check_version, damage_in
 from ralnode.names.checksums import STORED, DamagedError, row_checksum
@@ -79,6 +80,8 @@ class Table:
         """
         self.is_checked = True
         """False until `check_all` has passed. Meanwhile the table must send no news and free no block."""
+        self.ages: Callable[[int], Ages] = Ages
+        """Given a date for the present, tells how old rows certainly are. A node puts its own evidence here."""
         self.folder = Path(place).parent
         self._wal = None if str(place) == MEMORY else Path(f"{place}-wal")
         try:

@@ -1,27 +1,60 @@
-"""When the clock of the trash moves: by a day at a time, and further only when two machines agree on the date, or there is no other and this
-one has run for a day. A clock that is wrong by years must not empty everybody's trash. Pure.
+"""`Upkeep` decides what the passing of time changes in the table of names. Pure.
+
+The date of the trash is shared by all nodes and never goes back, so it only moves to a date that has certainly passed.
+A machine without peers cannot get its gaps closed (core/trusted_time.py). It lets rows go by running time instead, and
+leaves the shared date alone.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeAlias
 
 from ralnode.api import Instant
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
+from ralnode.core.clock_guard import Standing
+from ralnode.core.events import NamesChanged
 from ralnode.core.files import Files
+from ralnode.core.peerclocks import EARLIEST_MS
+from ralnode.core.trusted_time import Gap
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS
+from ralnode.names.store import Names
 
-_ALONE_SECONDS: Final = 86_400.0
+Chore: TypeAlias = Callable[[Names], NamesChanged]
+_AGEING_SECONDS: Final = 3600.0
 
 
-def date_due(files: Files, agreeing: int | None, now: Instant, running_seconds: float) -> int | None:
-    """What `Names.tend` is to be called with now; None: there is nothing to do. `agreeing`: as `Engine.agreeing` says."""
-    if agreeing is None:
-        return None
-    is_late = files.latest_ms > now.unix_ms + CLOCK_AHEAD_MS_MAX
-    today = now.unix_ms // DAY_MS * DAY_MS
-    is_the_only_one = len({writer[:32] for writer in files.seen}) <= 1
-    is_certain = agreeing > 0 or (is_the_only_one and running_seconds >= _ALONE_SECONDS)
-    is_due = today > files.expired_ms and (is_certain or today - files.expired_ms <= DAY_MS)
-    is_late |= files.expired_ms > now.unix_ms + AHEAD_MS_MAX + DAY_MS
-    return today if is_due else 0 if is_late else None
+class Upkeep:
+    """One for each run of a node. The caller carries out what is `due` in order, and then reports it as `done`."""
+
+    def __init__(self) -> None:
+        self._age_at = float("-inf")
+        self._redated: tuple[int, int] | None = None
+        """The table's dates after the last re-dating, which may have had to leave rows in the future."""
+        self._renewed: Gap | None = None
+        self._is_redating = False
+
+    def due(self, files: Files, standing: Standing, now: Instant) -> list[Chore]:
+        chores: list[Chore] = []
+        if standing.misdated != self._renewed:
+            chores.append(partial(Names.renew_trash, now_ms=now.unix_ms))
+        is_ahead = files.latest_ms > max(now.unix_ms + CLOCK_AHEAD_MS_MAX, standing.taken_ms)
+        is_ahead |= files.expired_ms > now.unix_ms + AHEAD_MS_MAX + DAY_MS
+        self._is_redating = standing.is_confirmed and is_ahead and self._redated != (files.latest_ms, files.expired_ms)
+        if self._is_redating:
+            chores.append(
+                partial(Names.redate, now_ms=now.unix_ms, taken_ms=standing.taken_ms, nodes=standing.own_nodes)
+            )
+        today = standing.passed_ms // DAY_MS * DAY_MS
+        if today > max(files.expired_ms, EARLIEST_MS):
+            chores.append(partial(Names.tend, until=today, now_ms=now.unix_ms))
+        if standing.ages_alone and files.latest_ms and now.seconds >= self._age_at:
+            self._age_at = now.seconds + _AGEING_SECONDS
+            chores.append(partial(Names.age_trash, now_ms=now.unix_ms))
+        return chores
+
+    def done(self, files: Files, standing: Standing) -> None:
+        self._renewed = standing.misdated
+        if self._is_redating:
+            self._redated = (files.latest_ms, files.expired_ms)

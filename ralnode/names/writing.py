@@ -506,7 +506,7 @@ class WriteBatch:
         if may_thin and self.rows.expired <= self.clock:
             parent, name = split(path)
             where = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND (r.until - r.ended) % 1000 = {REWRITTEN_MS}"
-            day = self.clock // DAY_MS * DAY_MS
+            day = max(self.clock // DAY_MS * DAY_MS, self.table.ages(self.clock).steady_since_ms)
             today = list(self.table.rows(f"{where} ORDER BY r.ended, r.number", parent=parent, name=name, day=day))
             # Only a rewritten row tells that it had a successor. Any other would seem deleted once that has gone.
             others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND (r.until - r.ended) % 1000 = 0 AND r.ended < {NEVER}"

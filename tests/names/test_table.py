@@ -162,7 +162,7 @@ def test_rows_that_a_wrong_clock_put_into_the_future_are_dated_again(attic: Mach
         barn.names.merge(attic.names.news_for({}), barn.now)
     assert barn.tree() == {}
     attic.now = barn.now
-    changed = attic.names.tend(0, attic.now)
+    changed = attic.names.redate(attic.now, 0, {attic.names.node})
     assert [entry and entry.changed_unix_ms for entry in changed.entries.values()] == [attic.now]
     meet(attic, barn)
     assert barn.tree() == {"plan": "plan"}

@@ -523,7 +523,8 @@ def test_a_neighbour_that_starts_with_a_wrong_clock_does_not_stop_the_only_other
     c.add_source("n0", 20, name="film")
     c.run(10)
     assert names(c, "n0") == ["film"]
-    assert "The clocks of n1 and n0 differ" in c["n1"].engine.status(c["n1"].now).sentence
+    told = "This machine's clock is" if skew_ms == -START_UNIX_MS else "The clocks of n1 and n0 differ"
+    assert told in c["n1"].engine.status(c["n1"].now).sentence
     c["n1"].skew_ms = 0
     c.settle()
     assert names(c, "n1") == ["film"]

@@ -127,7 +127,7 @@ def test_copies_can_be_changed_for_a_file_that_was_dated_ahead(upgrade):
     state = documents("a", at_ms=NOW_MS + 4000 * DAY_MS)
     attic, desk = pool = upgrade("attic", state), upgrade("desk", state)
     for names in pool:
-        names.tend(0, NOW_MS)
+        names.redate(NOW_MS, 0, {names.node})
     exchange(attic, desk)
     attic.change(lambda writing: writing.set_options("a", 3, 0, ""), NOW_MS)
     exchange(attic, desk)

@@ -22,6 +22,8 @@ from ralnode.compat.node.status import SourcesPageParams, page_sources
 from ralnode.node.commands import leaving, links, names, planning
 from ralnode.node.commands import mutations as changing
 from ralnode.node.commands import queries as showing
+from ralnode.node.commands.clock import show_or_confirm
+from ralnode.node.commands.clock_answers import ClockParams
 from ralnode.node.commands.jsonable import to_jsonable
 from ralnode.node.commands.left_out import LeftOutParams, left_out
 from ralnode.node.commands.link_answers import AddLinkParams, RemoveLinkParams
@@ -130,6 +132,7 @@ _TABLE: Final = (
     Command("preview", preview, PreviewParams, from_page=True),
     Command("verify", changing.verify, VerifyParams, from_page=True),
     Command("replace", leaving.replace, ReplaceParams),
+    Command("clock", show_or_confirm, ClockParams),
     Command("offsite", offsite, OffsiteParams),
     Command("hint_peer", changing.hint_peer, HintParams),
     # These give out the secret: only for the owners of the machine, and "invite" and "token" for admins of its page.

@@ -21,6 +21,7 @@ from ralnode.api.disk_errors import describe
 from ralnode.api.workers import Workers
 from ralnode.core.events import Event, Listed, NamesChanged
 from ralnode.core.files import Files
+from ralnode.core.trusted_time import Ages
 from ralnode.names.checking import check_all, damage_in
 from ralnode.names.checksums import DamagedError
 from ralnode.names.contents import START, Position
@@ -32,6 +33,7 @@ from ralnode.names.salvage import UNCHECKED_FILE, open_table
 from ralnode.names.spool import Spool
 from ralnode.names.store import Names
 from ralnode.names.table import FILE, Table
+from ralnode.names.trash import Chore
 from ralnode.names.writing import WriteBatch
 from ralnode.node.disk.monitor import FileMonitor, FolderMonitor
 from ralnode.node.namespace.telling import Teller
@@ -75,6 +77,7 @@ class NamespaceDb:
         self._monitor.retry = self._rewrite_header
         self._descriptor: int | None = None
         """Of the table's file, for `require_readable`. It is None while a failed repair has left the table closed."""
+        self._ages: Callable[[int], Ages] = Ages
         self._open_readers()
         self._is_readable = asyncio.Event()
         self._is_readable.set()
@@ -99,6 +102,11 @@ class NamespaceDb:
             self._telling = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
             self._looking, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
             on_failure.pop_all()
+        self.judge_ages_by(self._ages)
+
+    def judge_ages_by(self, ages: Callable[[int], Ages]) -> None:
+        """Set `Table.ages` for all connections, also after a repair. It is called in their threads."""
+        self._ages = self._names.table.ages = self._looking.table.ages = ages
 
     def _close_all(self) -> None:
         self._names.close()
@@ -189,9 +197,9 @@ class NamespaceDb:
         async with self._lock:
             work()
 
-    async def tend(self, until_ms: int) -> None:
-        """See `Names.tend`."""
-        await self._carry(partial(self._names.tend, until_ms, self._clock().unix_ms))
+    async def keep_up(self, chore: Chore) -> None:
+        """Carry out a chore of `Upkeep`."""
+        await self._carry(partial(chore, self._names))
 
     async def compact(self) -> None:
         """See `Names.compact`. Changes wait meanwhile."""

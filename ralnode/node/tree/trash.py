@@ -16,7 +16,7 @@ from ralnode.core.reports import has_disk_problem
 from ralnode.core.room import storable_bytes
 from ralnode.names import retention
 from ralnode.names.rows import Content, Kind
-from ralnode.names.trash import date_due
+from ralnode.names.trash import Upkeep
 from ralnode.names.writing import WriteBatch
 from ralnode.node.limits import ROOM_SECONDS
 from ralnode.node.namespace.db import NamespaceDb
@@ -42,7 +42,9 @@ class Trash:
         self._engine = engine
         self._clock = clock
         self._confirm = confirm
-        self._began = clock().seconds
+        self._upkeep = Upkeep()
+        self._keeping_up = asyncio.Lock()
+        keeper.judge_ages_by(lambda now_ms: engine.clocks.ages(clock(), now_ms))
         self._lock = asyncio.Lock()
         self._freed_bytes = 0
         """The total that `make_room` has freed."""
@@ -58,13 +60,14 @@ class Trash:
 
     async def look(self) -> None:
         """Release holds, and let go of what is kept no longer."""
-        now = self._clock()
-        agreeing = self._engine.agreeing(now)
-        if agreeing is None:
-            return
+        async with self._keeping_up:
+            now = self._clock()
+            if (standing := self._engine.clocks.standing(now)) is None:
+                return
+            for chore in self._upkeep.due(self._engine.files, standing, now):
+                await self._keeper.keep_up(chore)
+            self._upkeep.done(self._engine.files, standing)
         await self.release_holds()
-        if (date := date_due(self._engine.files, agreeing, now, now.seconds - self._began)) is not None:
-            await self._keeper.tend(date)
         if await self._keeper.look(lambda looking: retention.overdue(looking.table, now.unix_ms)):
             await self._keeper.remove(lambda writing: writing.evict(retention.overdue(writing.table, now.unix_ms)))
 
@@ -139,7 +142,7 @@ class Trash:
 
     async def _victims(self, path: str) -> Sequence[retention.Victim]:
         now = self._clock()
-        if not self._engine.files.trash_bytes or self._engine.agreeing(now) is None:
+        if not self._engine.files.trash_bytes or self._engine.clocks.standing(now) is None:
             return []
         return await self._keeper.look(lambda looking: retention.victims(looking.table, now.unix_ms, path))
 

@@ -210,7 +210,7 @@ class Spiller:
     def _is_over(self, part: Source) -> bool:
         if _folder_of(part) in self.spills:
             return False
-        is_old = part.added_unix_ms < clock().unix_ms - _ABANDONED_MS
+        is_old = part.added_unix_ms < self._engine.clocks.ages(clock()).date_before(_ABANDONED_MS)
         return part.author == self._engine.me.id or (is_old and part.author not in self._engine.live())
 
 

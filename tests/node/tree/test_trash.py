@@ -7,12 +7,14 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from clock_lab import new_guard
 from name_tables import Tables, content
 from named_files import Machine, MakeMachine
 
-from ralnode.api import Instant
+from ralnode.api import Instant, NodeInfo
 from ralnode.core.block_lists import Leaves
 from ralnode.core.blocktable import BlockTable
+from ralnode.core.sync import SyncBody
 from ralnode.names import retention
 from ralnode.names.adding import NewFile
 from ralnode.names.rows import DAY_MS, Kind
@@ -26,8 +28,16 @@ class Bench:
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
         self.others: int | None = 0
-        """How many machines agree on the date; None: this one's clock is wrong, or that is not known yet."""
-        engine = SimpleNamespace(files=machine.files, agreeing=lambda now: self.others, made=None, table=BlockTable())
+        """1: another machine agrees on the time. 0: it is offline. None: it shows another time."""
+        self._peer = NodeInfo(b"p" * 32, "peer", 1)
+        self.clocks = new_guard(
+            NodeInfo(machine.id, "me", 1),
+            machine.files,
+            {self._peer.id: self._peer},
+            lambda: [] if self.others == 0 else [self._peer.id],
+        )
+        self.clocks.start(b"", machine.now)
+        engine = SimpleNamespace(files=machine.files, clocks=self.clocks, made=None, table=BlockTable())
         self.table = engine.table
         self.trash = Trash(machine.keeper, engine, lambda: machine.now, None)  # type: ignore[arg-type]
 
@@ -39,6 +49,9 @@ class Bench:
 
     async def date(self) -> int:
         """In days."""
+        if self.others != 0:
+            unix_ms = self.machine.now.unix_ms - (0 if self.others else 400 * DAY_MS)
+            self.clocks.heard(self._peer.id, SyncBody(unix_ms=unix_ms), self.machine.now)
         await self.trash.look()
         return self.machine.files.expired_ms // DAY_MS
 
@@ -59,12 +72,12 @@ async def bench(attic: Machine) -> Bench:
     return made
 
 
-async def test_alone_it_moves_by_one_day_at_a_time(bench: Bench) -> None:
+async def test_alone_it_moves_by_running_time_and_not_by_a_single_day_more(bench: Bench) -> None:
     for _ in range(3):
-        bench.pass_days(1, running=0)
+        bench.pass_days(1)
         assert await bench.date() == bench.today
-    bench.pass_days(2, running=0)
-    assert await bench.date() == bench.today - 2
+    bench.pass_days(1, running=0)
+    assert await bench.date() == bench.today - 1
 
 
 async def test_a_clock_that_is_wrong_by_years_moves_nothing(bench: Bench) -> None:
@@ -73,19 +86,16 @@ async def test_a_clock_that_is_wrong_by_years_moves_nothing(bench: Bench) -> Non
     bench.pass_days(3650, running=0.5)
     assert await bench.date() == date
     bench.others = None
-    bench.pass_days(0, running=10)
+    bench.pass_days(10)
     assert await bench.date() == date, "the other machines say something else"
     assert await bench.machine.keeper.look(lambda looking: len(looking.deleted("", 10))) == 1
 
 
-async def test_it_moves_further_when_another_machine_agrees_or_after_a_day_alone(bench: Bench) -> None:
+async def test_a_jump_counts_only_when_another_machine_agrees(bench: Bench) -> None:
     bench.pass_days(5, running=0)
-    bench.others = 1
-    assert await bench.date() == bench.today
-    bench.others = 0
-    bench.pass_days(5, running=0.5)
+    bench.pass_days(3)
     assert await bench.date() == bench.today - 5
-    bench.pass_days(0, running=0.5)
+    bench.others = 1
     assert await bench.date() == bench.today
 
 
@@ -104,12 +114,12 @@ async def test_it_never_goes_back(bench: Bench, make_machine: MakeMachine) -> No
     assert await bench.date() == date
 
 
-async def test_a_machine_that_has_run_alone_with_a_wrong_clock_is_taken_by_others_once_it_is_right(
+async def test_a_date_that_an_earlier_release_moved_years_ahead_comes_back_once_the_time_is_confirmed(
     bench: Bench,
 ) -> None:
-    bench.pass_days(3650, running=1)
-    assert await bench.date() == bench.today
-    bench.pass_days(-3650, running=1)
+    now_ms = bench.machine.now.unix_ms
+    await bench.machine.keeper.keep_up(lambda names: names.tend(now_ms + 3650 * DAY_MS, now_ms))
+    bench.others = 1
     assert await bench.date() == bench.today
 
 
@@ -117,7 +127,7 @@ async def test_who_knows_others_waits_for_them_to_move_it_far(bench: Bench, make
     await know_another(bench, make_machine)
     date = await bench.date()
     bench.pass_days(3650, running=100)
-    assert await bench.date() == date
+    assert await bench.date() == date + 100
 
 
 async def test_deleted_files_go_after_30_days_and_stay_for_a_week_however_short_room_is(bench: Bench) -> None:
@@ -166,6 +176,7 @@ async def test_a_machine_whose_clock_is_wrong_makes_no_room(bench: Bench) -> Non
     await bench.machine.keeper.change(lambda writing: writing.delete("film"))
     bench.pass_days(400)
     bench.others = None
+    await bench.date()
     assert not await bench.trash.make_room(1)
     assert bench.machine.files.all()
 
