@@ -12,7 +12,7 @@ from functools import partial
 
 from releases import CURRENT
 
-from chaos import damage
+from chaos import clocks, damage
 from chaos.nodes import DISK_TIMEOUT_SECONDS
 from chaos.shim import HANG, Disk
 
@@ -29,7 +29,7 @@ class Fault:
     name: str
     weight: int
     part: str
-    """A node has one fault at a time in each part: process, disk, link or date."""
+    """A node has one fault at a time in each part: process, disk, link, date or clock."""
     act: Callable
     """Called with the trial, the node and dice."""
     detection_seconds: int = SILENCE_SECONDS
@@ -143,6 +143,8 @@ FAULTS = (
         for name in ("EMFILE", "ENOMEM", "EACCES")
     ),
     Fault("one-way partition", 7, "link", _cut, UNREACHABLE_SECONDS, is_for_old=True),
+    Fault("wrong clock", 4, "clock", clocks.set_wrong),
+    Fault("wrong clock at a start", 3, "process", clocks.start_wrong),
     Fault("days pass", 4, "date", _pass_days, is_for_old=True, is_lasting=False),
     *(
         Fault(f"{name}: {words}", weight, "process", partial(damage_database, name, how), is_lasting=False)

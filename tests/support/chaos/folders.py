@@ -15,6 +15,10 @@ _CID_BYTES = 36
 _RAW = 0x55
 _FILES = "SELECT parent, shown, root FROM rows WHERE shown IS NOT NULL AND kind = 1"
 _COPIES = "SELECT key, file, offset, length FROM blocks WHERE until <= 0 AND file >= 0"
+_VERSIONS = (
+    "SELECT w.writer, r.number, r.parent || '/' || r.name, r.born, r.ended, r.until FROM rows r "
+    "JOIN writers w ON w.id = r.writer WHERE r.root != x'' AND r.parent || r.name NOT GLOB '.ralnode *'"
+)
 _TICK_SECONDS = 0.05
 
 
@@ -36,6 +40,10 @@ class DataFolder:
     def files(self):
         """Return the root of each file that the table of names shows, by path."""
         return self._cached("files", self._database("names.db"), self._read_files)
+
+    def versions(self):
+        """Return the path, birth, end and `until` of each version that has content, by its writer and number."""
+        return {row[:2]: row[2:] for row in self._query("names.db", _VERSIONS)}
 
     def blocks(self):
         """Return the data of every record in the segments that matches its hash, by CID."""

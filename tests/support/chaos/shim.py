@@ -93,5 +93,13 @@ class Shim:
         """Let nothing get to these ports, and everything to all others."""
         self._control.ports[:] = [*ports, *[0] * (_PORTS_MAX - len(ports))]
 
+    @property
+    def ahead_seconds(self):
+        return self._control.ahead_seconds
+
+    @ahead_seconds.setter
+    def ahead_seconds(self, seconds):
+        self._control.ahead_seconds = seconds
+
     def pass_days(self, count):
         self._control.ahead_seconds += count * 86_400

@@ -22,6 +22,7 @@ import private_network
 
 from chaos import damage
 from chaos.auditor import Auditor, Complaint
+from chaos.clocks import History
 from chaos.faults import DISK_SECONDS, FAULTS, SILENCE_SECONDS, UPGRADE, Fault, damage_database
 from chaos.ledger import ABSENT, Ledger
 from chaos.nodes import LAYOUTS, Node
@@ -60,6 +61,7 @@ class Trial:
         self.nodes = [Node(folder / name, layout, code, library) for name in layout.names]
         self.ledger = Ledger()
         self.auditor = Auditor(self.nodes, self.ledger, time.monotonic)
+        self._history = History(self.nodes)
         self._workload = None
         self._active = []
         self._recent = {}
@@ -143,7 +145,7 @@ class Trial:
             "faults": self._faults,
             "false_green_seconds": self._false_green_seconds,
             "requests": {f"{entrance}/{outcome}": count for (entrance, outcome), count in requests},
-            "audit": self.auditor.counts,
+            "audit": self.auditor.counts + self._history.counts,
         }
 
     def _is_served(self, node, change):
@@ -187,6 +189,7 @@ class Trial:
         self._disk_faults_seen = {name: at for name, at in self._disk_faults_seen.items() if at > since}
         for node in self.nodes:
             node.is_table_suspect = False
+        self._history.check()
         self.note("all green")
 
     def _is_settled(self):
