@@ -1,6 +1,7 @@
 """The rules of the code, each with its reason in the failure message."""
 
 import ast
+import functools
 import importlib
 import inspect
 import re
@@ -37,6 +38,7 @@ def _module(path: Path) -> str:
     return ".".join(path.relative_to(base).with_suffix("").parts).removesuffix(".__init__")
 
 
+@functools.cache
 def _imports(path: Path) -> set[str]:
     found = set()
     for node in ast.walk(ast.parse(path.read_text())):

@@ -322,6 +322,13 @@ async def test_progress_is_told_and_never_goes_back(client: NodeClient, node: Co
     assert lines[-1]["result"]["size_bytes"] == 40 * MIB
 
 
+@pytest.fixture
+def no_wait_for_room(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A write that does not fit is refused without first waiting for silent machines to come back."""
+    monkeypatch.setattr("ralnode.node.write.admission._SETTLED_SECONDS", 0.0)
+
+
+@pytest.mark.usefixtures("no_wait_for_room")
 async def test_what_does_not_fit_is_refused_before_anything_is_stored(
     client: NodeClient, node: ControlNode, tmp_path: Path
 ) -> None:
@@ -526,6 +533,7 @@ async def test_a_bad_car_is_refused_and_publishes_nothing(
     assert node.storage.usage().reserved_bytes == 0
 
 
+@pytest.mark.usefixtures("no_wait_for_room")
 async def test_a_car_that_does_not_fit_is_refused_before_anything_is_stored(
     client: NodeClient, node: ControlNode
 ) -> None:
