@@ -1,16 +1,20 @@
-"""Settings for every run: which folders are slow, the order of files, a private network, and the summary of skips."""
+"""Settings for every run: the tier of each test, the order of files, a private network, and the summary of skips."""
 
+import gc
+import math
+import os
 import signal
 from collections import Counter
-from pathlib import Path
+from collections.abc import Generator
 from typing import Any
 
 import private_network
 import pytest
+import tiers
+from cli_process import Cli
 from hypothesis import HealthCheck, settings
 
-TESTS = Path(__file__).parent
-SLOW_FOLDERS = ("browser", "cluster", "frozen", "fuzz", "interop", "net")
+CPU_SECONDS_BEFORE = pytest.StashKey[float]()
 
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("any machine")
@@ -22,6 +26,12 @@ if (
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--private-network", action="store_true", help="give each test process its own network (root)")
+    parser.addoption("--tier", action="append", choices=tiers.TIERS, help="run only this tier; may be repeated")
+    parser.addoption(
+        "--fork-commands",
+        action="store_true",
+        help="run commands in forks of one interpreter, except in `executable` tests",
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -50,17 +60,44 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         private_network.enter()
 
 
-def pytest_itemcollected(item: pytest.Item) -> None:
-    if item.path.relative_to(TESTS).parts[0] in SLOW_FOLDERS or item.get_closest_marker("release"):
-        item.add_marker(pytest.mark.slow)
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, Any, Any]:
+    """Keep the garbage collector away from modules and test items, which it would otherwise scan again and again."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Hand files with slow tests to parallel workers first, so that none of them runs alone at the end."""
-    if hasattr(config, "workerinput"):
-        slow_files = {item.path for item in items if item.get_closest_marker("slow")}
-        items.sort(key=lambda item: item.path not in slow_files)
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, Any, Any]:
+    """Mark the tests before `-m` selects among them. Afterwards, apply `--tier` and put the longest files first."""
+    table = tiers.Table.load()
+    config.stash[tiers.STALE_LINES] = table.mark(items, config.args)
+    result = yield
+    if wanted := config.getoption("--tier"):
+        config.hook.pytest_deselected(items=[item for item in items if tiers.tier_of(item) not in wanted])
+        items[:] = [item for item in items if tiers.tier_of(item) in wanted]
+    if hasattr(config, "workerinput"):  # a long file that starts late would run alone at the end
+        ranks = {item.path: len(table.start_first) for item in items if item.get_closest_marker("slow")}
+        ranks |= {tiers.TESTS / path: rank for rank, path in enumerate(table.start_first)}
+        items.sort(key=lambda item: ranks.get(item.path, math.inf))
+    return result
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    item.stash[CPU_SECONDS_BEFORE] = sum(os.times()[:4])
+    Cli.may_fork = item.config.getoption("--fork-commands") and not item.get_closest_marker("executable")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo) -> None:
+    """Put a test's CPU time into the JUnit report. A child process counts for the test during which it ends."""
+    if call.when == "teardown":
+        item.user_properties.append(("cpu_seconds", round(sum(os.times()[:4]) - item.stash[CPU_SECONDS_BEFORE], 2)))
 
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:

@@ -12,8 +12,9 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
+import cli_fork
 import pytest
 
 from ralnode.api import RalnodeError
@@ -44,6 +45,8 @@ class Cli:
     home: Path
     socket: Path | None = None
     env: dict[str, str] = field(default_factory=dict)
+    may_fork: ClassVar[bool] = False
+    """Whether a call may use `cli_fork` in place of the program. tests/conftest.py sets this for each test."""
 
     def environment(self) -> dict[str, str]:
         base = {key: value for key, value in os.environ.items() if not key.startswith(OURS)}
@@ -59,6 +62,9 @@ class Cli:
         )  # fmt: skip
 
     def __call__(self, *arguments: str | Path, stdin: str | None = None) -> Result:
+        if self.may_fork and self.program in PROGRAMS.values() and cli_fork.can_run(self.env):
+            surroundings = {"cwd": self.home, "env": self.environment(), "stdin": stdin or ""}
+            return Result(*cli_fork.run([*map(str, arguments)], **surroundings, timeout_seconds=SECONDS_MAX))
         done = subprocess.run(
             [*self.program, *map(str, arguments)], cwd=self.home, env=self.environment(), text=True, input=stdin or "",
             capture_output=True, timeout=SECONDS_MAX, check=False,
