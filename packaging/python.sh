@@ -1,5 +1,5 @@
 # Sourced by the scripts beside it: finds Python >= 3.11 with venv and makes a virtual environment with this checkout in it.
-# Usage: . packaging/python.sh; prepare_environment DIR EXTRAS
+# Usage: . packaging/python.sh; prepare_environment DIR EXTRAS [PIP_OPTION...]
 find_python() {
     for candidate in ${PYTHON:-} python3 python3.13 python3.12 python3.11 python3.14; do
         if command -v "$candidate" >/dev/null 2>&1 &&
@@ -11,8 +11,9 @@ find_python() {
     return 1
 }
 
-prepare_environment() { # DIR EXTRAS
+prepare_environment() { # DIR EXTRAS [PIP_OPTION...]
     environment=$1 extras=$2
+    shift 2
     if ! python=$(find_python); then
         if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null 2>&1; then
             echo "installing python3, python3-venv and python3-pip from Debian's packages ..."
@@ -29,7 +30,7 @@ prepare_environment() { # DIR EXTRAS
         echo "setting up $environment (once) ..."
         # What an earlier pyproject.toml wanted must not leak into an executable: that environment is rebuilt.
         if [ "$environment" = .venv-build ] || [ ! -x "$environment/bin/python" ]; then "$python" -m venv --clear "$environment"; fi
-        "$environment/bin/python" -m pip install --quiet --disable-pip-version-check --editable ".$extras"
+        "$environment/bin/python" -m pip install --quiet --disable-pip-version-check "$@" --editable ".$extras"
         printf '%s' "$wanted" >"$stamp"
     fi
 }

@@ -4,29 +4,44 @@
 KUBO=0.40.1
 CONFORMANCE=0.13.2
 HELIA='node@22 helia@7.1.15 @helia/http@4.0.7 @helia/unixfs multiformats'
-DEBIAN_PACKAGES='
-    acl binutils btrfs-progs ca-certificates chromium curl debootstrap e2fsprogs exfat-fuse exfatprogs fuse3 git iproute2 jq
-    libfaketime lintian litmus mergerfs ntfs-3g rclone restic syncthing systemd xfsprogs
+# The build and the quick tests need these.
+BASIC_PACKAGES='acl binutils ca-certificates gcc git iproute2 libc6-dev'
+CI_PACKAGES='
+    btrfs-progs chromium curl debootstrap e2fsprogs exfat-fuse exfatprogs fuse3 jq libfaketime litmus mergerfs ntfs-3g rclone
+    restic systemd xfsprogs
 '
+RELEASE_PACKAGES='lintian syncthing'
 export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}"
 tools=${RALNODE_INTEROP:-${XDG_CACHE_HOME:-$HOME/.cache}/ralnode-check}
 mkdir -p "$tools/bin"
 export PATH="$tools/bin:$PATH:/usr/sbin:/sbin"
 
 install_tools() {
-    absent=$(absent_packages)
-    # shellcheck disable=SC2086 # several packages
-    [ -z "$absent" ] || attempt "Debian's$absent" "root and apt-get" from_debian $absent
+    install_basic_tools
+    install_release_tools
+}
+
+install_basic_tools() { # before the build and the tests begin; .venv must not change while they run
+    install_packages "$BASIC_PACKAGES"
+    .venv/bin/python -c 'import atheris' 2>/dev/null || attempt atheris "a wheel for this Python" \
+        .venv/bin/python -m pip install --only-binary :all: 'atheris>=3,<4'
+}
+
+install_ci_tools() { # what `check --all` needs beside the basic tools
+    install_packages "$CI_PACKAGES"
     has promtool || attempt promtool "root and apt-get" install_promtool
     curl --version 2>/dev/null | grep -q ipfs || attempt "a curl that knows ipfs://" micromamba from_conda curl 'curl>=8.4'
     ipfs version 2>/dev/null | grep -qF "$KUBO" || attempt "Kubo $KUBO" "micromamba or Go" install_kubo
+}
+
+install_release_tools() { # what any test needs beside the basic tools
+    install_ci_tools
+    install_packages "$RELEASE_PACKAGES"
     has nginx || attempt nginx micromamba install_nginx
     mc --version 2>/dev/null | grep -q MinIO || attempt "MinIO's mc" micromamba from_conda mc minio-client
     has gateway-conformance || attempt "gateway-conformance $CONFORMANCE" Go \
         from_go gateway-conformance "github.com/ipfs/gateway-conformance@v$CONFORMANCE"
     [ "$(cat "$tools/helia/.made-from" 2>/dev/null)" = "$HELIA" ] || attempt Helia npm install_helia
-    .venv/bin/python -c 'import atheris' 2>/dev/null || attempt atheris "a wheel for this Python" \
-        .venv/bin/python -m pip install --only-binary :all: 'atheris>=3,<4'
 }
 
 python_of() { # VERSION: prints the path of that Python, from the PATH, pyenv or conda-forge
@@ -44,15 +59,21 @@ attempt() { # WHAT NEEDS COMMAND...
     what=$1 needs=$2
     shift 2
     echo "installing $what ..." >&2
-    "$@" </dev/null >"$tools/install.log" 2>&1 && return 0
-    echo "cannot install $what (needs $needs); the tests that use it are skipped:" >&2
-    tail -n 4 "$tools/install.log" | sed 's/^/    /' >&2
+    install_log=$(mktemp) # one for each attempt, since several may run at once
+    if ! "$@" </dev/null >"$install_log" 2>&1; then
+        echo "cannot install $what (needs $needs); the tests that use it are skipped:" >&2
+        tail -n 4 "$install_log" | sed 's/^/    /' >&2
+    fi
+    rm "$install_log"
 }
 
-absent_packages() {
-    for package in $DEBIAN_PACKAGES; do
-        [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || printf ' %s' "$package"
+install_packages() { # "PACKAGE...": those of Debian that are absent
+    absent=''
+    for package in $1; do
+        [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || absent="$absent $package"
     done
+    # shellcheck disable=SC2086 # several packages
+    [ -z "$absent" ] || attempt "Debian's$absent" "root and apt-get" from_debian $absent
 }
 
 from_debian() { # PACKAGE...

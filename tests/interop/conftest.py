@@ -1,6 +1,6 @@
 """A cluster of real nodes in which no single one holds the large file, for IPFS tools that are not ours to read from.
 
-`sh packaging/interop` fetches the tools and runs these tests; so does `sh packaging/check --all`.
+`sh packaging/interop` fetches the tools and runs these tests; so does `sh packaging/check --release`.
 """
 
 from __future__ import annotations
