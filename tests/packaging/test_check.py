@@ -60,12 +60,13 @@ def test_a_path_runs_all_its_tests(check):
 
 
 def test_ci_and_what_it_leaves_out_add_up_to_the_release_check(check):
-    parts = ["--tier quick\n", "--tier slow", "--tier release", "3.12/", "3.13/", "3.14/", "systemd-test"]
+    parts = ["quick.xml", "slow.xml --tier slow", "--tier release", "3.12/", "3.13/", "systemd-test"]
     everything, ci, rest = (check(mode)[1] for mode in ("--release", "--all", "--release-only"))
     for part in parts:
         assert part in everything
         assert (part in ci) != (part in rest), part
     assert "deb-test \n" in everything and "deb-test bookworm" in ci and "deb-test trixie" in rest
+    assert "3.14/" in everything and "3.14/" in ci
     assert "install ci" in ci and "install release" not in ci
 
 

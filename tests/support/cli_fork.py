@@ -44,12 +44,12 @@ def run(arguments, *, cwd, env, stdin, timeout_seconds):
 
 
 def _write(descriptor, text):
-    with suppress(BrokenPipeError), open(descriptor, "w") as pipe:
+    with suppress(BrokenPipeError), os.fdopen(descriptor, "w") as pipe:
         pipe.write(text)
 
 
 def _read(descriptor):
-    with open(descriptor) as pipe:
+    with os.fdopen(descriptor) as pipe:
         return pipe.read()
 
 
