@@ -146,7 +146,10 @@ class _Past:
 
     def may_have_expired(self, path: str, ended_ms: int) -> bool:
         """Tell whether a row that ended then would be gone by now."""
-        return ended_ms + max(DAY_MS, self._batch.policies.at(path).keep_seconds * 1000) <= self._batch.rows.expired
+        batch = self._batch
+        kept_ms, ages = max(DAY_MS, batch.policies.at(path).keep_seconds * 1000), batch.table.ages(batch.clock)
+        has_aged = bool(ages.gaps) and ended_ms <= ages.date_before(kept_ms)  # on a lone machine the date stands still
+        return has_aged or ended_ms + kept_ms <= batch.rows.expired
 
     def remnants(self) -> set[str]:
         """Return the paths that may hold a later version of a lost file, also under a new name or extension."""

@@ -8,7 +8,7 @@ from name_tables import content
 
 from ralnode.api import Instant
 from ralnode.core.trusted_time import GAPS_MAX, TrustedTime
-from ralnode.names import marks, shared_links
+from ralnode.names import marks, restoring, shared_links
 from ralnode.names.checking import check_all
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import DAY_MS, HOUR_MS, KEEP_MS, NEVER, STALE_MS, Content, Kind
@@ -157,6 +157,14 @@ def test_a_lone_trash_ages_by_running_time_however_long_the_machine_is_off(lone)
         lone.start()
         assert (lone.fault, lone.guard.jump(lone.now)) == ("", "")
     assert lone.files.expired_ms == 0, "no date was told that others would have to adopt"
+
+
+def test_a_restore_on_a_lone_machine_knows_that_the_trash_of_that_time_has_gone(lone):
+    then_ms, answers = lone.now.unix_ms, []
+    for days in (29, 2):
+        lone.lab.run(days * DAY_MS)
+        lone.change(lambda writing: answers.append(restoring._Past(writing, "", then_ms).may_have_expired("", then_ms)))
+    assert answers == [False, True]
 
 
 def test_a_jump_is_named_and_counts_once_the_owner_confirms_it(lone):
