@@ -450,9 +450,9 @@ class Engine:
         return same_kernel(info for info in self.nodes() if self.liveness(info.id) in LIVE)
 
     def _alarm(self, now: Instant) -> str:
-        if self._catalogue.is_outdated(self.me.id):
-            return f"{TURNED_AWAY[0].upper()}{TURNED_AWAY[1:]}."
-        return self.clock_fault(now) or (_LOST if self._files.is_all_lost else "")
+        """Give every reason why this node cannot take changes or judge the pool, as sentences."""
+        outdated = f"{TURNED_AWAY[0].upper()}{TURNED_AWAY[1:]}." if self._catalogue.is_outdated(self.me.id) else ""
+        return " ".join(filter(None, (outdated, self.clock_fault(now), _LOST if self._files.is_all_lost else "")))
 
     def _upgrade_advice(self, info: NodeInfo) -> str:
         if self._catalogue.is_outdated(info.id):
@@ -474,7 +474,13 @@ class Engine:
     def _node_facts(self, info: NodeInfo, now: Instant, twins: Sequence[NodeInfo], *, is_urgent: bool) -> NodeFacts:
         twin = _SAME_KERNEL if any(each.id == info.id for each in twins) else ""
         is_cut_off = info.id in self.cut_off
-        warnings = (self._warning_of(info, now), _CUT_OFF if is_cut_off else "", twin, self._upgrade_advice(info))
+        warnings = (
+            self._copied_disk_warning(info, now),
+            self.clocks.warning_of(info.id, now),
+            _CUT_OFF if is_cut_off else "",
+            twin,
+            self._upgrade_advice(info),
+        )
         repair_at = self._placement.repair_at(info, now, is_urgent=is_urgent)
         return NodeFacts(
             info,
@@ -499,13 +505,13 @@ class Engine:
         done, left = self._listing.checked_count, len(self._listing.unchecked) + self._files.is_loading
         return Activity("Checking this node's files", max(done, int(not left)), max(done + left, 1))
 
-    def _warning_of(self, info: NodeInfo, now: Instant) -> str:
-        """What its owner should mend, when this node can tell."""
+    def _copied_disk_warning(self, info: NodeInfo, now: Instant) -> str:
+        """Warn if a second machine runs, or has lately run, on a copy of this node's disk."""
         if info.copied_unix_ms and now.unix_ms - info.copied_unix_ms < _COPY_TOLD_MS:
             return "another machine was started with a copy of its disk. Start that one with a new data folder (--data)"
         if self._runs.are_two(info.id, now.seconds):
             return "two machines run as this node, one of them on a copy of its disk. Switch that one off"
-        return self.clocks.warning_of(info.id, now)
+        return ""
 
     def _described(self) -> NodeInfo:
         """This node's record as it should read now."""

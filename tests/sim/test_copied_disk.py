@@ -1,5 +1,7 @@
 """Two machines that run with one key: the later one ends, everybody is told, and nobody else is ever taken for a copy."""
 
+from dataclasses import replace
+
 import pytest
 
 from ralnode.api.limits import MIB
@@ -138,3 +140,14 @@ def test_a_node_restored_from_an_older_disk_is_no_copy_while_the_old_one_is_off(
     four.settle()
     assert not four.world.counters["gave up"]
     assert not any(warned(four).values())
+
+
+def test_a_wrong_clock_is_named_beside_a_copied_disk(parts: Parts) -> None:
+    c = cluster(1, 3, parts)
+    c.run(15)
+    node = c["n0"]
+    node.skew_ms = 3_600_000
+    node.engine.me = replace(node.engine.me, copied_unix_ms=node.now.unix_ms)
+    c.run(30)
+    warning = next(each.warning for each in node.engine.status(node.now).nodes if each.is_me)
+    assert "a copy of its disk" in warning and "its clock is" in warning
