@@ -147,7 +147,7 @@ async def test_what_was_written_while_a_sync_failed_is_not_acknowledged(open_sto
     await written.wait()
     disk.go_on.set()
     outcomes = await asyncio.gather(*puts, return_exceptions=True)
-    assert [type(outcome) for outcome in outcomes] == [StorageError] * 2
+    assert [isinstance(outcome, StorageError) for outcome in outcomes] == [True] * 2
     assert await store.held(keys_of([kept, first, second])) == [Held.COPY, Held.NO, Held.NO]
     await store.close()
     again = await open_store()
