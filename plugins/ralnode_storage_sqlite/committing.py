@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from ralnode.api import BlockKey, StorageError
+from ralnode.api.disk_errors import describe
 from ralnode_storage_sqlite.admission import Admission, Entry
 from ralnode_storage_sqlite.changes import PutBlocks, SealTail
 from ralnode_storage_sqlite.index import Place
@@ -129,8 +130,8 @@ class Committer:
             if group.row_count >= _MANY_ROWS:
                 transaction.rows("PRAGMA shrink_memory")
             return answers, _Sizes(transaction.rows("PRAGMA page_count")[0][0] * PAGE_BYTES, *self._home.measure())
-        except (OSError, sqlite3.Error):  # failing to measure a commit does not undo it
-            self._log.warning("cannot measure the store", exc_info=True)
+        except (OSError, sqlite3.Error) as error:  # failing to measure a commit does not undo it
+            self._log.warning("cannot measure the store: %s", describe(error))
             return answers, None
 
     def _count(self, delta: Delta, row_count: int, sizes: _Sizes | None) -> None:

@@ -38,8 +38,8 @@ def segment_path(folder: Path, segment: int) -> Path:
 
 
 def segment_ids(folder: Path) -> list[int]:
-    """Of the segment files that are there, ascending."""
-    return sorted(int(path.stem) for path in folder.glob("*.car") if path.stem.isdigit())
+    """Return the ids of the segment files, ascending. Raises OSError, whereas `glob` would find none without permission."""
+    return sorted(int(path.stem) for path in folder.iterdir() if path.suffix == ".car" and path.stem.isdigit())
 
 
 def segment_length_bytes(option_bytes: int, capacity_bytes: int) -> int:

@@ -296,6 +296,8 @@ class Writer:
             return error.reason
         if isinstance(error, OSError | StorageError):
             return describe(error)
+        if isinstance(error, MemoryError):  # which is also how Python reports SQLITE_NOMEM
+            return "out of memory"
         self._log.error("the store failed", exc_info=error)
         return f"internal error: {error!r}"
 
@@ -312,4 +314,6 @@ def _can_be_undone(error: Exception) -> bool:
 def _remedy(error: Exception) -> str:
     if isinstance(error, sqlite3.Error):
         return remedy_for(error)
+    if isinstance(error, MemoryError):
+        return "Give the node more memory"
     return CHECK_DISK if isinstance(error, OSError | StorageError) else "Please report this as a bug in ralnode"

@@ -8,12 +8,13 @@ from collections.abc import Awaitable, Callable
 
 from ralnode.api import Storage, Usage
 from ralnode.core.events import UsageMeasured
+from ralnode.core.room import has_failed
 from ralnode.node.limits import FAULT_SECONDS, USAGE_SECONDS_MAX, USAGE_SECONDS_MIN
 from ralnode.node.loop.inbox import Inbox
 
 
 class UsageWatch:
-    """`changed` may be called as often as one likes. `at_rest` is awaited at each look without changes."""
+    """`changed` may be called as often as one likes. `at_rest` is awaited at each look without changes or faults."""
 
     def __init__(self, storage: Storage, inbox: Inbox, at_rest: Callable[[], Awaitable[None]]) -> None:
         self._storage = storage
@@ -30,7 +31,7 @@ class UsageWatch:
             await asyncio.sleep(seconds_min)
             is_busy = await self._changed_within(max(0.0, seconds_max - seconds_min))
             await self._inbox.put(UsageMeasured(await self._storage.measure()))
-            if not is_busy:
+            if not is_busy and not has_failed(self._storage.usage()):
                 await self._at_rest()
 
     async def watch_faults(self, say: Callable[[str, str], None], every_seconds: float = FAULT_SECONDS) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import os
 import sqlite3
 from contextlib import closing
 
@@ -90,6 +91,21 @@ async def test_no_segment_is_created_in_the_mount_point_of_a_disk_that_has_gone(
     with pytest.raises(StorageError):
         await store.put(BLOCKS[1:])
     assert not list(segments.iterdir())
+
+
+async def test_a_start_that_may_not_list_the_segments_forgets_no_block(open_store, monkeypatch):
+    def refuse(*_):
+        raise PermissionError(errno.EACCES, "Permission denied")
+
+    store = await open_store()
+    await store.put(BLOCKS)
+    await store.close()
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", refuse)
+        patch.setattr(os, "listdir", refuse)
+        with pytest.raises(StorageError, match="Permission denied"):
+            await open_store()
+    assert await (await open_store()).get_many(KEYS) == DATA
 
 
 async def test_a_quarantined_block_comes_back_by_itself_when_it_can_be_read(make_store, faulty_disk, tmp_path):
