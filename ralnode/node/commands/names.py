@@ -73,7 +73,7 @@ async def usage(node: Node, params: UsageParams) -> UsagePage:
     page = await node.tree.usage(params.path, params.depth, params.start)
     if params.start or page.time_unix_ms is not None:
         return page
-    return replace(page, uploads=(await uploads(node, UploadsParams(page.path))).uploads)
+    return replace(page, uploads=(await uploads(node, UploadsParams(page.path), asks_all=False)).uploads)
 
 
 async def damaged(node: Node, params: DamagedParams) -> DamagedPage:
@@ -87,7 +87,7 @@ async def show(node: Node, params: PathParams) -> FileAnswer:
 async def remove(node: Node, params: RemoveParams) -> RemovedAnswer:
     removed = await node.tree.remove(params.path.strip("/"), for_good=params.now)
     if params.now:
-        await uploads(node, UploadsParams(removed.path, end=True))
+        await uploads(node, UploadsParams(removed.path, end=True), asks_all=False)
     return removed
 
 

@@ -22,4 +22,4 @@ class UploadsParams:
 class UploadsAnswer:
     uploads: tuple[UnfinishedUpload, ...] = ()
     unanswered: tuple[str, ...] = ()
-    """The machines that have announced unfinished uploads and did not answer."""
+    """The machines that were asked and did not answer."""

@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import asdict, replace
 from typing import Final
 
-from ralnode.api import NodeInfo, RalnodeError
+from ralnode.api import NodeInfo, NotFoundError, RalnodeError
 from ralnode.node.commands.jsonable import from_jsonable
 from ralnode.node.commands.upload_answers import UploadsAnswer, UploadsParams
 from ralnode.node.commands.wire import decode_answer, encode
@@ -16,13 +16,15 @@ _ANSWER_SECONDS: Final = 10.0
 """A peer that has just gone offline holds up `du` and `rm` for no longer."""
 
 
-async def uploads(node: Node, params: UploadsParams) -> UploadsAnswer:
-    """List or end the uploads here, and on the peers whose records say that they have some."""
+async def uploads(node: Node, params: UploadsParams, *, asks_all: bool = True) -> UploadsAnswer:
+    """List or end the uploads here and on the peers.
+
+    Without `asks_all`, only the peers that have announced paused uploads are asked, so that no other can cause a delay.
+    """
     engine, path = node.engine, await node.tree.resolve(params.path.strip("/"))
     own = await node.writes.end_unfinished(path) if params.end else node.writes.unfinished(path)
-    peers = [
-        each for each in engine.nodes() if each.upload_bytes and each.id != engine.me.id and each.id in engine.live()
-    ]
+    online = [each for each in engine.nodes() if each.id != engine.me.id and each.id in engine.live()]
+    peers = [each for each in online if asks_all or each.upload_bytes]
     passed_on = replace(params, path=path, only_here=True)
     answers = [] if params.only_here else await asyncio.gather(*(_ask(node, peer, passed_on) for peer in peers))
     return UploadsAnswer(
@@ -36,5 +38,7 @@ async def _ask(node: Node, peer: NodeInfo, params: UploadsParams) -> UploadsAnsw
         async with asyncio.timeout(_ANSWER_SECONDS):
             answer = await node.transport.command(node.engine.peer(peer.id), encode("uploads", asdict(params)))
         return from_jsonable(UploadsAnswer, decode_answer(answer))
+    except NotFoundError:  # a release before 0.3.0 lacks the command
+        return UploadsAnswer(unanswered=(f"{peer.name} (it needs a newer ralnode)",))
     except (RalnodeError, TimeoutError):
         return UploadsAnswer(unanswered=(peer.name,))

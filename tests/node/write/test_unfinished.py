@@ -109,6 +109,9 @@ async def test_every_machine_shows_an_upload_and_can_end_it(tmp_path):
         await bob.tree.make_folder("c")
         await run(bob, "rm", {"path": "c", "now": True})
         await until(lambda: bob.status().upload_bytes == 0)
+        unannounced = await upload(ann, "d/x", 1)
+        await run(bob, "uploads", {"end": True})
+        assert ann.tree.was_discarded(unannounced[0])
 
 
 @pytest.mark.parametrize("writer", ["ann", "bob"])
