@@ -94,6 +94,8 @@ class Claim:
     """The blocks that have arrived and needed no room."""
     replaced_bytes: int = 0
     """The size of the version that the write replaces."""
+    storing_count: int = 0
+    """The groups that the store is writing. Until they are durable, it counts more room than they will take."""
 
     @property
     def expected_bytes(self) -> int:
@@ -271,6 +273,14 @@ class Admission:
             await reservation.release()
         return reservation is not None
 
+    async def _would_fit_here(self, size_bytes: int, freeable_bytes: int) -> bool:
+        """Tell whether this much would fit once so much is freed, also in a store that is beyond its capacity now."""
+        if await self.fits_here(size_bytes - freeable_bytes):
+            return True
+        usage = self._storage.usage()
+        content_room_bytes = usage.room_bytes - self._engine.table.figures().copy_bytes
+        return size_bytes <= freeable_bytes + min(0, content_room_bytes) and not self._is_disk_full()
+
     async def admit_stream(self, claim: Claim) -> None:
         """Prepare for a stream whose upper bound does not fit here. If it fits the pool, peers take blocks at once."""
         self._spiller.expect(claim.spill, claim.unseen_bytes)
@@ -297,7 +307,7 @@ class Admission:
             elif not lacking or await self._can_free(lacking, destination.path):
                 await self._spiller.activate(claim.spill)
                 return
-            if freeable_bytes and await self.fits_here(size_bytes - freeable_bytes):
+            if freeable_bytes and await self._would_fit_here(size_bytes, freeable_bytes):
                 return
             if time.monotonic() - began > _SETTLED_SECONDS or not (self._may_grow() or await self._is_freeing()):
                 if await self.fits_here(size_bytes):  # freed while the store was read
@@ -339,6 +349,7 @@ class Admission:
             reservation = await self._reserve(claim, blocks, margin_bytes)
             if not margin_bytes:
                 self._count(claim, blocks)
+            claim.storing_count += 1
             try:
                 await put(reservation)
                 break
@@ -346,6 +357,7 @@ class Admission:
                 if not blocks or margin_bytes == _MARGINS_BYTES[-1]:  # the writer empties them once they are written
                     raise
             finally:
+                claim.storing_count -= 1
                 await asyncio.shield(reservation.release())
 
     def _new_blocks(self, spill: Spill, blocks: Sequence[Block]) -> dict[int, int]:
@@ -411,6 +423,9 @@ class Admission:
                     await self._spiller.publish(spill)
             if (reservation := await self.try_reserve(size_bytes)) is not None:
                 return reservation
+            if claim.storing_count and not claim.is_withdrawn:
+                await asyncio.sleep(ROOM_SECONDS / 10)
+                continue
             if await self.drop_interrupted():
                 continue
             group_bytes = sum(self._new_blocks(spill, blocks).values()) if self._has_peers() else size_bytes
@@ -494,7 +509,7 @@ class Admission:
         if lacking is None:
             if await self.fits_here(needed_bytes):
                 return True
-            can_fit, to_free = await self.fits_here(rest_bytes - sum(sizes) - reclaimable), step_bytes
+            can_fit, to_free = await self._would_fit_here(rest_bytes, sum(sizes) + reclaimable), step_bytes
         elif any(sizes) and await self.fits_here(rest_bytes - sum(sizes)):
             can_fit, to_free = True, step_bytes
         else:
