@@ -221,7 +221,9 @@ def test_what_cannot_be_added_is_named(here: Cli) -> None:
 def test_more_than_fits_is_refused_with_the_ways_out(here: Cli) -> None:
     before = here.ok("capacity", "--json").json["used_bytes"]
     with (here.home / "huge").open("wb") as file:
-        file.truncate(2_000_000_000)
+        for number in range(870):  # holes alone would fit
+            file.seek(number * MIB)
+            file.write(b"block %d" % number)
     result = here("add", "huge")
     assert result.code == 74
     assert all(word in result.err for word in ("--link", "ralnode capacity", "ralnode rm", "Nothing was stored"))

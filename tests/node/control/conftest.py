@@ -362,6 +362,7 @@ class ControlNode:
         browser = Browser(self.namespace, self.policies, self.engine, self.finder, self.status)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
         self.writes = WritePath(
+            say=print,
             storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
             guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.keeper, 2, self.policies.prepare),
         )  # fmt: skip

@@ -539,7 +539,7 @@ async def test_a_car_that_does_not_fit_is_refused_before_anything_is_stored(
 ) -> None:
     before = node.storage.usage()
     with pytest.raises(StorageFullError, match="aise a capacity"):
-        await bring(client, file_of(b"x").car(), content_bytes=10**9)
+        await bring(client, file_of(b"x").car(), content_bytes=10**9, new_bytes=10**9)
     assert node.storage.usage() == before
 
 

@@ -293,8 +293,9 @@ async def test_a_long_upload_that_broke_off_goes_on_where_it_was_noted_last(tmp_
         rest = await send(client, f"{query}&offset={offset}", data[offset:])
         assert rest.status == 201, rest.text
         assert (await client.get("/content/film%20(2)")).body == data
-        refused = await send(client, "name=huge&size=900000000", b"x")
-        assert refused.status == 507 and "Nothing was stored" in refused.json["error"]
+        await attic.policies.set("small", {"quota_bytes": 10**6}, makes_folder=True)
+        refused = await send(client, "name=huge&folder=small&size=900000000", b"x")
+        assert refused.status == 507 and "does not fit the quota" in refused.json["error"]
 
 
 async def test_an_upload_may_be_larger_than_the_machine_of_the_page(

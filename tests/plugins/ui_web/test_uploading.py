@@ -107,6 +107,19 @@ async def test_what_does_not_fit_is_refused_with_its_reason_although_it_was_sent
     assert not web.node.added
 
 
+async def test_a_browser_that_was_cut_off_by_a_refusal_is_told_the_reason_once(web: Web, monkeypatch) -> None:
+    async def too_much_is_left(pieces: AsyncIterator[bytes]) -> bool:
+        await drain(pieces)  # so that this client still gets its answer
+        return False
+
+    admin, drain, query = await web.admin(), uploading._drain, f"name=film&size={len(DATA)}&mtime_ms=5"
+    monkeypatch.setattr(uploading, "_drain", too_much_is_left)
+    web.node.room_bytes = 1000
+    assert (await put(admin, query, DATA)).status == 507
+    assert "does not fit" in (await admin.get(f"/actions/upload?{query}")).json["refusal"]
+    assert (await admin.get(f"/actions/upload?{query}")).json["refusal"] == ""
+
+
 async def test_what_does_not_fit_can_be_known_before_it_is_sent(web: Web) -> None:
     admin = await web.admin()
     web.node.tree = MemoryTree(1000)
