@@ -42,6 +42,8 @@ class Faults:
     """A write or an fsync has left the disk in an unknown state. This lasts until the next start."""
     refused_write: str = ""
     """A write met a passing condition and was undone. This lasts until a test write succeeds."""
+    full_write: str = ""
+    """A write found no space. Other changes are still tried, since deleting must work. A test write ends this too."""
     failed_read: str = ""
     """This lasts until the same read succeeds."""
     failed_probe: str = ""

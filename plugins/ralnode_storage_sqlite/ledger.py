@@ -157,6 +157,7 @@ class Ledger:
             disk_total_bytes=self.disk_total_bytes,
             read_only_reason=self.faults.read_only_reason,
             unreadable_reason=self.faults.unreadable_reason,
+            full_reason=self.faults.full_write,
         )
 
     def _content_room_bytes(self) -> int:

@@ -22,6 +22,8 @@ T = TypeVar("T")
 
 _TICK_SECONDS_MAX: Final = 1.0
 _TICKS_PER_TIMEOUT_MIN: Final = 4
+_FULL_TICKS: Final = 10
+"""Between two test writes to a full disk. A small one may fit where the real one did not, so it is not tried at once."""
 
 
 class DiskMonitor:
@@ -79,13 +81,16 @@ class DiskMonitor:
 
     async def watch_for_recovery(self, threads: Threads, home: Home, disk: Disk) -> None:
         """Try again what has failed, and clear each fault that has passed, until cancelled."""
-        faults = self._faults
+        faults, full_ticks = self._faults, 0
         while True:
             await asyncio.sleep(self.tick_seconds)
             if faults.failed_probe:
                 faults.failed_probe = await threads.read(probe_reads, disk, home)
             if faults.refused_write:
                 faults.refused_write = await threads.write(probe_writes, disk, home)
+            full_ticks = full_ticks + 1 if faults.full_write else 0
+            if full_ticks >= _FULL_TICKS:
+                full_ticks, faults.full_write = 0, await threads.write(probe_writes, disk, home, needs_room=True)
             if (attempt := self._failed_read) is not None:
                 with suppress(StorageError):
                     await attempt()

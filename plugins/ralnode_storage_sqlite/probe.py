@@ -14,6 +14,8 @@ from ralnode_storage_sqlite.index import LinkedFile
 
 _SEGMENTS_MAX: Final = 3
 """One bad sector is not a bad disk."""
+_WRITE_BYTES: Final = 4096
+"""Some file systems keep less than a page in the inode, which needs no free space."""
 
 
 def probe_reads(disk: Disk, home: Home) -> str:
@@ -36,19 +38,19 @@ def probe_reads(disk: Disk, home: Home) -> str:
     return reason or _probe_marker(disk, home)
 
 
-def probe_writes(disk: Disk, home: Home) -> str:
-    """Return why no file can be written beside the segments, or "". A full disk counts as working: it can delete."""
+def probe_writes(disk: Disk, home: Home, *, needs_room: bool = False) -> str:
+    """Return why no file can be written beside the segments, or "". Without `needs_room`, a full disk passes."""
     if reason := _probe_marker(disk, home):  # nothing may be created in a bare mount point
         return reason
     try:
         descriptor = disk.open_to_write(home.probe)
         try:
-            disk.write(descriptor, [b"\0"], 0)
+            disk.write(descriptor, [bytes(_WRITE_BYTES)], 0)
         finally:
             disk.close(descriptor)
             disk.unlink(home.probe)
     except OSError as error:
-        return "" if is_full(error) else describe(error)
+        return "" if is_full(error) and not needs_room else describe(error)
     return ""
 
 

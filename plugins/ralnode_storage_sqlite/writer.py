@@ -220,6 +220,7 @@ class Writer:
                 await self._threads.write(self._segments.write, layout)
         except NoRoomError as error:
             self._segments.give_up(layout)
+            self._faults.full_write = describe(error)
             self._refuse(error)
             layout = Layout(layout.before, layout.before)
         for entry in self._batch:
@@ -282,6 +283,8 @@ class Writer:
             except OSError as failure:  # the segments and what is known of them may differ now
                 errors.append(SyncError(*failure.args))
         bad = [each for each in errors if not (is_full(each) and _can_be_undone(each))]
+        if not bad:
+            self._faults.full_write = describe(error)
         for each in bad:
             self.note_failure(each)
         full = StorageFullError(f"the disk is full (index.db: {error}). Nothing was stored. Make room on it.")

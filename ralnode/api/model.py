@@ -336,6 +336,8 @@ class Usage:
     """Not empty when the store refuses writes (an fsync failed); it still serves."""
     unreadable_reason: str = ""
     """Not empty while the disk refuses reads."""
+    full_reason: str = ""
+    """Not empty while writes fail because the disk, or a quota on it, has no space. Deleting still works."""
 
 
 restore(__name__)

@@ -296,6 +296,8 @@ class Engine:
             yield Problem(UNREADABLE, text=self.usage.unreadable_reason)
         elif self.usage.read_only_reason:
             yield Problem(READ_ONLY, text=self.usage.read_only_reason)
+        elif self.usage.full_reason:
+            yield Problem(DISK_FILLED, text=self.usage.full_reason)
         elif self._room.is_closed and (self._fetcher.is_disk_short or self._fetcher.room_bytes > 0):
             yield Problem(DISK_FILLED)
         if lost_count := self._losses.lost_copy_count():

@@ -39,11 +39,11 @@ class UsageWatch:
 
         Unlike `run`, this never touches the disk, so it goes on while the disk hangs.
         """
-        told = ("", "")
+        told = ("", "", "")
         while True:
             await asyncio.sleep(every_seconds)
             usage = self._storage.usage()
-            reasons = (usage.unreadable_reason, usage.read_only_reason)
+            reasons = (usage.unreadable_reason, usage.read_only_reason, usage.full_reason)
             if reasons != told:
                 told = reasons
                 say("error" if any(reasons) else "info", _describe_faults(usage))
@@ -63,4 +63,6 @@ def _describe_faults(usage: Usage) -> str:
         return f"the disk cannot be read: {usage.unreadable_reason}"
     if usage.read_only_reason:
         return f"the disk refuses writes: {usage.read_only_reason}"
+    if usage.full_reason:
+        return f"the disk is full: {usage.full_reason}"
     return "the disk works again"

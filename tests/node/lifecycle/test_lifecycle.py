@@ -270,5 +270,6 @@ def test_the_watchdog_is_pinged_until_the_store_no_longer_answers(lab: Lab) -> N
     lab.config = {"storage.fake": {"hang": "answer"}}
     lab.start(WATCHDOG_USEC="200000")
     lab.until("READY=1")
-    heard = lab.until("STATUS=the block store does not answer")
-    assert "WATCHDOG=1" not in heard
+    lab.until("STATUS=the block store does not answer")
+    time.sleep(0.3)  # three pings would be due
+    assert "WATCHDOG=1" not in lab.heard()

@@ -73,7 +73,8 @@ async def test_a_full_disk_refuses_and_recovers(open_store: Open, faulty_disk: F
     faulty_disk.fail("write", errno.ENOSPC)
     with pytest.raises(StorageFullError, match="Nothing was stored"):
         await store.put(blocks[2:])
-    assert store.usage() == before
+    assert store.usage().used_bytes == before.used_bytes
+    assert (store.usage().reserved_bytes, store.usage().read_only_reason) == (0, "")
     assert await store.held(keys_of(blocks)) == [Held.COPY] * 2 + [Held.NO] * 4
     await store.put(blocks)
     assert await store.get_many(keys_of(blocks)) == [block.data for block in blocks]

@@ -10,7 +10,7 @@ import pytest
 from ailing_disk import AilingDisk, zero_root_page
 from home_nodes import until
 
-from ralnode.api import Held, StorageError
+from ralnode.api import Held, StorageError, StorageFullError
 from ralnode.testing.store_under_test import keys_of, make_block, make_blocks, write_file
 from ralnode_storage_sqlite import monitor, quarantine
 
@@ -70,6 +70,17 @@ async def test_writing_goes_on_without_a_restart_when_a_passing_error_is_over(op
     await store.put(BLOCKS)
     await store.close()
     assert await (await open_store()).get_many(KEYS) == DATA
+
+
+async def test_a_lack_of_space_is_named_while_it_lasts(open_store, disk):
+    store = await open_store(disk=disk)
+    with disk.failing("open_to_write", errno.EDQUOT):
+        with pytest.raises(StorageFullError):
+            await store.put(BLOCKS)
+        assert "EDQUOT" in store.usage().full_reason
+        assert works(store), "deleting must stay possible"
+    await until(lambda: not store.usage().full_reason)
+    await store.put(BLOCKS)
 
 
 @pytest.mark.parametrize("call", ["sync", "sync_folder"])
