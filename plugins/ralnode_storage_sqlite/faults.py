@@ -66,6 +66,8 @@ class Faults:
 
     @property
     def index_remedy(self) -> str:
+        if self.failed_write:  # a disk that fails makes a sound index look corrupt, and a start checks it anyway
+            return f"{CHECK_DISK}, then restart the node"
         return "The node checks it by itself; see `ralnode status`" if self.will_rebuild else REBUILD
 
     @property

@@ -126,12 +126,13 @@ class FolderMonitor:
             with self._itself.using():
                 lock_wal_indexes(self._folder.path)
                 self._folder.check()
+                is_disk_full = self._folder.is_disk_full()
         except DiskGoneError:
             self._is_gone = True
         except OSError:
             return  # `using` has noted it
         else:
-            self._is_gone, self._itself.failure = False, None
+            self._is_gone, self._itself.failure = False, Problem(DISK_FILLED) if is_disk_full else None
 
     async def _retry(self, file: FileMonitor) -> None:
         failure = file.failure

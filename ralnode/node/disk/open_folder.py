@@ -10,8 +10,12 @@ import os
 import sqlite3
 from contextlib import closing, suppress
 from pathlib import Path
+from typing import Final
 
 from ralnode.api import LocalError
+from ralnode.api.limits import KIB
+
+_COMMIT_BYTES: Final = 64 * KIB
 
 
 class DiskGoneError(LocalError):
@@ -52,6 +56,11 @@ class OpenFolder:
             is_there = False
         if not is_there:
             raise DiskGoneError(self.path)
+
+    def is_disk_full(self) -> bool:
+        """Tell whether the disk has no room even for a small commit. Raises OSError."""
+        found = os.statvfs(self.path)
+        return bool(found.f_blocks) and found.f_bavail * found.f_frsize < _COMMIT_BYTES
 
 
 def _set_sqlite_temporary_folder(folder: str, only_if: str | None = None) -> None:

@@ -110,6 +110,15 @@ async def test_a_repair_that_fails_is_tried_again_and_the_node_stays_up(home, tm
         assert len(await whole(a, "letter")) == 1000
 
 
+@pytest.mark.slow
+async def test_a_disk_without_a_free_page_is_named_on_a_lone_node_that_writes_nothing(home, monkeypatch):
+    async with home.node("a") as a:
+        with monkeypatch.context() as patch:
+            patch.setattr(os, "statvfs", lambda _path: os.statvfs_result((4096, 4096, 1 << 20, 0, 0, 0, 0, 0, 0, 255)))
+            await until(lambda: "disk is full" in a.status().sentence)
+        await until(lambda: not problems(a))
+
+
 def test_a_call_that_hangs_is_named_until_it_returns(monkeypatch):
     monkeypatch.setattr(monitor, "_LOOK_SECONDS", 0.0)
     file, may_return = monitor.FileMonitor("names.db"), threading.Event()
