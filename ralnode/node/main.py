@@ -18,7 +18,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from ralnode.api import LocalError, RalnodeError
-from ralnode.api.disk_errors import describe
+from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import STOP_SECONDS
 from ralnode.node.api import new_node
 from ralnode.node.control.app import control_app
@@ -63,18 +63,26 @@ def run_process(
     try:
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             runner.run(_main(config, plugins, environ, socket_path, on_ready, sources, no_sources, end))
-    except RalnodeError as error:
-        log.error("%s", error)
+    except (RalnodeError, OSError, sqlite3.DatabaseError) as error:
+        log.error("%s", _explain(error, config))
         log.debug("where it came from", exc_info=error)
-        end.exit_code = error.exit_code
-    except (OSError, sqlite3.OperationalError) as error:
-        log.error("cannot use %s: %s", getattr(error, "filename", None) or config.node.data_dir, describe(error))
-        log.debug("where it came from", exc_info=error)
-        end.exit_code = LocalError.exit_code
+        end.exit_code = error.exit_code if isinstance(error, RalnodeError) else LocalError.exit_code
     except Exception:
         log.exception("this is a bug in ralnode; please report it with these lines")
         end.exit_code = FAULT_EXIT_CODE
     return end.exit_code
+
+
+def _explain(error: Exception, config: Config) -> str:
+    """Say why the node has ended. SQLite reports a read that failed with EIO as corruption, so that is no proof."""
+    if is_damage(error):
+        return (
+            f"cannot read a database in {config.node.data_dir}: corruption or a disk I/O error. No block was deleted. "
+            "Check the disk and start again, which repairs what is corrupt. If this recurs, run `ralnode rebuild-index`"
+        )
+    if isinstance(error, RalnodeError):
+        return str(error)
+    return f"cannot use {getattr(error, 'filename', None) or config.node.data_dir}: {describe(error)}"
 
 
 class HardEnd:

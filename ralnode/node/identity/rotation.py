@@ -73,11 +73,16 @@ class Rotation:
         while True:
             await self._has_come.wait()
             self._has_come.clear()
-            await self._await_use()
+            try:
+                await self._await_use()
+            except LocalError as error:  # a failing disk must not end the node
+                logger("node").error("%s", error)
+                await asyncio.sleep(_PATIENT_SECONDS)
+                self._has_come.set()
 
     async def _await_use(self) -> None:
         """Until the next secret is in use, or another one has come."""
-        secret = next_secret(self._data.path)
+        secret = await asyncio.to_thread(next_secret, self._data.path)
         if secret is None:
             return
         tls = self._identity.with_secret(secret).client_tls()

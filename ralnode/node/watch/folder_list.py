@@ -23,13 +23,15 @@ _PRIVACY_FIELDS: Final = ("includes_private_keys", "includes_other_users")
 
 
 def read_folders(data_dir: Path) -> list[WatchedFolder] | None:
-    """Read the list; None if there is none yet. Raises ConfigError, since a node without it would seem healthy."""
+    """Read the list; None if there is none yet. Raises ConfigError or LocalError: a node without it would seem healthy."""
     try:
         document = json.loads((data_dir / FILE).read_bytes())
         return [_decode(each | document.get("privacy", {}).get(each["id"], {})) for each in document["folders"]]
     except FileNotFoundError:
         return None
-    except (OSError, ValueError, TypeError, KeyError, AttributeError) as error:
+    except OSError as error:
+        raise LocalError(f"cannot read {data_dir / FILE}: {error.strerror}. Nothing was changed") from error
+    except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise ConfigError(
             f"cannot read the list of watched folders, {data_dir / FILE}: {error}. Correct it, or delete it and repeat "
             "`ralnode watch add` for each folder. Stored files do not depend on it"

@@ -34,8 +34,9 @@ _REASONS = re.compile(
     "disk I/O error|unable to open database|disk is full|out of memory|readonly database|does not answer"
 )
 _BUG = re.compile("Traceback|a bug|Fatal Python error")
-_DAMAGE = re.compile("damaged|malformed|rebuil|were lost|was lost|list of files is missing")
-"""No fault of the sweep damages anything, unless the pages of a failed fsync are dropped."""
+_REPAIR = r"rebuilt|reading all blocks again|started anew|rows were saved|(were|was) lost|list of files is missing"
+_SUSPICION = r"damaged|malformed|\. Stop the node and run"
+"""No fault of the sweep damages anything. But to SQLite one read with EIO looks like damage, until it reads again."""
 
 
 class Runner:
@@ -201,7 +202,7 @@ class Runner:
         for step in again if self._errors else ():
             self._try(step)
         self._workload.last()
-        self._check_words()
+        self._check_words(case)
         assert not self._disk_problems(), f"after a restart the status still says {self._disk_problems()}"
         self._node.kill()
         self._shim.record()
@@ -211,12 +212,14 @@ class Runner:
             self._start()
             self._workload.read()
 
-    def _check_words(self):
+    def _check_words(self, case):
         for error in self._errors:
             assert not isinstance(error, AssertionError), error
         told = "\n".join([self._node.log(), *map(str, self._errors)])
         assert not (found := _BUG.search(told)), f"it speaks of a bug: {_line_of(found)}"
-        assert not (found := _DAMAGE.search(told)), f"it takes the fault for damage: {_line_of(found)}"
+        may_suspect = (case.call, case.error, case.scope) == ("read", "EIO", "once")
+        wrong_words = _REPAIR if may_suspect else f"{_REPAIR}|{_SUSPICION}"
+        assert not (found := re.search(wrong_words, told)), f"it takes the fault for damage: {_line_of(found)}"
         aside = [file.name for file in self._node.data.iterdir() if "damaged" in file.name]
         assert not aside, f"it has set {aside} aside"
 

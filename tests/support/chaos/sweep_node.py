@@ -20,7 +20,7 @@ from ralnode.node import limits
 lanserver.LOOK_SECONDS = 0.05
 limits.USAGE_SECONDS_MIN = 0.05
 limits.USAGE_SECONDS_MAX = limits.SAVE_RETRY_SECONDS = 0.25
-limits.PROBE_SECONDS = 0.25
+limits.PROBE_SECONDS = limits.FAULT_SECONDS = 0.25
 
 from ralnode.cli.client import NodeClient, UnixConnection  # noqa: E402
 from ralnode.cli.context import load_plugins  # noqa: E402
