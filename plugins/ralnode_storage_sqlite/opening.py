@@ -18,7 +18,7 @@ from ralnode.api.disk_errors import is_damage, is_full
 from ralnode_storage_sqlite import ledger as room
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.evicting import Evictor
-from ralnode_storage_sqlite.faults import REBUILD, Faults
+from ralnode_storage_sqlite.faults import Faults
 from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import Index
 from ralnode_storage_sqlite.ledger import Ledger
@@ -179,7 +179,7 @@ async def open_store(
         if is_damage(error):  # the check has just passed, so this may be a read that failed with EIO
             reason, remedy = (
                 "corruption or a disk I/O error",
-                f"Check the disk, and start again. If it recurs: {REBUILD}",
+                "Check the disk, and start again, which checks the index anew",
             )
         raise StorageError(f"cannot open storage {home.index}: {reason}. No block was deleted. {remedy}.") from error
     except OSError as error:
