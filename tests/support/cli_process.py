@@ -105,8 +105,9 @@ class NodeProcess:
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> NodeProcess:
+        data = () if "--data" in self._options else ("--data", str(self.folder / "data"))
         arguments = [
-            "run", "--data", str(self.folder / "data"), "--listen", "127.0.0.1", "--port", "0", "--gossip-port", "0",
+            "run", *data, "--listen", "127.0.0.1", "--port", "0", "--gossip-port", "0",
             "--page-port", "0", *self._options,
         ]  # fmt: skip
         with self.log.open("ab") as log:
