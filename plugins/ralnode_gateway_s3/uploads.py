@@ -1,6 +1,7 @@
-"""Uploads in parts. They are in memory: after a restart of the node a program has to begin again.
+"""Multipart uploads.
 
-So it has once the node has discarded the parts of an idle upload.
+Their state is kept in memory. A client has to begin again after the node has restarted, or has discarded the parts of an
+idle upload.
 """
 
 from __future__ import annotations
@@ -266,7 +267,7 @@ class Uploads:
         return upload
 
     def _has_ended(self, upload: Upload) -> bool:
-        """Tell whether an upload has expired, or the node has discarded its parts. It discards all at once."""
+        """Tell whether an upload has expired or was discarded. The node discards all parts at once, so one is checked."""
         oldest = next(iter(upload.parts.values()), None)
         if oldest is not None and self._tree.was_discarded(oldest.staged):
             return True

@@ -39,7 +39,7 @@ class Courier:
         self._id = target_id
         self._target: Target = ledger.targets[target_id]
         self._undelivered: tuple[Mapping[str, str | None], str] | None = None
-        """What the last message was to tell, and its id, until it has arrived."""
+        """The changes that the last message reported, and its id. They are kept until it arrives, so a retry has the same id."""
         self.heartbeat_failure = ""
         """Of this machine only: every machine calls a heartbeat URL by itself."""
 

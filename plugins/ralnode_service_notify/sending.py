@@ -27,9 +27,9 @@ from ralnode_service_notify.targets import Target
 SILENT_SECONDS: Final = 10.0
 """For connecting, and for each answer before a message is handed over."""
 MAIL_ANSWER_SECONDS: Final = 600.0
-"""For the answer to a mail, as RFC 5321, 4.5.3.2.6 asks. A server that scans it has it already, so a retry would repeat it."""
+"""The wait for a mail to be confirmed (RFC 5321, 4.5.3.2.6). A slow server already has the mail, so a retry would duplicate it."""
 HTTP_ANSWER_SECONDS: Final = 120.0
-"""Likewise for a webhook, which may answer only when its work is done."""
+"""The wait for a webhook's answer, which may come only when its work is done."""
 _BODY_BYTES_MAX: Final = 1024
 _REFUSING_BODIES: Final = {
     b"OK (not found)": "the monitor does not know this URL",

@@ -279,7 +279,7 @@ class QuarantineBlocks(Change):
 
 
 class RestoreBlocks(Change):
-    """Holds quarantined blocks again whose bytes have matched their hash. Answers the keys that it has restored."""
+    """Takes verified blocks out of the quarantine. Its result is the list of the restored keys."""
 
     def __init__(self, places: Mapping[BlockKey, Place]) -> None:
         self._places = places

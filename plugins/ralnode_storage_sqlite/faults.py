@@ -36,7 +36,7 @@ def syncing() -> Iterator[None]:
 
 @dataclass(slots=True)
 class Faults:
-    """Each text is a reason, and is empty while all is well. The object outlives a rebuild of the index."""
+    """Each string gives the reason for one kind of fault, or is empty. The object outlives a rebuild of the index."""
 
     failed_write: str = ""
     """A write or an fsync has left the disk in an unknown state. This lasts until the next start."""
@@ -45,7 +45,7 @@ class Faults:
     full_write: str = ""
     """A write found no space. Other changes are still tried, since deleting must work. A test write ends this too."""
     failed_read: str = ""
-    """This lasts until the same read succeeds."""
+    """The latest read that has failed. This lasts until a retry of that read succeeds."""
     failed_probe: str = ""
     """The periodic probe could not read any segment."""
     hung_write: str = ""

@@ -303,7 +303,7 @@ class Index:
         return [row[0] for row in await self._rows(self._scans, sql, (limit,))]
 
     async def quarantined(self, after_id: int, limit: int) -> list[tuple[int, BlockKey, Place]]:
-        """Return the next notes about blocks that are not held, and whose bytes may still be in their places."""
+        """Return the next quarantine rows whose blocks have not been stored again, and whose bytes may still be on disk."""
         rows = await self._rows(self._scans, _QUARANTINED, (after_id, limit))
         return [(row[0], row[1], Place(*row[2:])) for row in rows]
 

@@ -33,7 +33,7 @@ class Losses:
         self.quarantined: dict[BlockKey, Place] = {}
         """Where quarantined blocks lie, so that a read can try them without a search of the index."""
         self.news = asyncio.Event()
-        """Set when there is a new reason to try the blocks again that were set aside."""
+        """Wakes `Quarantine`. It is set when a block is lost, or a read finds a quarantined block intact."""
 
     def without_banned(self, keys: Iterable[BlockKey]) -> list[BlockKey]:
         return [key for key in keys if key not in self._banned] if self._banned else list(keys)

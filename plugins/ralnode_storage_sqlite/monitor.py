@@ -23,7 +23,7 @@ T = TypeVar("T")
 _TICK_SECONDS_MAX: Final = 1.0
 _TICKS_PER_TIMEOUT_MIN: Final = 4
 _FULL_TICKS: Final = 10
-"""Between two test writes to a full disk. A small one may fit where the real one did not, so it is not tried at once."""
+"""The ticks between test writes to a full disk. A small test may fit where the real write did not, and hide the fault."""
 
 
 class DiskMonitor:
@@ -35,13 +35,13 @@ class DiskMonitor:
         self._timeout_seconds = timeout_seconds
         self._tick_count = 0
         self._callers: dict[asyncio.Timeout, int] = {}
-        """The tick in which each waiting caller came."""
+        """For each waiting caller, the tick in which it began to wait."""
         self._failed_read: Callable[[], Awaitable[object]] | None = None
 
     async def limit(self, work: Awaitable[T]) -> T:
         """Await `work`. While the disk hangs, cancel it after a tick or two and raise StorageError.
 
-        A change that was cancelled may still be carried out later, so this is only for changes that remove nothing.
+        A change that was cancelled may still be carried out later, so do not use this to delete or release blocks.
         """
         limit = asyncio.timeout(None)
         try:
@@ -101,7 +101,7 @@ class DiskMonitor:
         self._faults.failed_read, self._failed_read = "", None
 
     def _free_callers(self) -> None:
-        """Spare the callers of this tick, since the part of the disk that they need may work."""
+        """Time out the waiting callers. Those that came in this tick wait one more, since their part of the disk may work."""
         for limit, tick in self._callers.items():
             if tick < self._tick_count and not limit.expired():
                 limit.reschedule(0)

@@ -44,7 +44,7 @@ OnBlocks = Callable[[Sequence[BlockKey]], None]
 
 @dataclass(slots=True)
 class Listeners:
-    """Whom the store tells, on the event loop, when it holds other blocks than its callers have stored and deleted."""
+    """The callbacks by which the store reports lost blocks, recovered blocks and a rebuild. They run on the event loop."""
 
     on_lost: OnBlocks = lambda _keys: None
     on_recovered: OnBlocks = lambda _keys: None

@@ -83,7 +83,7 @@ def is_deleted(file: LinkedFile, error: OSError) -> bool:
 
 
 def _probe_marker(disk: Disk, home: Home) -> str:
-    """Tell an empty store from the mount point of a disk that has gone."""
+    """Return why the marker file cannot be read, or "". An empty store has that file, and a bare mount point does not."""
     try:
         _read_first_byte(disk, home.marker)
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""`Quarantine` reads blocks again that were set aside, and takes back those that match their hash.
+"""`Quarantine` retries quarantined and banned blocks, and puts those that match their hash back into use.
 
 A cable, a controller or the memory can make good bytes look bad for a while. Release 0.2.0 also quarantined blocks
 whose segment it merely could not open. The bytes of all these blocks are still in their places.
@@ -28,7 +28,7 @@ _LINKED_RETRY_SECONDS_MAX: Final = 60.0
 """A user's disk is often unplugged for days, and looking for its files costs little."""
 _START_SECONDS: Final = 2.0
 _REST_FACTOR: Final = 10
-"""A pause is at least so many times as long as the attempt before it."""
+"""A pause lasts at least this many times as long as the attempt before it."""
 
 
 class Retried(NamedTuple):
@@ -116,7 +116,7 @@ class Quarantine:
         if not good:
             return []
         try:
-            async with self._reclaimer.lock:  # or it could take a segment for empty that gets a block back
+            async with self._reclaimer.lock:  # the reclaimer must not remove a segment that gets a block back
                 restored: list[BlockKey] = await self._writer.submit(RestoreBlocks(good))
         except StorageError:  # the store is full or read-only, and serves them from the quarantine meanwhile
             return []

@@ -38,7 +38,7 @@ Judge: TypeAlias = "Callable[[Piece, bytes], Outcome]"
 
 
 class Failure(NamedTuple):
-    """Pieces of one file that the system would not read. `linked` is the file's row if it is a user's."""
+    """Blocks of one file whose read raised an OSError. `linked` is set for a linked file, and None for a segment."""
 
     pieces: Sequence[Piece]
     error: OSError

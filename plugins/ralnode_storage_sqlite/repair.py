@@ -20,11 +20,11 @@ Reopen: TypeAlias = Callable[[Callable[[str], None]], Awaitable[bool]]
 
 _RETRY_TICKS: Final = 5
 _REST_FACTOR: Final = 10
-"""After an attempt that did not end in a new index, the disk rests for so many times as long as the attempt took."""
+"""The pause after an attempt lasts at least this many times as long as the attempt, so that the disk can rest."""
 
 
 class IndexRepair:
-    """It watches from its creation until `stop`."""
+    """Runs a background task from its creation until `stop`, which reopens the store when its index is suspect."""
 
     def __init__(self, faults: Faults, reopen: Reopen, tick_seconds: float, log: Logger) -> None:
         self._faults = faults

@@ -91,12 +91,12 @@ class Scan:
         return end
 
     def _write_again(self, descriptor: int, start: int, end: int) -> None:
-        """Make the next fsync cover these bytes. After one that failed, the kernel takes them for written."""
+        """Rewrite these bytes, so that the next fsync covers them. After a failed fsync the kernel marks their pages clean."""
         try:
             for offset in range(start, end, MIB):
                 self._disk.write(descriptor, [self._read(descriptor, offset, min(MIB, end - offset))], offset)
         except OSError as error:
-            if not is_full(error):  # a node must start on a full disk; it reads them from the disk itself next
+            if not is_full(error):  # a node must start on a full disk; the scan then bypasses the cache
                 raise
 
     def _protect(self, index: sqlite3.Connection, path: Path) -> None:

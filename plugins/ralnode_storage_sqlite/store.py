@@ -83,7 +83,7 @@ class SqliteStorage:
         self._opened: Opened | None = None
         self._listeners = Listeners()
         self._repair: IndexRepair | None = None
-        """There from `open` to `close`, also while the parts are closed for a rebuild."""
+        """Set from `open` until `close`. Unlike `_opened`, it stays set while the index is rebuilt."""
         self._ledger, self._monitor = self._new_state()
 
     def _new_state(self) -> tuple[room.Ledger, DiskMonitor]:

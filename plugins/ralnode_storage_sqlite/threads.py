@@ -30,7 +30,7 @@ class Waits(NamedTuple):
 
 
 class _Pool:
-    """Threads for one kind of work. Their clock moves only by `advance`, so a frozen process sees no hang afterwards."""
+    """Threads for one kind of work. Only `advance` moves their clock, so a suspended process does not look like a hung disk."""
 
     def __init__(self, name: str, count: int = 1, prepare: Callable[[], None] = lambda: None) -> None:
         self.workers = Workers(name, count, prepare)
@@ -122,7 +122,7 @@ class Threads:
         return await self._scanning.run(work)
 
     def advance(self, seconds: float) -> Waits:
-        """Let time pass for the running calls. The scrub ages only while no other call has priority over it."""
+        """Age the running calls, and return the oldest ages. A scrub read does not age while it yields to other calls."""
         self._reading_linked.advance(seconds)
         reads = [pool.advance(seconds) for pool in (self._reading, self._looking_up, self._scanning)]
         reads.append(self._reading_last.advance(0.0 if self.is_busy else seconds))

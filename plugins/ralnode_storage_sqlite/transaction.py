@@ -167,7 +167,7 @@ class Transaction:
     def restore(self, places: Mapping[BlockKey, Place]) -> list[BlockKey]:
         """Take quarantined blocks back as copies or links, and return their keys.
 
-        A block is skipped if it is held again, or if its note has gone, since its bytes may have gone with it.
+        A block is skipped if it was stored again, or if its quarantine row has gone, since its bytes may then be freed.
         """
         held, marks = self.places(list(places)), ",".join("?" * len(places))
         sql = (

@@ -270,7 +270,7 @@ class Writer:
     # --- failure
 
     async def _failed(self, error: Exception) -> None:
-        """Fail all changes under way, and undo their writes if the disk can be trusted with that."""
+        """Fail all changes under way. Roll their writes back too, unless an error has left the disk in an unknown state."""
         errors = [error]
         if self._commits is not None:
             await asyncio.wait([self._commits])

@@ -95,7 +95,8 @@ def _decoded(data: bytes, pixels_max: int) -> Image.Image:
 def _decoded_without_end_marker(data: bytes, pixels_max: int) -> Image.Image:
     """Decode a JPEG that lacks only its end marker. Raises OSError if pixels are missing too.
 
-    The decoder would paint those grey without an error. They show when further bytes before the marker change the picture.
+    The decoder paints missing pixels grey without an error. So the picture is decoded twice, once with padding before the
+    marker. The results differ only if pixels are missing.
     """
     body = data.rstrip(b"\xff")
     padded_checksum = zlib.crc32(_decoded(body + bytes(range(255)) + _JPEG_END, pixels_max).tobytes())

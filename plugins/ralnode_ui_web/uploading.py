@@ -46,7 +46,7 @@ class Uploading:
         self._replies = replies
         self._running = 0
         self._refusals: dict[tuple[str, int, int], tuple[float, str]] = {}
-        """Why uploads were refused halfway, and until when that is told; by path, size and date."""
+        """For each upload that was refused halfway, an expiry time and the reason. The key is its path, size and date."""
 
     def routes(self) -> list[Route]:
         return [
@@ -131,7 +131,7 @@ class Uploading:
     async def _refusal(self, who: Visitor, content: Content, offset: int) -> str:
         """Return why the node would refuse the rest of an upload: begin it, and break off before its first byte.
 
-        A lack of room shows only while the content arrives, so the reason of the last attempt is told, once.
+        A lack of room shows only while content arrives. If the last attempt failed that way, return its reason, once.
         """
         until, reason = self._refusals.pop(_attempt(content), (0.0, ""))
         if time.monotonic() < until:
@@ -178,7 +178,7 @@ class Uploading:
 
 
 def _check_allowed(who: Visitor, content: Content, there: Item | None) -> None:
-    """Raise RefusedError if this visitor may not make this upload, given what has its name now."""
+    """Raise RefusedError if this visitor may not make this upload. `there` is the item that is at its path now."""
     if there and there.is_folder:
         raise RefusedError(_FOLDER.format(content.name))
     if who.only_adds and there and not content.keeps_both:

@@ -60,7 +60,7 @@ DAG_DEPTH_MAX: Final = 256
 """HAMT of 256 levels at most by its hash; a file of 1,024 links per node is 4 deep at 1 TiB."""
 
 READ_DEPTH_MAX: Final = 1024
-"""Levels that a download or an export follows: a stored path may have 512 components, and end in a DAG of its own."""
+"""The deepest level that a download or an export follows. A stored path may have 512 components, with a DAG below it."""
 
 LINKS_PER_NODE_MAX: Final = 200_000
 """A 2 MiB dag-pb block holds fewer than 50,000 real links; bounds a hostile one."""

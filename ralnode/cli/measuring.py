@@ -30,7 +30,7 @@ def measure(client: NodeClient, params: Mapping[str, Any], blocks: Iterable[Hash
 def file_blocks(
     items: Iterator[Item], offsets_of: Offsets, params: Mapping[str, Any], advance: Callable[[int], None]
 ) -> Iterator[HashedBlock]:
-    """Yield the leaves of these files, except for what the node has of them. `advance` hears of the bytes passed.
+    """Yield the leaves of these files, skipping the parts that the node already has. `advance` gets each count of bytes done.
 
     A file that cannot be read is passed over here; sending it reports that.
     """

@@ -57,7 +57,7 @@ def owner_for(target: Path) -> Owner | None:
     folder = target.parent.stat()
     with suppress(FileNotFoundError):
         replaced = target.lstat()
-        # In a folder such as /tmp, anybody could have put a file there in order to get its successor.
+        # In a folder such as /tmp, anybody could have planted a file in order to own the one that replaces it.
         is_planted = folder.st_mode & stat.S_IWOTH and replaced.st_uid != caller.uid
         return None if is_planted else Owner(replaced.st_uid, replaced.st_gid)
     if not _can_write(caller, target.parent.absolute()):

@@ -32,7 +32,7 @@ _DAY_MS: Final = 24 * _HOUR_MS
 _SAVE_SECONDS: Final = 6 * 3600.0
 """A power cut costs the trash at most this much running time. Saving more often would keep an idle disk awake."""
 _TRASH_AHEAD_MS_MAX: Final = 24 * _DAY_MS
-"""So far 636bb0d may have moved the date of the trash ahead, to make room."""
+"""Release 636bb0d may have moved the date of the trash ahead by up to this much, in order to make room."""
 _JUMP_MS: Final = 20 * _HOUR_MS
 """A shorter gap is a night in which the machine was off, and is not mentioned."""
 _INITIAL_JUMP_MS: Final = 366 * _DAY_MS
@@ -41,15 +41,15 @@ _MEANWHILE: Final = "Until then nothing can be added or removed here."
 
 
 class Standing(NamedTuple):
-    """What the upkeep of the table of names may rely on."""
+    """The facts about time on which `Upkeep` (names/trash.py) may rely when it expires or re-dates rows."""
 
     passed_ms: int
-    """This date has certainly passed, so all machines may be told."""
+    """The latest date that has certainly passed. The pool's shared date of the trash may advance up to it."""
     ages_alone: bool
     """Whether the trash ages by running time, since no other machine could close the gaps."""
     is_confirmed: bool
     taken_ms: int
-    """No other machine has taken a row from here that is dated later."""
+    """An upper bound on the dates of the rows that other machines may have merged from this node."""
     own_nodes: frozenset[NodeId]
     misdated: Gap | None
     """See `Ages.misdated`."""
@@ -70,9 +70,9 @@ class ClockGuard:
         self._time = TrustedTime(0)
         self._taken_ms = 0
         self._peer_origin_ms: int | None = None
-        """The wall clock of the other machine that was heard last, less this node's monotonic clock."""
+        """The wall clock of the most recently heard other machine, minus this node's monotonic clock."""
         self._unconfirmed_since_ms = 0
-        """The date of the first start that no confirmation has followed; 0 if there is none, or no other machine."""
+        """The date of the first start since the time was last confirmed. It is 0 once confirmed, and on a lone machine."""
         self._misdated: Gap | None = None
         self._saved_at = 0.0
         self._saved_latest_ms = 0
@@ -81,7 +81,7 @@ class ClockGuard:
     # --- evidence ---------------------------------------------------------------------------------------------------
 
     def start(self, document: bytes, now: Instant) -> None:
-        """Go on from a saved document. Without a readable one, only the date of the trash has certainly passed."""
+        """Load the saved state. If it is missing or damaged, trust only the dates up to the shared date of the trash."""
         try:
             self._load(document, now)
         except ValueError:
@@ -96,7 +96,7 @@ class ClockGuard:
         self._is_unsaved = True
 
     def follow(self, now: Instant) -> None:
-        """Take note of a step of the wall clock, and of rows that another machine may take."""
+        """Record any step of the wall clock, and raise `taken_ms` over the rows that a peer would accept now."""
         latest_ms = self._files.latest_ms
         if self._time.step_ms(now):
             self._change(self._time.follow(now, latest_ms, has_written=self._has_written))
@@ -124,13 +124,13 @@ class ClockGuard:
             self._change(self._time.witnessed(now, info.started_unix_ms - STEP_MS))
 
     def confirm(self, now: Instant) -> None:
-        """Take the wall clock for right. The caller has made sure that there is no `objection`."""
+        """Accept the wall clock as correct, and close all gaps. The caller has made sure that there is no `objection`."""
         self._is_unsaved |= bool(self._unconfirmed_since_ms)
         self._unconfirmed_since_ms = 0
         self._change(TrustedTime(origin_ms(now), is_confirmed=True))
 
     def _note_misdated(self) -> None:
-        """Notice that the clock may have been behind: it skipped ahead after a start, before anybody agreed with it."""
+        """Record the dates at which the clock may have been behind: from an unconfirmed start until its last jump ahead."""
         since_ms = self._unconfirmed_since_ms
         steps = [gap for gap in self._time.gaps if 0 < since_ms <= gap.start_ms and gap.size_ms > WRONG_MS]
         if steps:  # after a power cut, the gap begins at the last save, a little before the last change
@@ -162,7 +162,7 @@ class ClockGuard:
         return ""
 
     def objection(self, now: Instant) -> str:
-        """Say why not even the owner can confirm the time; empty if the owner can."""
+        """Say why the time may not be confirmed: other machines disagree, or the date is impossible. Empty if it may."""
         fault = self._dispute(now)
         if fault is None:
             is_impossible = now.unix_ms < EARLIEST_MS
@@ -176,7 +176,7 @@ class ClockGuard:
         )
 
     def jump(self, now: Instant) -> str:
-        """Describe a long gap that waits for confirmation. It is mentioned for as long as it has lasted."""
+        """Describe the long gaps that await confirmation. A gap of three days, for example, is mentioned for three days."""
         if self.fault(now) or not all(self._is_sibling(node) for node in self._membership.live_others()):
             return ""
         gaps = list(self._time.gaps)

@@ -1139,7 +1139,7 @@ class Engine:
         return []
 
     def _blocks_recovered(self, event: ev.BlocksRecovered, now: Instant) -> list[Effect]:
-        """Files that lack an interior node are looked at again, since it may be among these blocks."""
+        """Mark these blocks as held, and list again the files that lack an interior node, which may be among them."""
         self._table.fill_held(event.keys, event.held)
         self._table.set_held(event.keys[event.held == COPY], COPY)
         self._listing.ask(self._interiors.wanted.numbers())

@@ -41,7 +41,7 @@ class Ages(NamedTuple):
     misdated: Gap | None = None
     """Between these dates this node may have written with a clock that was behind."""
     taken_ms: int = 0
-    """No other machine has taken a row from here that is dated later."""
+    """An upper bound on the dates of the rows that other machines may have merged from this node."""
 
     def date_before(self, duration_ms: int) -> int:
         """Return the latest date since which this much time has certainly passed."""
@@ -54,21 +54,21 @@ class Ages(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TrustedTime:
-    """A node's account of its wall clock. It is immutable, so other threads may read it."""
+    """A node's record of how its wall clock has behaved. It is immutable, so other threads may read it."""
 
     origin_ms: int
     """The wall clock is expected to show this plus the monotonic clock."""
     gaps: tuple[Gap, ...] = ()
     """The oldest comes first."""
     has_initial_gap: bool = False
-    """Whether the first gap stands for all the time before this account began."""
+    """Whether the first gap stands for all the time before this record began."""
     is_confirmed: bool = False
     """Whether the time was confirmed since the node started, and since its clock was last set."""
     steady_since_ms: int = 0
 
     @classmethod
     def begin(cls, now: Instant, passed_ms: int, latest_ms: int) -> TrustedTime:
-        """Open an account. The date `passed_ms` has certainly passed, and `latest_ms` is that of the newest row."""
+        """Begin a new record. The date `passed_ms` has certainly passed, and `latest_ms` is that of the newest row."""
         expected_ms = max(now.unix_ms, passed_ms, latest_ms)
         gap = Gap(passed_ms, expected_ms)
         return cls(origin_ms(now._replace(unix_ms=expected_ms)), (gap,), True, steady_since_ms=now.unix_ms)
@@ -97,8 +97,8 @@ class TrustedTime:
     def behind_ms(self, now: Instant, latest_ms: int, *, has_written: bool) -> int:
         """Return how far the wall clock is behind a date that this node has seen; 0 if it is not, or is confirmed.
 
-        A clock that only takes back its own jumps is not behind. Neither is one that corrects the date of the first
-        start, unless the node `has_written` rows since.
+        A step back that only undoes earlier jumps ahead does not count. Neither does one that corrects a wrong date at
+        the node's first start, unless the node has written rows since then (`has_written`).
         """
         if self.is_confirmed and abs(self.step_ms(now)) <= STEP_MS:
             return 0
@@ -116,7 +116,7 @@ class TrustedTime:
             followed = replace(self, is_confirmed=False, steady_since_ms=now.unix_ms)
             if step_ms < 0 and (now.unix_ms < EARLIEST_MS or self.behind_ms(now, latest_ms, has_written=has_written)):
                 return followed if self.is_confirmed else self
-        if self.has_initial_gap and not latest_ms:  # nothing is dated yet, so the account can begin again
+        if self.has_initial_gap and not latest_ms:  # nothing is dated yet, so the record can begin again
             gaps: tuple[Gap, ...] = (Gap(min(self.gaps[0].start_ms, now.unix_ms), now.unix_ms),)
         elif step_ms > 0:
             gaps = _bounded((*self.gaps, Gap(expected_ms, now.unix_ms)))
@@ -127,7 +127,7 @@ class TrustedTime:
         )
 
     def witnessed(self, now: Instant, since_ms: int) -> TrustedTime:
-        """Close the gaps after a date, since which another process has seen the wall clock run without a step."""
+        """Close the gaps that begin after `since_ms`. Another node on this machine has seen no step of the clock since then."""
         kept = tuple(
             gap
             for index, gap in enumerate(self.gaps)
@@ -148,7 +148,7 @@ def _bounded(gaps: tuple[Gap, ...]) -> tuple[Gap, ...]:
 
 
 def _shortened(gaps: tuple[Gap, ...], by_ms: int) -> tuple[Gap, ...]:
-    """Take a step back out of the latest gaps."""
+    """Shorten the latest gaps by the amount by which the wall clock was set back."""
     left = list(gaps)
     while left and by_ms >= left[-1].size_ms:
         by_ms -= left.pop().size_ms

@@ -11,12 +11,12 @@ from ralnode.names.table import Table
 
 _FREE_BYTES_MIN: Final = 512 * 1024
 _FREE_PARTS: Final = 4
-"""The file is rewritten once one part in so many of it is free, so the work stays in proportion to the deletions."""
+"""The file is rewritten once a quarter of it is free, so the work stays in proportion to the deletions."""
 _RETRY_SECONDS: Final = 3600.0
 
 
 class Compactor:
-    """Uses the connection that writes, outside any transaction."""
+    """Runs VACUUM when that is due. Call `run` with the writing connection, outside any transaction."""
 
     def __init__(self) -> None:
         self._retry_at = 0.0

@@ -34,7 +34,8 @@ def former_bytes(table: Table, path: str) -> int:
 def burdened_paths(table: Table, path: str, pool_bytes: int, quota_share: float) -> list[str]:
     """Return the paths, at or below `path`, whose former names are worth dropping.
 
-    They are if they take `pool_bytes`, or if those under a quota take `quota_share` of it and more than is free.
+    That is `path` itself if its former names take at least `pool_bytes`. Otherwise it is each folder whose former names
+    take more than `quota_share` of its quota, and more than half of `FREE_NAME_BYTES`.
     """
     if not (size_bytes := former_bytes(table, path)):
         return []
@@ -58,7 +59,7 @@ def drop_former(batch: WriteBatch, path: str, until_ms: int) -> int:
     if count:
         _drop(batch, _ORPHANED_MARK, {"first": MARKS, "last": f"{MARKS[:-1]}0"})
         place, number = batch.rows.next_key()
-        # Whoever has not seen this number is told which rows are left.
+        # A peer that has not seen this number gets the list of the remaining rows, and drops the others.
         batch.table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, place))
         batch.table.usage_bounds.clear()
     return count

@@ -216,7 +216,8 @@ def _decoded(portion: bytes) -> Any:
 def read_news(data: bytes | Spool, now_ms: int, known_ms: int = 0) -> News:
     """Raises PeerError: malformed, or dated so late that a clock must be wrong.
 
-    `known_ms` is the latest date in the own table. If that lies in the future, so must every change that follows it.
+    `known_ms` is the latest date in this node's table. If it lies in the future, it is the limit instead of `now_ms`,
+    because every later change must be dated after it.
     """
     try:
         values = fields.array(decode_plain(next(_portions(data)), 8, _ELEMENTS_MAX), "the news", 6)

@@ -9,11 +9,11 @@ ROW_BYTES: Final = 400
 PATH_COPIES: Final = 4
 """A row and its indexes hold its path three or four times."""
 FREE_NAME_BYTES: Final = 10_000
-"""A quota does not count the first names, so that a few files may fill it to the byte."""
+"""A quota does not count this many bytes of names, so that a few files can fill it to the byte."""
 NAME_BYTES_SQL: Final = (
     f"({ROW_BYTES} + {PATH_COPIES} * (length(CAST(r.parent || r.name AS BLOB)) + (r.parent != '')) + length(r.facts))"
 )
-"""The `name_bytes` of `rows r`."""
+"""The same formula as `name_bytes`, as an SQL expression over `rows r`."""
 
 
 def name_bytes(path: str, facts: bytes = b"") -> int:

@@ -22,7 +22,7 @@ _ENDED_BY = (
 
 
 def future_rows(table: Table, limit_ms: int, nodes: Set[NodeId]) -> tuple[str, int]:
-    """Return the condition on `rows r` that they have a date of these nodes that lies beyond the limit, and that limit.
+    """Return an SQL condition that selects the `rows r` which these nodes dated after the limit, and the limit that it uses.
 
     The limit is raised to the latest date that another node has written, since whatever followed it must stay later.
     """
@@ -68,7 +68,7 @@ def effects(table: Table, now_ms: int, limit_ms: int, nodes: Set[NodeId]) -> tup
 
 
 def renew_trash(writing: WriteBatch, node: NodeId, misdated: Gap) -> None:
-    """Put into the trash again, as of now, the files that a node removed between two dates of a clock that was behind."""
+    """Give the files that a node removed within `misdated` a new, full stay in the trash, beginning now."""
     by_node = _ENDED_BY.format(_writers_of(writing.table, {node}))
     where = f"{ENDED} AND r.ended BETWEEN :start AND :end AND {by_node} AND NOT {HAS_PRESENT_CONTENT}"
     found = writing.table.rows(where, start=misdated.start_ms, end=misdated.end_ms)
@@ -76,6 +76,6 @@ def renew_trash(writing: WriteBatch, node: NodeId, misdated: Gap) -> None:
 
 
 def _writers_of(table: Table, nodes: Set[NodeId]) -> str:
-    """List for SQL the numbers of the writers of these nodes."""
+    """Return the ids of these nodes' writers, as a comma-separated list for SQL."""
     known = table.db.execute("SELECT id, writer FROM writers").fetchall()
     return ", ".join(str(number) for number, writer in known if node_of(writer) in nodes)

@@ -183,9 +183,8 @@ def room_in_quotas(
                 found += _room_in_quota(
                     table, _Charge(path, content.root, size_bytes, new_name_bytes), folder, quota_bytes, going, now_ms
                 )
-    for folder in (
-        bounds.keys() & having_content
-    ):  # the new row will raise the bound, although its content counts already
+    # Writing the row will add its size to the bound, although its content is counted already.
+    for folder in bounds.keys() & having_content:
         bounds[folder] -= content.size_bytes
     return found
 

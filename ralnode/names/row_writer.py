@@ -31,7 +31,7 @@ _MARKS_A_ROW = (
     "EXISTS (SELECT 1 FROM rows m WHERE m.number = CAST(r.name AS INTEGER) "
     f"AND m.writer = (SELECT id FROM writers WHERE '{MARKS}' || lower(hex(writer)) = r.parent))"
 )
-"""A mark is younger than its row and has fewer gaps to make up for, but must not go first."""
+"""Selects the marks whose row still exists. A mark is younger, so fewer gaps delay it, but it must outlast its row."""
 _FETCHED_AT_ONCE = 1000
 _INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
 """Any error rolls the whole transaction back. Without OR FAIL, SQLite journals ten pages a row to undo it singly."""

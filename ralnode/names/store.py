@@ -212,7 +212,7 @@ class Names:
         return self._changed(Touched())
 
     def compact(self) -> None:
-        """Give the disk back the room of rows that have gone, if that is much. Raises sqlite3.Error."""
+        """Shrink the file if enough of it is unused. Raises sqlite3.Error."""
         if self.table.is_checked:
             self._compactor.run(self.table)
             self.size_bytes = self.table.size_bytes()
@@ -240,7 +240,7 @@ class Names:
         return self.change(lambda writing: writing.rows.expire_aged(self.table.ages(now_ms)), now_ms)[1]
 
     def redate(self, now_ms: int, taken_ms: int, nodes: Set[NodeId]) -> NamesChanged:
-        """Bring back to the present what these nodes have dated in the future, and later than any peer has taken.
+        """Re-date to the present the future rows of these nodes, except those up to `taken_ms`, which a peer may have.
 
         The time must have been confirmed.
         """
@@ -256,7 +256,7 @@ class Names:
         return self.change(work, now_ms)[1]
 
     def renew_trash(self, now_ms: int) -> NamesChanged:
-        """Give their time in the trash to the files that this node removed while its clock was behind."""
+        """Restart the time in the trash of the files that this node removed while its clock may have been behind."""
         misdated = self.table.ages(now_ms).misdated
         changed = self.change(lambda writing: self._renew_trash(writing, misdated), now_ms)[1]
         self._renewed = misdated

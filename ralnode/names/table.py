@@ -81,7 +81,7 @@ class Table:
         self.is_checked = True
         """False until `check_all` has passed. Meanwhile the table must send no news and free no block."""
         self.ages: Callable[[int], Ages] = Ages
-        """Given a date for the present, tells how old rows certainly are. A node puts its own evidence here."""
+        """Maps the present date to an `Ages`. The default trusts that date; a node installs `ClockGuard.ages` instead."""
         self.folder = Path(place).parent
         self._wal = None if str(place) == MEMORY else Path(f"{place}-wal")
         try:

@@ -17,8 +17,8 @@ from ralnode.names.timeline import Step, deletion, timeline
 from ralnode.names.writing import WriteBatch
 
 _UNDOING_FACTOR: Final = 2
-"""Removing a deletion writes a row. A folder whose names fill its quota can still be emptied version by version, but
-deleting and undoing in turns ends when they take so many times the quota."""
+"""Removing a delete marker writes a row, and is refused once the names take this many times the quota. The margin lets
+a client empty a full folder version by version. The limit stops one that deletes and undeletes without end."""
 
 
 def add_deletion(batch: WriteBatch, path: str) -> Step | None:

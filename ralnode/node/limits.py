@@ -60,10 +60,10 @@ USAGE_SECONDS_MAX: Final = 10.0
 """Measured when something was stored, at most once a second, and every 10 s in any case (other programs fill disks)."""
 
 PROBE_SECONDS: Final = 5.0
-"""Between two looks whether the data folder is still there, and between two tries of a file in it that has failed."""
+"""The interval at which the node checks that the data folder is still there, and retries the files in it that have failed."""
 
 FAULT_SECONDS: Final = 0.5
-"""Between two looks whether the store reports that its disk has failed or recovered."""
+"""The interval at which the node asks the store whether its disk has failed or recovered."""
 
 LOST_SECONDS: Final = 1.0
 """Lost blocks are gathered this long before they are fetched again."""
@@ -105,7 +105,7 @@ DATAGRAMS_PER_SOCKET_BYTES: Final = MIB
 """Receive buffer asked of the kernel: 800 full datagrams while the loop is busy."""
 
 WATCHDOG_STORE_FACTOR: Final = 5
-"""How many times the watchdog's time the store may take: a slow disk in heavy use stalls for a minute, a hang never ends."""
+"""The store may take this many watchdog intervals to answer. A slow disk in heavy use stalls for a minute; a hang never ends."""
 
 SILENCE_SECONDS_MAX: Final = 2.0
 """Somebody waits for a read: when no block has come from a holder for so long, another one is asked beside it."""

@@ -207,7 +207,7 @@ class Safety:
                     )
 
     def _copies_to_leave(self, node: Watched, root: Root) -> int:
-        """Return how many copies of a file's blocks must stay elsewhere. For a file that is new to the node, the one of its author does."""
+        """Return how many copies of a file's blocks must stay elsewhere. If the file is new to the node, its author's copy is enough."""
         assert self.world is not None
         known = node.engine.files.get(root)
         if known is None or root not in node.engine.table or self.world.has_lost:

@@ -168,7 +168,7 @@ class RecoveringStorage(Protocol):
     def report_recovery(
         self, on_recovered: Callable[[Sequence[BlockKey]], None], on_rebuilt: Callable[[], None]
     ) -> None:
-        """Name two functions, before `open`, that the store calls on the event loop.
+        """Register two callbacks, which the store calls on the event loop. The node calls this before `open`.
 
         `on_recovered` gets blocks that were lost and are held again. `on_rebuilt` says that the index was rebuilt: any
         block may be gone, and cache may have become copies."""

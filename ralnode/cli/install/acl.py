@@ -68,7 +68,7 @@ def _revoke_access(path: Path, uid: int) -> None:
 
 
 def _without(acl: Acl, uid: int) -> Acl | None:
-    """Return an ACL without a user's entry. Return None if it has none, or one with write access, which was never ours."""
+    """Return the ACL without a user's entry. Return None if it has no such entry, or that entry may write, which ours never did."""
     rights = acl.get((NAMED_USER, uid))
     if rights is None or rights & os.W_OK:
         return None

@@ -22,11 +22,11 @@ from ralnode.node.commands.watching import FolderLine, FoldersAnswer, LinkedAnsw
 
 
 def upgrade_folder(service: Service, folder: Path) -> list[str]:
-    """Take a folder as far as it can go now, and return notes. Raises RalnodeError while it must keep its ACLs."""
+    """Move a folder through the stages that are possible now, and return notes. Raises RalnodeError if it still needs its ACLs."""
     known = from_jsonable(FoldersAnswer, _ask(service, "list"))
     if line := next((each for each in known.folders if each.path == str(folder)), None):
         if line.follows_top_links and access.has_links(folder):
-            access.forget_acl_grant(service.config, folder)  # like any sources_dir, it is now the owner's to open
+            access.forget_acl_grant(service.config, folder)  # from now on the user manages these ACLs
             return [f"{folder} keeps its ACLs, since the node follows the links in it"]
         _hand_over(service, line, has_reader=known.has_reader)
     _check_unlinked(service)

@@ -67,7 +67,7 @@ class Service:
         grant = self.grants().get(moved_from or folder)
         if grant is None:
             grant = replace(_for_owner(status), includes_other_users=had_other_users, mounts=[])
-            if self.has_acls(moved_from or folder):  # it goes on with all that the ACLs gave
+            if self.has_acls(moved_from or folder):  # keep storing everything that the ACLs let the node read
                 grant = replace(grant, includes_other_users=True, overrides_permissions=not grant.uid, mounts=None)
         elif moved_from or not is_empty:  # an empty one may be a mount point, which has another owner than its disk
             owner = _for_owner(status)
@@ -91,7 +91,7 @@ class Service:
 
     @contextmanager
     def granting(self, folder: Path, grant: Grant) -> Iterator[None]:
-        """Save a grant and test the reader with it. If that or the block fails, the earlier grant is put back."""
+        """Save a grant and test the reader with it. If the test or the `with` body fails, the earlier grant is put back."""
         if self.layout.is_running_system:
             units.start_reader()
         earlier = self.grants().get(folder)

@@ -36,7 +36,7 @@ _POSIX_CLASSES: Final = {
 }
 _STAR: Final = b"*"
 _DOUBLE_STAR: Final = b"**"
-"""Both stand among fragments of regular expressions, in which a literal star is escaped."""
+"""These two mark wildcards in a list of regex fragments. A literal star is escaped there, so it cannot be mistaken for one."""
 
 
 class PatternError(ValueError):

@@ -23,7 +23,7 @@ _CACHE_BYTES_MAX: Final = 16 << 20
 _CACHED_FILE_BYTES: Final = 400
 _CACHE_SECONDS: Final = 86_400.0
 _Leaves: TypeAlias = "array[int]"
-"""The short key and the size of each leaf of a file, in turns."""
+"""A file's leaves as one flat array: short key, size, short key, size, and so on."""
 
 
 class LocalMeasurer:

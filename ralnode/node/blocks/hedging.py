@@ -14,7 +14,7 @@ FromStore: TypeAlias = Callable[[Sequence[BlockKey]], Coroutine[Any, Any, Sequen
 FromOthers: TypeAlias = Callable[[Sequence[BlockKey]], Coroutine[Any, Any, Blocks]]
 
 _SLOW_STORE_SECONDS: Final = 0.05
-"""The head start of a store that has been silent a moment ago."""
+"""If the store was slow recently, the peers are asked after this short wait instead of `silence_seconds`."""
 
 
 class Found(NamedTuple):
@@ -24,7 +24,7 @@ class Found(NamedTuple):
 
 
 class HedgedRead:
-    """The peers are asked beside the store after `silence_seconds`, and the first complete answer counts."""
+    """Asks the peers too if the store has not answered within `silence_seconds`. The first complete answer wins."""
 
     def __init__(self, silence_seconds: float) -> None:
         self._silence_seconds = silence_seconds

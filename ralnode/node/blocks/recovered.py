@@ -1,4 +1,4 @@
-"""`Recoveries` tells the engine when the store has mended itself, and holds other blocks than the engine believes."""
+"""`Recoveries` updates the engine's block table after the store has restored quarantined blocks or rebuilt its index."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Recoveries:
             await self._news.wait()
             self._news.clear()
             keys, is_rebuilt, self._keys, self._is_rebuilt = self._keys, self._is_rebuilt, [], False
-            await asyncio.sleep(2 * LOST_SECONDS if keys else 0)  # the loss itself is told first
+            await asyncio.sleep(2 * LOST_SECONDS if keys else 0)  # the engine must hear of the loss first
             await listed()
             for start in range(0, len(keys), RANGE_BLOCKS):
                 await outlast_outage(storage, partial(_tell_held, storage, inbox, keys[start : start + RANGE_BLOCKS]))

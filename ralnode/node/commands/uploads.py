@@ -19,7 +19,7 @@ _ANSWER_SECONDS: Final = 10.0
 async def uploads(node: Node, params: UploadsParams, *, asks_all: bool = True) -> UploadsAnswer:
     """List or end the uploads here and on the peers.
 
-    Without `asks_all`, only the peers that have announced paused uploads are asked, so that no other can cause a delay.
+    Without `asks_all`, only the peers that have announced paused uploads are asked, so a slow peer without any costs no time.
     """
     engine, path = node.engine, await node.tree.resolve(params.path.strip("/"))
     own = await node.writes.end_unfinished(path) if params.end else node.writes.unfinished(path)

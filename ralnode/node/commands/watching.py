@@ -63,4 +63,4 @@ class FoldersAnswer:
 @dataclass(frozen=True, slots=True)
 class LinkedAnswer:
     uncopied_count: int | None
-    """The contents that the pool has whole only through links to this machine's files. None while that is unknown."""
+    """How many contents would be incomplete without the files that this node has linked. None while that is unknown."""

@@ -76,7 +76,7 @@ class FileMonitor:
 
 
 def _is_of_disk(error: Exception) -> bool:
-    """Tell a failed file operation from a refusal, a mistake in a query, and damage, which has problems of its own."""
+    """Tell whether an error is a failed file operation. Refusals, bad queries and damage, which is reported elsewhere, are not."""
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, OSError | sqlite3.Error):
         cause = cause.__cause__

@@ -1,4 +1,4 @@
-"""`OpenFolder` holds the data folder open, so that the node can tell when its path has come to lead somewhere else.
+"""`OpenFolder` holds the data folder open, so that the node notices when its path no longer leads to that folder.
 
 When a disk is unplugged and unmounted, its mount point stays behind as an empty folder on the system's disk. Whoever
 creates a file by its path calls `check` first.

@@ -76,7 +76,7 @@ class NamespaceDb:
         self._monitor = monitor.file(FILE) if monitor else FileMonitor(FILE)
         self._monitor.retry = self._rewrite_header
         self._descriptor: int | None = None
-        """Of the table's file, for `require_readable`. It is None while a failed repair has left the table closed."""
+        """An open descriptor of `names.db`, for `require_readable`. It is None while a failed repair has left the table closed."""
         self._ages: Callable[[int], Ages] = Ages
         self._open_readers()
         self._is_readable = asyncio.Event()

@@ -18,9 +18,9 @@ from ralnode.node.limits import ROOM_SECONDS
 from ralnode.node.namespace.db import NamespaceDb
 
 _WORTHWHILE_BYTES: Final = 1_000_000
-"""Outside quotas, fewer former names than this stay until their time is over."""
+"""Outside quotas, former names that take less room than this are left to expire."""
 _HARMFUL_SHARE: Final = 0.1
-"""Former names that take this share of a quota, of the smallest machine or of the limit of rows go in any case."""
+"""Former names go even while a member is offline if they take this share of a quota, of the smallest node or of the row limit."""
 _CONFIRMING_SECONDS: Final = 15.0
 
 

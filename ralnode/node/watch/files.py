@@ -1,4 +1,7 @@
-"""`FolderFiles`: every access to a watched folder. `DirectFiles` makes it in this process; reader/client.py asks a reader."""
+"""`FolderFiles` is the interface for all access to a watched folder.
+
+`DirectFiles` implements it with the node's own rights. `ReaderFiles` (reader/client.py) implements it through the reader.
+"""
 
 from __future__ import annotations
 

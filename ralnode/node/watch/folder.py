@@ -28,7 +28,7 @@ _HUNG_SECONDS: Final = 60.0
 class FolderWatcher:
     """`run` until it is cancelled. `is_new`: the user has only just asked for this folder, so all of it is wanted.
 
-    If it `restores`, it stores those files again that it finds removed from the pool after its first scan.
+    With `restores`, the files that were removed from the pool are stored again, once, after the first scan.
     It asks the `reader` for a folder that root has granted, and reads any other itself.
     """
 

@@ -32,7 +32,7 @@ class WatchedFolder:
     """An earlier release watched it: see `upgrade/seeds.py`."""
     includes_private_keys: bool = True
     includes_other_users: bool = True
-    """Both hold while the node reads the folder itself. The reader goes by its grant."""
+    """These two flags apply only while the node reads the folder itself. The reader obeys those of its grant."""
 
     @property
     def index_key(self) -> str:

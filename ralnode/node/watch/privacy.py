@@ -18,7 +18,7 @@ _KEYS_REMEDY: Final = "`ralnode watch add --private-keys` stores it"
 
 
 class WithheldError(LocalError):
-    """An entry is not to be read. The message says why, and how to ask for the entry."""
+    """An entry is left out, for privacy or for any other `reason`. The message says why, and gives the remedy if there is one."""
 
     def __init__(self, reason: Reason, detail: str) -> None:
         super().__init__(detail)

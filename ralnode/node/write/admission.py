@@ -50,7 +50,7 @@ _LISTED_COPIES_MAX: Final = 200_000
 _FREEING_SECONDS: Final = 30.0
 """The longest that the blocks of evicted trash may take to become free."""
 _STEP_PARTS: Final = 8
-"""Room for a stream is freed in steps of one part in so many of what it has stored, since its rest may need none."""
+"""Room for a stream is freed in steps of an eighth of what it has stored so far, since the rest may need no room."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,15 +91,15 @@ class Claim:
     unseen_bytes: int = 0
     """The part of an upper bound that has not arrived yet. A measured write has `spill.left_bytes` instead."""
     repeated_bytes: int = 0
-    """The blocks that have arrived and needed no room."""
+    """The size of the blocks that have arrived and needed no room, because the pool or this write already had them."""
     replaced_bytes: int = 0
     """The size of the version that the write replaces."""
     storing_count: int = 0
-    """The groups that the store is writing. Until they are durable, it counts more room than they will take."""
+    """How many groups of blocks the store is writing. Until they are durable, the store overestimates their size."""
 
     @property
     def expected_bytes(self) -> int:
-        """Return the room that the rest of a stream must be able to get before anything gives way to it.
+        """Estimate the room that the rest of a stream needs. Trash and idle uploads go only if that much can be freed.
 
         A stream that has begun to repeat stored blocks is expected to repeat the rest of the version that it replaces.
         """
@@ -181,9 +181,10 @@ class Admission:
         return max(1, len(host_rooms(self._engine.made.view.nodes))) if self._engine.made else 1
 
     def new_sizes(self, keys: Keys, sizes: npt.ArrayLike, copies: int) -> npt.NDArray[np.int64]:
-        """Return the bytes that each of these blocks adds to the pool, for each of so many copies.
+        """Return the bytes that each block adds to the pool, per copy, if it is kept with `copies` copies.
 
-        A block that the pool has adds nothing, unless it gets more copies; then it adds that share of its size.
+        A new block adds its size, and a block with enough copies adds nothing. A block that has two of three wanted
+        copies adds a third of its size.
         """
         table, found = self._engine.table, np.array(sizes, np.int64)
         if self._has_peers():

@@ -101,7 +101,7 @@ class Committer:
                 await self._unstage([key for key in found if cids.short_key(key) in shared])
 
     async def _unstage(self, keys: Sequence[BlockKey]) -> None:
-        """End a write's reliance on blocks that files have too. Otherwise they would outlast those files by a day."""
+        """Clear the staged mark of blocks that also belong to files. Otherwise they would outlast those files by a day."""
         async with self._guard.protecting(distinct(cids.short_keys(keys))):
             held = await self._storage.held(keys)
             are_needed = self.uncommitted.are_needed(cids.short_keys(keys))

@@ -78,7 +78,7 @@ class Destinations:
         return QuotaFolders(frozenset(path for path, settings in found.items() if "quota_bytes" in settings))
 
     async def least_charged_bytes(self, path: str, size_bytes: int) -> int:
-        """Return the least that quotas count for an unread write of this size, which may repeat what they count already."""
+        """Return a lower bound on what quotas will charge for a write of this size, whose content may be there already."""
 
         def read(names: ReadTransaction) -> int:
             settings = Policies(names.table).along(path)

@@ -49,7 +49,8 @@ class GivingWay:
     async def candidates(self, path: str | None) -> list[Candidate]:
         """Return the uploads that may give way to a write to `path`, the longest idle first.
 
-        None stands for the copies of files that may lie anywhere, so in a pool with quotas nothing gives way to them.
+        `path` is None when the room is for copies of existing files. Those may belong under any quota, so in a pool
+        with quotas no upload gives way to them.
         """
         if not self._uploads.idle():
             return []
@@ -85,7 +86,7 @@ class GivingWay:
         return bool(chosen)
 
     def advice(self) -> str:
-        """Return the sentence for a refusal that names the uploads which are waiting for their programs."""
+        """Return the sentence for a refusal that says how much room paused uploads hold; empty if they hold none."""
         size_bytes = sum(each.size_bytes for each in self._uploads.all() if not each.request_count)
         size_bytes += peers_upload_bytes(self._engine)
         ending = "`ralnode du` lists them, and `ralnode rm --uploads` ends them. "

@@ -179,7 +179,10 @@ class WriteTransaction:
         return self._reservation is not None
 
     async def _admit_exactly(self, size_bytes: int, *, may_reserve: bool) -> None:
-        """Admit so many new bytes. A measured write reserves nothing, since blocks that only peers have pass through."""
+        """Admit a write whose new bytes are known.
+
+        A measured write reserves nothing. It also stores blocks that only peers have, which its size does not count.
+        """
         admission = self._writes.admission
         self._claim.unseen_bytes, self._spill.left_bytes, self._is_measured = 0, size_bytes, True
         if not await (self._take_room(size_bytes) if may_reserve else admission.fits_here(size_bytes)):
@@ -203,7 +206,7 @@ class WriteTransaction:
             await self._spool_keys(self._options.spool)
         leaves = leaves_among(blocks) if self._reservation is None else []
         self._put_bytes += sum(leaf.stored_bytes for leaf in leaves)
-        if not self._is_measured and not self._claim.repeated_bytes:  # else a quota may count it already
+        if not self._is_measured and not self._claim.repeated_bytes:  # repeated content may be in the quota already
             self._claim.content_bytes = max(self._claim.content_bytes, self._put_bytes)
         if 0 < self._limit_bytes < self._put_bytes:
             await self._writes.admission.check_quotas(self.destination, self._put_bytes)

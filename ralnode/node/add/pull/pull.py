@@ -4,7 +4,8 @@ Its nodes are fetched from the root down, several at once. One that is missing i
 client makes such. Then the DAG is walked in the store, and the leaves that are missing are fetched. What is here is not asked for again, so
 the same command goes on where an earlier one stopped. What a pull that failed has left is cache: it goes when room is needed.
 
-If the size that the root states does not fit, no CAR is read. The nodes then tell which leaves are new before any is fetched.
+If the size that the root states does not fit, no CAR is read. The interior nodes then show which leaves are new, before
+any leaf is fetched.
 """
 
 from __future__ import annotations

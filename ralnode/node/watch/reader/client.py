@@ -56,7 +56,7 @@ class ReaderAddress:
 
 
 class ReaderConnection:
-    """Asks the reader about one folder, from any thread. It connects when needed. After a failure it waits for `release`."""
+    """Asks the reader about one folder, from any thread, and connects when needed. After a failure, all calls fail until `release`."""
 
     def __init__(self, address: ReaderAddress, folder: Path) -> None:
         self._address = address

@@ -19,7 +19,7 @@ SUFFIX: Final = ".readers"
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """As whom one folder is read, and which of its entries."""
+    """Root's permission to read one folder: as which user, and which of its entries."""
 
     user: str
     """The name of the folder's owner, for messages."""

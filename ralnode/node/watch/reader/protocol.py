@@ -19,7 +19,7 @@ Message: TypeAlias = dict[str, Any]
 
 VERSION: Final = 1
 NAMES_MAX: Final = 256
-"""So many entries are described at once. A cold disk does that in seconds."""
+"""The most entries that one request may ask about. Even with a cold cache, a disk answers for them within seconds."""
 REQUEST_BYTES_MAX: Final = 1 << 20
 ANSWER_BYTES_MAX: Final = 1 << 30
 """Enough for the names of a directory with ten million entries."""
