@@ -21,7 +21,7 @@ from ralnode.core.catalogue import Catalogue
 from ralnode.core.files import Files
 from ralnode.core.health import has_left
 from ralnode.core.membership import Membership
-from ralnode.core.peerclocks import EARLIEST_MS, STEP_MS, WRONG_MS, Fault, PeerClocks, origin_ms
+from ralnode.core.peerclocks import EARLIEST_MS, STEP_MS, WRONG_MS, ClockFault, PeerClocks, origin_ms
 from ralnode.core.sync import SyncBody
 from ralnode.core.trusted_time import GAPS_MAX, Ages, Gap, TrustedTime
 
@@ -40,15 +40,15 @@ _SET_IT: Final = "right (timedatectl set-ntp true)"
 _MEANWHILE: Final = "Until then nothing can be added or removed here."
 
 
-class Standing(NamedTuple):
-    """The facts about time on which `Upkeep` (names/trash.py) may rely when it expires or re-dates rows."""
+class TrustedDates(NamedTuple):
+    """The facts about time on which `TrashExpiry` (names/trash.py) may rely when it expires or re-dates rows."""
 
-    passed_ms: int
+    certain_date_ms: int
     """The latest date that has certainly passed. The pool's shared date of the trash may advance up to it."""
     ages_alone: bool
     """Whether the trash ages by running time, since no other machine could close the gaps."""
     is_confirmed: bool
-    taken_ms: int
+    shared_until_ms: int
     """An upper bound on the dates of the rows that other machines may have merged from this node."""
     own_nodes: frozenset[NodeId]
     misdated: Gap | None
@@ -68,7 +68,7 @@ class ClockGuard:
         self._name = name
         self._peers = PeerClocks()
         self._time = TrustedTime(0)
-        self._taken_ms = 0
+        self._shared_until_ms = 0
         self._peer_origin_ms: int | None = None
         """The wall clock of the most recently heard other machine, minus this node's monotonic clock."""
         self._unconfirmed_since_ms = 0
@@ -86,24 +86,24 @@ class ClockGuard:
             self._load(document, now)
         except ValueError:
             expired_ms = self._files.expired_ms
-            passed_ms = min(expired_ms, max(now.unix_ms, expired_ms - _TRASH_AHEAD_MS_MAX))
-            self._time = TrustedTime.begin(now, passed_ms, self._files.latest_ms)
+            certain_date_ms = min(expired_ms, max(now.unix_ms, expired_ms - _TRASH_AHEAD_MS_MAX))
+            self._time = TrustedTime.begin(now, certain_date_ms, self._files.latest_ms)
             dates = [self._catalogue.dated_unix_ms(info.id) for info in self._other_machines()]
-            self._taken_ms = max(dates) + CLOCK_AHEAD_MS_MAX if dates else 0
+            self._shared_until_ms = max(dates) + CLOCK_AHEAD_MS_MAX if dates else 0
         self.follow(now)
         if not self._unconfirmed_since_ms and any(self._other_machines()):
             self._unconfirmed_since_ms = self._time.expected_ms(now)
         self._is_unsaved = True
 
     def follow(self, now: Instant) -> None:
-        """Record any step of the wall clock, and raise `taken_ms` over the rows that a peer would accept now."""
+        """Record any step of the wall clock, and raise `shared_until_ms` over the rows that a peer would accept now."""
         latest_ms = self._files.latest_ms
         if self._time.step_ms(now):
             self._change(self._time.follow(now, latest_ms, has_written=self._has_written))
-        if latest_ms > self._taken_ms and self._peer_origin_ms is not None:
+        if latest_ms > self._shared_until_ms and self._peer_origin_ms is not None:
             accepted_ms = self._peer_origin_ms + round(now.seconds * 1000) + CLOCK_AHEAD_MS_MAX
             if latest_ms <= accepted_ms:  # the margin saves a write for each change
-                self._taken_ms, self._is_unsaved = latest_ms + WRONG_MS, True
+                self._shared_until_ms, self._is_unsaved = latest_ms + WRONG_MS, True
 
     def heard(self, peer: NodeId, body: SyncBody, now: Instant) -> None:
         """Compare clocks with a peer. If it is another machine and agrees, it confirms the time."""
@@ -124,7 +124,7 @@ class ClockGuard:
             self._change(self._time.witnessed(now, info.started_unix_ms - STEP_MS))
 
     def confirm(self, now: Instant) -> None:
-        """Accept the wall clock as correct, and close all gaps. The caller has made sure that there is no `objection`."""
+        """Accept the wall clock as correct, and close all gaps. The caller has made sure that `why_unconfirmable` is empty."""
         self._is_unsaved |= bool(self._unconfirmed_since_ms)
         self._unconfirmed_since_ms = 0
         self._change(TrustedTime(origin_ms(now), is_confirmed=True))
@@ -145,7 +145,7 @@ class ClockGuard:
 
     def fault(self, now: Instant) -> str:
         """Say why this machine must not date changes; empty if it may."""
-        if objection := self.objection(now):
+        if objection := self.why_unconfirmable(now):
             return f"{objection} {_MEANWHILE}"
         behind_ms = self._time.behind_ms(now, self._files.latest_ms, has_written=self._has_written)
         others = self._membership.live_others()
@@ -161,7 +161,7 @@ class ClockGuard:
             )
         return ""
 
-    def objection(self, now: Instant) -> str:
+    def why_unconfirmable(self, now: Instant) -> str:
         """Say why the time may not be confirmed: other machines disagree, or the date is impossible. Empty if it may."""
         fault = self._dispute(now)
         if fault is None:
@@ -175,7 +175,7 @@ class ClockGuard:
             f"Set the wrong one {_SET_IT}."
         )
 
-    def jump(self, now: Instant) -> str:
+    def describe_jump(self, now: Instant) -> str:
         """Describe the long gaps that await confirmation. A gap of three days, for example, is mentioned for three days."""
         if self.fault(now) or not all(self._is_sibling(node) for node in self._membership.live_others()):
             return ""
@@ -194,24 +194,24 @@ class ClockGuard:
         """Judge the ages of rows at this instant, or at the date `latest_ms` if that is earlier. Any thread may ask."""
         ages = self._time.ages(now)
         now_ms = ages.now_ms if latest_ms is None else min(ages.now_ms, latest_ms)
-        return ages._replace(now_ms=now_ms, misdated=self._misdated, taken_ms=self._taken_ms)
+        return ages._replace(now_ms=now_ms, misdated=self._misdated, shared_until_ms=self._shared_until_ms)
 
-    def standing(self, now: Instant) -> Standing | None:
-        """Return what the upkeep may rely on; None while the clock is wrong, or may be."""
+    def trusted_dates(self, now: Instant) -> TrustedDates | None:
+        """Return what the expiry of trash may rely on; None while the clock is wrong, or may be."""
         self.follow(now)
         if self.fault(now):
             return None
-        return Standing(
-            passed_ms=self._time.passed_ms(now),
+        return TrustedDates(
+            certain_date_ms=self._time.certain_date_ms(now),
             ages_alone=bool(self._time.gaps) and not any(self._other_machines()),
             is_confirmed=self.is_confirmed(now),
-            taken_ms=self._taken_ms,
+            shared_until_ms=self._shared_until_ms,
             own_nodes=self.own_nodes(),
             misdated=self._misdated,
         )
 
     def is_confirmed(self, now: Instant) -> bool:
-        return self._time.is_confirmed and abs(self._time.step_ms(now)) <= STEP_MS and not self.objection(now)
+        return self._time.is_confirmed and abs(self._time.step_ms(now)) <= STEP_MS and not self.why_unconfirmable(now)
 
     def is_agreed(self, now: Instant) -> bool:
         """Tell whether some peer has been compared with, and nothing speaks against this machine's clock."""
@@ -228,7 +228,7 @@ class ClockGuard:
             return _offset(fault.ahead_ms)
         if self.fault(now):
             return f"its clock says {_date(now.unix_ms)}"
-        return "its clock has jumped ahead; see `ralnode clock`" if self.jump(now) else ""
+        return "its clock has jumped ahead; see `ralnode clock`" if self.describe_jump(now) else ""
 
     def with_problem(self, info: NodeInfo, now: Instant) -> NodeInfo:
         """Add a peer's wrong clock to its problems. It cannot report that itself, since its record may be refused."""
@@ -246,7 +246,7 @@ class ClockGuard:
     def _has_written(self) -> bool:
         return self._files.number_of(self._me.id) > 0
 
-    def _dispute(self, now: Instant) -> Fault | None:
+    def _dispute(self, now: Instant) -> ClockFault | None:
         """Let the live machines vote on this one's clock."""
         others = self._membership.live_others()
         if not any(self._peers.ahead_ms(node, now) for node in others):
@@ -292,7 +292,7 @@ class ClockGuard:
         time = self._time
         gaps = [list(gap) for gap in time.gaps]
         return dagcbor.encode(
-            [time.expected_ms(now), gaps, time.has_initial_gap, self._taken_ms, self._unconfirmed_since_ms]
+            [time.expected_ms(now), gaps, time.has_initial_gap, self._shared_until_ms, self._unconfirmed_since_ms]
         )
 
     def _load(self, document: bytes, now: Instant) -> None:
@@ -300,7 +300,10 @@ class ClockGuard:
         expected, listed, has_initial, taken, since = fields.array(dagcbor.decode(document), "the clock's state", 5)[:5]
         pairs = (fields.array(each, "a gap", 2, 2) for each in fields.array(listed, "the gaps", 0, GAPS_MAX))
         gaps = tuple(Gap(*sorted(fields.integer(each, "a date") for each in pair)) for pair in pairs)
-        self._taken_ms, self._unconfirmed_since_ms = fields.integer(taken, "a date"), fields.integer(since, "a date")
+        self._shared_until_ms, self._unconfirmed_since_ms = (
+            fields.integer(taken, "a date"),
+            fields.integer(since, "a date"),
+        )
         self._time = TrustedTime(
             origin_ms(now._replace(unix_ms=fields.integer(expected, "a date"))),
             gaps,

@@ -430,7 +430,7 @@ class Engine:
             alarm=self._alarm(now),
         )
         status = with_problems(self._status.make(facts))
-        if jump := self.clocks.jump(now):
+        if jump := self.clocks.describe_jump(now):
             status = replace(status, sentence=f"{status.sentence} {jump}")
         if twins:
             advice = (
@@ -910,7 +910,7 @@ class Engine:
 
     def _report_clock(self, now: Instant) -> None:
         """Log when this machine's clock begins or ceases to be in doubt."""
-        doubt, self._clock_reported_at = self.clock_fault(now) or self.clocks.jump(now), now.seconds
+        doubt, self._clock_reported_at = self.clock_fault(now) or self.clocks.describe_jump(now), now.seconds
         if bool(doubt) != self._is_clock_wrong:
             self._is_clock_wrong = bool(doubt)
             self._say(now, "warning" if doubt else "info", doubt or "this machine's clock is no longer in doubt")

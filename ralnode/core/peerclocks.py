@@ -38,7 +38,7 @@ class _Seen(NamedTuple):
     has_own_clock: bool
 
 
-class Fault(NamedTuple):
+class ClockFault(NamedTuple):
     """This machine's clock is wrong, or may be."""
 
     ahead_ms: int
@@ -80,7 +80,7 @@ class PeerClocks:
         seen = self._current(peer, now)
         return seen.ahead_ms if seen is not None and abs(seen.ahead_ms) > WRONG_MS else 0
 
-    def fault(self, peers: Sequence[NodeId], now: Instant) -> Fault | None:
+    def fault(self, peers: Sequence[NodeId], now: Instant) -> ClockFault | None:
         """What is wrong with this machine's clock, as far as these peers can tell."""
         seen = {peer: found for peer in peers if (found := self._current(peer, now))}
         if now.unix_ms >= EARLIEST_MS:  # machines that have lost their date do not outvote one that has it
@@ -88,11 +88,11 @@ class PeerClocks:
         clocks = sorted([0, *(found.ahead_ms for found in seen.values())])
         middle = (clocks[(len(clocks) - 1) // 2], clocks[len(clocks) // 2])
         if min(map(abs, middle)) > WRONG_MS:
-            return Fault(-min(middle, key=abs), None)
+            return ClockFault(-min(middle, key=abs), None)
         if max(map(abs, middle)) > WRONG_MS:  # as many say so as do not
             for peer, found in seen.items():
                 if abs(found.ahead_ms) > WRONG_MS and not found.is_wrong:
-                    return Fault(-found.ahead_ms, peer)
+                    return ClockFault(-found.ahead_ms, peer)
         return None
 
     def _current(self, peer: NodeId, now: Instant) -> _Seen | None:

@@ -40,7 +40,7 @@ class Ages(NamedTuple):
     """Dates before this one may come from another setting of the clock."""
     misdated: Gap | None = None
     """Between these dates this node may have written with a clock that was behind."""
-    taken_ms: int = 0
+    shared_until_ms: int = 0
     """An upper bound on the dates of the rows that other machines may have merged from this node."""
 
     def date_before(self, duration_ms: int) -> int:
@@ -67,10 +67,10 @@ class TrustedTime:
     steady_since_ms: int = 0
 
     @classmethod
-    def begin(cls, now: Instant, passed_ms: int, latest_ms: int) -> TrustedTime:
-        """Begin a new record. The date `passed_ms` has certainly passed, and `latest_ms` is that of the newest row."""
-        expected_ms = max(now.unix_ms, passed_ms, latest_ms)
-        gap = Gap(passed_ms, expected_ms)
+    def begin(cls, now: Instant, certain_date_ms: int, latest_ms: int) -> TrustedTime:
+        """Begin a new record. The date `certain_date_ms` has certainly passed, and `latest_ms` is that of the newest row."""
+        expected_ms = max(now.unix_ms, certain_date_ms, latest_ms)
+        gap = Gap(certain_date_ms, expected_ms)
         return cls(origin_ms(now._replace(unix_ms=expected_ms)), (gap,), True, steady_since_ms=now.unix_ms)
 
     @property
@@ -90,7 +90,7 @@ class TrustedTime:
         now_ms = now.unix_ms - max(0, self.step_ms(now))
         return Ages(now_ms, self.gaps, 0 if self.is_confirmed else self.steady_since_ms)
 
-    def passed_ms(self, now: Instant) -> int:
+    def certain_date_ms(self, now: Instant) -> int:
         """Return the latest date that has certainly passed."""
         return self.ages(now).now_ms - self.skipped_ms
 

@@ -239,14 +239,14 @@ class Names:
         """Delete the rows that have had their time in the trash by this node's running time."""
         return self.change(lambda writing: writing.rows.expire_aged(self.table.ages(now_ms)), now_ms)[1]
 
-    def redate(self, now_ms: int, taken_ms: int, nodes: Set[NodeId]) -> NamesChanged:
-        """Re-date to the present the future rows of these nodes, except those up to `taken_ms`, which a peer may have.
+    def redate(self, now_ms: int, shared_until_ms: int, nodes: Set[NodeId]) -> NamesChanged:
+        """Re-date to the present the future rows of these nodes, except those up to `shared_until_ms`, which a peer may have.
 
         The time must have been confirmed.
         """
 
         def work(writing: WriteBatch) -> None:
-            limit_ms = max(now_ms + CLOCK_AHEAD_MS_MAX, taken_ms)
+            limit_ms = max(now_ms + CLOCK_AHEAD_MS_MAX, shared_until_ms)
             if self.table.value("clock") > limit_ms:
                 redating.redate(writing, now_ms, limit_ms, nodes)
             is_alone = all(node_of(writer) in nodes for writer in self.table.seen())

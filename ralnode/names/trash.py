@@ -1,4 +1,4 @@
-"""`Upkeep` decides what the passing of time changes in the table of names. Pure.
+"""`TrashExpiry` decides what the passing of time changes in the table of names. Pure.
 
 The date of the trash is shared by all nodes and never goes back, so it only moves to a date that has certainly passed.
 A machine without peers cannot get its gaps closed (core/trusted_time.py). It lets rows go by running time instead, and
@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 
 from ralnode.api import Instant
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
-from ralnode.core.clock_guard import Standing
+from ralnode.core.clock_guard import TrustedDates
 from ralnode.core.events import NamesChanged
 from ralnode.core.files import Files
 from ralnode.core.peerclocks import EARLIEST_MS
@@ -21,11 +21,11 @@ from ralnode.core.trusted_time import Gap
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS
 from ralnode.names.store import Names
 
-Chore: TypeAlias = Callable[[Names], NamesChanged]
+ExpiryTask: TypeAlias = Callable[[Names], NamesChanged]
 _AGEING_SECONDS: Final = 3600.0
 
 
-class Upkeep:
+class TrashExpiry:
     """One for each run of a node. The caller carries out what is `due` in order, and then reports it as `done`."""
 
     def __init__(self) -> None:
@@ -35,26 +35,26 @@ class Upkeep:
         self._renewed: Gap | None = None
         self._is_redating = False
 
-    def due(self, files: Files, standing: Standing, now: Instant) -> list[Chore]:
-        chores: list[Chore] = []
-        if standing.misdated != self._renewed:
-            chores.append(partial(Names.renew_trash, now_ms=now.unix_ms))
-        is_ahead = files.latest_ms > max(now.unix_ms + CLOCK_AHEAD_MS_MAX, standing.taken_ms)
+    def due(self, files: Files, dates: TrustedDates, now: Instant) -> list[ExpiryTask]:
+        tasks: list[ExpiryTask] = []
+        if dates.misdated != self._renewed:
+            tasks.append(partial(Names.renew_trash, now_ms=now.unix_ms))
+        is_ahead = files.latest_ms > max(now.unix_ms + CLOCK_AHEAD_MS_MAX, dates.shared_until_ms)
         is_ahead |= files.expired_ms > now.unix_ms + AHEAD_MS_MAX + DAY_MS
-        self._is_redating = standing.is_confirmed and is_ahead and self._redated != (files.latest_ms, files.expired_ms)
+        self._is_redating = dates.is_confirmed and is_ahead and self._redated != (files.latest_ms, files.expired_ms)
         if self._is_redating:
-            chores.append(
-                partial(Names.redate, now_ms=now.unix_ms, taken_ms=standing.taken_ms, nodes=standing.own_nodes)
+            tasks.append(
+                partial(Names.redate, now_ms=now.unix_ms, shared_until_ms=dates.shared_until_ms, nodes=dates.own_nodes)
             )
-        today = standing.passed_ms // DAY_MS * DAY_MS
+        today = dates.certain_date_ms // DAY_MS * DAY_MS
         if today > max(files.expired_ms, EARLIEST_MS):
-            chores.append(partial(Names.tend, until=today, now_ms=now.unix_ms))
-        if standing.ages_alone and files.latest_ms and now.seconds >= self._age_at:
+            tasks.append(partial(Names.tend, until=today, now_ms=now.unix_ms))
+        if dates.ages_alone and files.latest_ms and now.seconds >= self._age_at:
             self._age_at = now.seconds + _AGEING_SECONDS
-            chores.append(partial(Names.age_trash, now_ms=now.unix_ms))
-        return chores
+            tasks.append(partial(Names.age_trash, now_ms=now.unix_ms))
+        return tasks
 
-    def done(self, files: Files, standing: Standing) -> None:
-        self._renewed = standing.misdated
+    def done(self, files: Files, dates: TrustedDates) -> None:
+        self._renewed = dates.misdated
         if self._is_redating:
             self._redated = (files.latest_ms, files.expired_ms)

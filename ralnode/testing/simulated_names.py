@@ -10,7 +10,7 @@ from typing import TypeVar
 from ralnode.api import PeerError, RefusedError
 from ralnode.core import events as ev
 from ralnode.names.store import Names
-from ralnode.names.trash import Upkeep
+from ralnode.names.trash import TrashExpiry
 from ralnode.names.writing import WriteBatch
 from ralnode.testing.world import Machine, Shell
 
@@ -23,7 +23,7 @@ class SimulatedNames:
     def __init__(self, node: Shell, token: Random) -> None:
         self._node = node
         self.names = Names(node.disk.table, node.id, node.name, token.randbytes(4))
-        self._upkeep = Upkeep()
+        self._expiry = TrashExpiry()
         self.names.table.ages = lambda now_ms: node.engine.clocks.ages(node.now, now_ms)
 
     # --- what its user does -----------------------------------------------------------------------------------------
@@ -40,10 +40,10 @@ class SimulatedNames:
     def tend_regularly(self) -> None:
         """As long as the node runs."""
         node, now = self._node, self._node.now
-        if (standing := node.engine.clocks.standing(now)) is not None:
-            for chore in self._upkeep.due(node.engine.files, standing, now):
-                self._changed(chore(self.names), by_user=False)
-            self._upkeep.done(node.engine.files, standing)
+        if (dates := node.engine.clocks.trusted_dates(now)) is not None:
+            for task in self._expiry.due(node.engine.files, dates, now):
+                self._changed(task(self.names), by_user=False)
+            self._expiry.done(node.engine.files, dates)
         node.later(node.world.timings.tend_seconds, self.tend_regularly)
 
     def tend(self, until_ms: int) -> None:

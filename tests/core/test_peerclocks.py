@@ -3,7 +3,7 @@
 import pytest
 
 from ralnode.api import Instant
-from ralnode.core.peerclocks import WRONG_MS, Fault, PeerClocks
+from ralnode.core.peerclocks import WRONG_MS, ClockFault, PeerClocks
 
 START_MS = 1_700_000_000_000
 HOUR_MS = 3_600_000
@@ -33,7 +33,7 @@ def test_the_majority_tells_the_one_whose_clock_is_wrong_and_accuses_nobody_else
     wrong, right = PeerClocks(), PeerClocks()
     heard(wrong, at(1, ahead_ms), ann=0, bob=0)
     heard(right, at(1), ann=0, eve=ahead_ms)
-    assert wrong.fault([ANN, BOB], at(2, ahead_ms)) == Fault(ahead_ms, None)
+    assert wrong.fault([ANN, BOB], at(2, ahead_ms)) == ClockFault(ahead_ms, None)
     assert right.fault([ANN, EVE], at(2)) is None
     assert right.ahead_ms(EVE, at(2)) == ahead_ms
     assert right.ahead_ms(ANN, at(2)) == 0
@@ -43,8 +43,8 @@ def test_of_two_clocks_that_differ_either_may_be_wrong() -> None:
     one, other = PeerClocks(), PeerClocks()
     heard(one, at(1, HOUR_MS), bob=0)
     heard(other, at(1), ann=HOUR_MS)
-    assert one.fault([BOB], at(1, HOUR_MS)) == Fault(HOUR_MS, BOB)
-    assert other.fault([ANN], at(1)) == Fault(-HOUR_MS, ANN)
+    assert one.fault([BOB], at(1, HOUR_MS)) == ClockFault(HOUR_MS, BOB)
+    assert other.fault([ANN], at(1)) == ClockFault(-HOUR_MS, ANN)
 
 
 def test_of_two_clocks_the_one_that_was_seen_to_change_is_the_wrong_one() -> None:
@@ -60,7 +60,7 @@ def test_of_two_clocks_the_one_that_was_seen_to_change_is_the_wrong_one() -> Non
 def test_a_clock_before_its_own_records_or_before_this_program_is_the_wrong_one() -> None:
     clocks, now = PeerClocks(), at(10)
     clocks.heard(ANN, now.unix_ms - HOUR_MS, now, dated_unix_ms=now.unix_ms - 2 * HOUR_MS)
-    assert clocks.fault([ANN], now) == Fault(HOUR_MS, ANN)
+    assert clocks.fault([ANN], now) == ClockFault(HOUR_MS, ANN)
     clocks.heard(ANN, now.unix_ms - HOUR_MS, now, dated_unix_ms=now.unix_ms)
     assert clocks.fault([ANN], now) is None
     clocks.heard(BOB, HOUR_MS, now)
@@ -72,7 +72,7 @@ def test_two_clocks_that_drift_apart_are_noticed() -> None:
     clocks = PeerClocks()
     for step in range(12):
         heard(clocks, at(step), ann=step * 30_000)
-    assert clocks.fault([ANN], at(12)) == Fault(-11 * 30_000, ANN)
+    assert clocks.fault([ANN], at(12)) == ClockFault(-11 * 30_000, ANN)
 
 
 def test_as_soon_as_the_own_clock_is_set_old_comparisons_do_not_count() -> None:
@@ -89,8 +89,8 @@ def test_as_soon_as_the_own_clock_is_set_old_comparisons_do_not_count() -> None:
 def test_a_node_that_is_gone_does_not_vote() -> None:
     clocks = PeerClocks()
     heard(clocks, at(1), ann=HOUR_MS, bob=HOUR_MS, eve=0)
-    assert clocks.fault([ANN, BOB, EVE], at(2)) == Fault(-HOUR_MS, ANN)
-    assert clocks.fault([ANN, BOB], at(2)) == Fault(-HOUR_MS, None)
+    assert clocks.fault([ANN, BOB, EVE], at(2)) == ClockFault(-HOUR_MS, ANN)
+    assert clocks.fault([ANN, BOB], at(2)) == ClockFault(-HOUR_MS, None)
     assert clocks.fault([EVE], at(2)) is None
 
 

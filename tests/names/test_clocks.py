@@ -155,7 +155,7 @@ def test_a_lone_trash_ages_by_running_time_however_long_the_machine_is_off(lone)
         lone.document = lone.guard.document(lone.now)
         lab.true_ms += 12 * HOUR_MS
         lone.start()
-        assert (lone.fault, lone.guard.jump(lone.now)) == ("", "")
+        assert (lone.fault, lone.guard.describe_jump(lone.now)) == ("", "")
     assert lone.files.expired_ms == 0, "no date was told that others would have to adopt"
 
 
@@ -171,10 +171,10 @@ def test_a_jump_is_named_and_counts_once_the_owner_confirms_it(lone):
     lone.lab.offsets["a"] = 40 * DAY_MS
     lone.lab.run(2 * DAY_MS)
     assert lone.has("film")
-    assert "ralnode clock --confirm" in lone.guard.jump(lone.now)
+    assert "ralnode clock --confirm" in lone.guard.describe_jump(lone.now)
     lone.confirm()
     assert not lone.has("film")
-    assert not lone.guard.jump(lone.now)
+    assert not lone.guard.describe_jump(lone.now)
 
 
 def test_a_clock_that_was_set_back_refuses_changes_until_the_owner_confirms_it(lone):
@@ -187,7 +187,7 @@ def test_a_clock_that_was_set_back_refuses_changes_until_the_owner_confirms_it(l
 
 def test_nobody_can_confirm_1970(lone):
     lone.lab.offsets["a"] = -START_MS
-    assert "says 1970-01-01" in lone.guard.objection(lone.now)
+    assert "says 1970-01-01" in lone.guard.why_unconfirmable(lone.now)
 
 
 @pytest.mark.parametrize("document", [b"", b"\xff", b"\x85\x01\x81\x80\xf5\x00\x00"])

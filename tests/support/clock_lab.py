@@ -13,7 +13,7 @@ from ralnode.names import retention
 from ralnode.names.rows import DAY_MS, HOUR_MS
 from ralnode.names.store import Names
 from ralnode.names.table import Table
-from ralnode.names.trash import Upkeep
+from ralnode.names.trash import TrashExpiry
 
 START_MS = 1_800_000_000_000
 YEAR_MS = 365 * DAY_MS
@@ -55,7 +55,7 @@ class LabNode:
         self.info = NodeInfo(self.id, self.name, 1, host=self.host, started_unix_ms=self.now.unix_ms)
         self.names, self.files = Names(self.table, self.id, self.name, self._start_count.to_bytes(4)), Files()
         self.files.take(self.names.everything())
-        self.live, self._upkeep = set(), Upkeep()
+        self.live, self._expiry = set(), TrashExpiry()
         self.guard = new_guard(self.info, self.files, self.records, lambda: sorted(self.live))
         self.guard.start(self.document, self.now)
         self.table.ages = lambda now_ms: self.guard.ages(self.now, now_ms)
@@ -88,18 +88,18 @@ class LabNode:
         return self.change(lambda writing: writing.delete(path))
 
     def confirm(self):
-        assert not self.guard.objection(self.now)
+        assert not self.guard.why_unconfirmable(self.now)
         self.guard.confirm(self.now)
         self.look()
 
     def look(self, *, needs_room=False):
         """Do what `Trash` does."""
         self._turn()
-        if (standing := self.guard.standing(self.now)) is None:
+        if (dates := self.guard.trusted_dates(self.now)) is None:
             return
-        for chore in self._upkeep.due(self.files, standing, self.now):
-            self._turn(chore(self.names))
-        self._upkeep.done(self.files, standing)
+        for task in self._expiry.due(self.files, dates, self.now):
+            self._turn(task(self.names))
+        self._expiry.done(self.files, dates)
         now_ms = self.now.unix_ms
         rows = retention.overdue(self.table, now_ms)
         if needs_room:

@@ -19,7 +19,7 @@ async def show_or_confirm(node: Node, params: ClockParams) -> ClockAnswer:
     if not params.confirm:
         return before
     now = clock()
-    if objection := node.engine.clocks.objection(now):
+    if objection := node.engine.clocks.why_unconfirmable(now):
         raise RefusedError(f"{objection} Nothing was changed")
     if params.unix_ms and abs(now.unix_ms - params.unix_ms) > CLOCK_AHEAD_MS_MAX:
         raise RefusedError("this machine's clock no longer shows the time that you confirmed. Nothing was changed")
@@ -33,9 +33,11 @@ async def show_or_confirm(node: Node, params: ClockParams) -> ClockAnswer:
 async def _describe(node: Node) -> ClockAnswer:
     clocks, now = node.engine.clocks, clock()
     clocks.follow(now)
-    fault, jump = clocks.fault(now), clocks.jump(now)
+    fault, jump = clocks.fault(now), clocks.describe_jump(now)
     state = "wrong" if fault else "jumped" if jump else "confirmed" if clocks.is_confirmed(now) else "unconfirmed"
-    limit_ms, nodes = max(now.unix_ms + CLOCK_AHEAD_MS_MAX, clocks.ages(now).taken_ms), clocks.own_nodes()
+    limit_ms, nodes = max(now.unix_ms + CLOCK_AHEAD_MS_MAX, clocks.ages(now).shared_until_ms), clocks.own_nodes()
 
     counts = await node.keeper.look(lambda looking: redating.effects(looking.table, now.unix_ms, limit_ms, nodes))
-    return ClockAnswer(node.engine.me.name, now.unix_ms, state, fault or jump, not clocks.objection(now), *counts)
+    return ClockAnswer(
+        node.engine.me.name, now.unix_ms, state, fault or jump, not clocks.why_unconfirmable(now), *counts
+    )

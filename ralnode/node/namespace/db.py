@@ -33,7 +33,7 @@ from ralnode.names.salvage import UNCHECKED_FILE, open_table
 from ralnode.names.spool import Spool
 from ralnode.names.store import Names
 from ralnode.names.table import FILE, Table
-from ralnode.names.trash import Chore
+from ralnode.names.trash import ExpiryTask
 from ralnode.names.writing import WriteBatch
 from ralnode.node.disk.monitor import FileMonitor, FolderMonitor
 from ralnode.node.namespace.telling import Teller
@@ -197,9 +197,9 @@ class NamespaceDb:
         async with self._lock:
             work()
 
-    async def keep_up(self, chore: Chore) -> None:
-        """Carry out a chore of `Upkeep`."""
-        await self._carry(partial(chore, self._names))
+    async def run_expiry_task(self, task: ExpiryTask) -> None:
+        """Carry out a task of `TrashExpiry`."""
+        await self._carry(partial(task, self._names))
 
     async def compact(self) -> None:
         """See `Names.compact`. Changes wait meanwhile."""

@@ -16,7 +16,7 @@ from ralnode.core.reports import has_disk_problem
 from ralnode.core.room import storable_bytes
 from ralnode.names import retention
 from ralnode.names.rows import Content, Kind
-from ralnode.names.trash import Upkeep
+from ralnode.names.trash import TrashExpiry
 from ralnode.names.writing import WriteBatch
 from ralnode.node.limits import ROOM_SECONDS
 from ralnode.node.namespace.db import NamespaceDb
@@ -42,7 +42,7 @@ class Trash:
         self._engine = engine
         self._clock = clock
         self._confirm = confirm
-        self._upkeep = Upkeep()
+        self._expiry = TrashExpiry()
         self._keeping_up = asyncio.Lock()
         keeper.judge_ages_by(lambda now_ms: engine.clocks.ages(clock(), now_ms))
         self._lock = asyncio.Lock()
@@ -62,11 +62,11 @@ class Trash:
         """Release holds, and let go of what is kept no longer."""
         async with self._keeping_up:
             now = self._clock()
-            if (standing := self._engine.clocks.standing(now)) is None:
+            if (dates := self._engine.clocks.trusted_dates(now)) is None:
                 return
-            for chore in self._upkeep.due(self._engine.files, standing, now):
-                await self._keeper.keep_up(chore)
-            self._upkeep.done(self._engine.files, standing)
+            for task in self._expiry.due(self._engine.files, dates, now):
+                await self._keeper.run_expiry_task(task)
+            self._expiry.done(self._engine.files, dates)
         await self.release_holds()
         if await self._keeper.look(lambda looking: retention.overdue(looking.table, now.unix_ms)):
             await self._keeper.remove(lambda writing: writing.evict(retention.overdue(writing.table, now.unix_ms)))
@@ -142,7 +142,7 @@ class Trash:
 
     async def _victims(self, path: str) -> Sequence[retention.Victim]:
         now = self._clock()
-        if not self._engine.files.trash_bytes or self._engine.clocks.standing(now) is None:
+        if not self._engine.files.trash_bytes or self._engine.clocks.trusted_dates(now) is None:
             return []
         return await self._keeper.look(lambda looking: retention.victims(looking.table, now.unix_ms, path))
 

@@ -73,7 +73,7 @@ async def test_a_flipped_number_removes_nothing_on_a_node_that_returns(home: Hom
             (tmp_path / "note").write_text(text)
             await add(a, tmp_path / "note")
         await a.keeper.change(lambda batch: batch.rows.update(batch.table.ever_at("note")[:1], "until = ended"))
-        await a.keeper.keep_up(
+        await a.keeper.run_expiry_task(
             lambda names: names.tend(clock().unix_ms + DAY_MS // 2, clock().unix_ms)
         )  # the first version expires
     edit(home.path / "a", "UPDATE rows SET number = number + 256 WHERE name = 'photo-036'")

@@ -117,7 +117,9 @@ async def test_the_engine_hears_of_a_change_whose_caller_has_gone(
 
     monkeypatch.setattr(attic.names, "tend", slow)
     attic.now = Instant(attic.now.seconds, attic.now.unix_ms + 2 * KEEP_MS)
-    caller = asyncio.create_task(attic.keeper.keep_up(lambda names: names.tend(attic.now.unix_ms, attic.now.unix_ms)))
+    caller = asyncio.create_task(
+        attic.keeper.run_expiry_task(lambda names: names.tend(attic.now.unix_ms, attic.now.unix_ms))
+    )
     await asyncio.to_thread(begun.wait)
     caller.cancel()
     await asyncio.wait([caller])

@@ -118,7 +118,7 @@ async def test_a_date_that_an_earlier_release_moved_years_ahead_comes_back_once_
     bench: Bench,
 ) -> None:
     now_ms = bench.machine.now.unix_ms
-    await bench.machine.keeper.keep_up(lambda names: names.tend(now_ms + 3650 * DAY_MS, now_ms))
+    await bench.machine.keeper.run_expiry_task(lambda names: names.tend(now_ms + 3650 * DAY_MS, now_ms))
     bench.others = 1
     assert await bench.date() == bench.today
 
