@@ -186,7 +186,7 @@ class ClockGuard:
         if not size_ms:
             return ""
         return (
-            f"This machine's clock has jumped {_duration(size_ms)} ahead, or the machine was off for so long. That time "
+            f"This machine's clock has jumped {_duration(size_ms)} ahead, or the machine was off for that long. That time "
             f"does not count for the trash yet. If it is {_date(now.unix_ms)}, run `ralnode clock --confirm`."
         )
 

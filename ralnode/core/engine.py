@@ -119,7 +119,7 @@ _COPY_TOLD_MS: Final = 86_400_000
 
 _SAME_KERNEL: Final = "it shares a computer with another node, but counts as a machine of its own: set [node] host"
 
-_CUT_OFF: Final = "no other machine can reach it, so the others keep its share of the copies"
+_CUT_OFF: Final = "no other machine can reach it, so the others store its copies too"
 
 _LOST: Final = "The list of files was lost on this machine. It comes back from any machine that knows it, or from a backup (`ralnode restore`)."
 
