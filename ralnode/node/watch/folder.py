@@ -11,6 +11,7 @@ from typing import Final
 from ralnode.api import RalnodeError
 from ralnode.api.filenames import escape_path
 from ralnode.api.workers import Workers
+from ralnode.node.add.model import FILE
 from ralnode.node.process.logs import logger
 from ralnode.node.upgrade.seeds import Untouched, load_seeds, renamed_tops
 from ralnode.node.watch.backlog import RETRY_SECONDS
@@ -23,6 +24,8 @@ from ralnode.node.watch.reader.grants import Grant, read_grants
 from ralnode.node.watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, Session
 
 _HUNG_SECONDS: Final = 60.0
+_PAGE_ENTRIES: Final = 2048
+_KEY_BYTES_MAX: Final = 256 * 1024
 
 
 class FolderWatcher:
@@ -76,6 +79,15 @@ class FolderWatcher:
         if self._is_new:
             state = asdict(SavedState(is_adopting=False))
             await asyncio.to_thread(self._node.file_index.update, self.folder.index_key, state=state)
+
+    async def look_for_keys(self) -> None:
+        """Have the stored files read again that are small enough to be private keys, which only their content shows."""
+        index, key, after = self._node.file_index, self.folder.index_key, b""
+        while page := await asyncio.to_thread(index.page, key, after, _PAGE_ENTRIES):
+            small = [each for each in page if each.kind == FILE and each.stamp.size_bytes <= _KEY_BYTES_MAX]
+            stale = [each._replace(stamp=each.stamp._replace(ctime_ns=-1)) for each in small]
+            await asyncio.to_thread(index.update, key, stale)
+            after = page[-1].path
 
     async def count_uncopied(self) -> int:
         """Count the stored files that the pool can read only in this folder."""

@@ -88,7 +88,11 @@ class FolderRegistry:
             if old:
                 await self._stop(old)
             self._node.watchers.append(watcher)
-            self._run_watchers()
+            try:
+                if old and old.folder.includes_private_keys and not folder.includes_private_keys:
+                    await watcher.look_for_keys()
+            finally:
+                self._run_watchers()
             return watcher
 
     async def remove(self, params: UnwatchParams) -> FolderWatcher:

@@ -165,3 +165,17 @@ def test_a_new_folder_keeps_its_keys_out_until_they_are_asked_for(machine):
     machine.kill()
     settled(machine.start())
     assert machine.read("home") == {"a": b"a", ".ssh/id": b"key"}
+
+
+def test_a_key_that_was_stored_by_mistake_can_be_left_out_again_and_removed(machine):
+    folder = write_tree(machine.folder / "docs", {"a": b"a", "b": b"b", "tls.key": b"-----BEGIN PRIVATE KEY-----\n"})
+    (folder / "tls.key").chmod(0o600)
+    ask(machine.start(), "add", folder, private_keys=True)
+    settled(machine)
+    ask(machine, "add", folder, private_keys=False)
+    assert settled(machine)["docs"]["excluded_count"] == 1
+    for name in ("tls.key", "b"):
+        machine.client.command("rm", {"path": f"docs/{name}", "now": True})
+    wait_for(lambda: b"/b: it was removed from the pool" in machine.run("watch", "left-out"), 30, explain=machine.log)
+    assert b"/tls.key: it is a private key" in machine.run("watch", "left-out")
+    assert machine.read("docs") == {"a": b"a"}
