@@ -129,8 +129,13 @@ class _Add:
                 "the folder that you add is empty. Nothing was removed: is its disk mounted? "
                 f"To remove all of {place.path}: ralnode rm {place.path}"
             )
-        if before and not (place.replaces or place.keeps_both):
+        if before and not (place.replaces or place.keeps_both or self._fills_new_folder()):
             _check(self._writing, place, {name: row.content.root for name, row in before.items()}, self._named)
+
+    def _fills_new_folder(self) -> bool:
+        """Tell whether a folder is added onto an empty one that no add has made, such as that of `set --create`."""
+        is_empty = self._before.keys() == {self._path} and self._before[self._path].content.kind is Kind.FOLDER
+        return is_empty and not self._is_single and not ReadTransaction(self._table).origin(self._path)
 
     def _clear_other_kind(self) -> None:
         """Make way for a folder in the place of a file, or the reverse."""

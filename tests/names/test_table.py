@@ -499,6 +499,16 @@ def test_adding_something_else_under_a_name_in_use_is_refused_unless_it_replaces
     assert attic.kept("photos/a") == ["other", "a"], "what an add replaces is kept for a month"
 
 
+def test_a_folder_that_was_made_for_its_settings_takes_the_first_add(attic: Machine) -> None:
+    attic.names.change(lambda writing: writing.put("photos", Content(Kind.FOLDER), b""), attic.now)
+    with pytest.raises(RefusedError, match="photos is there already"):
+        attic.add(HOME, **{"": "a file"})
+    attic.add(HOME, a="a")
+    assert attic.add(HOME, a="a", b="b").new_count == 1
+    with pytest.raises(RefusedError, match="was added from attic"):
+        attic.add(Place("photos", "ba9876543210 barn:/photos"), a="other")
+
+
 def test_an_empty_folder_takes_nothing_away(attic: Machine) -> None:
     """Its disk may not be mounted."""
     attic.add(HOME, a="a", b="b")
