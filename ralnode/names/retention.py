@@ -239,9 +239,24 @@ def names_advice(charged_bytes: int, folder: str) -> str:
     return f"Names take {format_size(charged_bytes)}; `{command}` frees the former ones. " if charged_bytes else ""
 
 
-def trash_advice(trash_bytes: int, folder: str = "") -> str:
-    """Return the sentence for a refusal that says how large the trash is and what empties it; empty without trash."""
+def largest_trash(table: Table, limit: int) -> list[Root]:
+    """Return the largest of the contents that only deleted files and old versions have."""
+    contents = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
+    query = f"SELECT root FROM ({contents}) r WHERE NOT {HAS_PRESENT_CONTENT} ORDER BY size DESC LIMIT ?"
+    return [root for (root,) in table.db.execute(query, (limit,))]
+
+
+def trash_advice(trash_bytes: int, folder: str = "", *, unfreed_bytes: int = 0) -> str:
+    """Return the sentence for a refusal that says how large the trash is and what empties it; empty without trash.
+
+    `unfreed_bytes` of it are holes, or blocks that other files have too. They are mentioned if they exceed a tenth.
+    """
     command = f"ralnode rm --trash {path_argument(folder)}" if folder else "ralnode rm --trash"
+    if trash_bytes and 10 * unfreed_bytes > trash_bytes:
+        return (
+            f"The trash holds {format_size(trash_bytes)}, but `{command}` would free only "
+            f"{format_size(max(0, trash_bytes - unfreed_bytes))}, since equal blocks are stored once. "
+        )
     return f"The trash holds {format_size(trash_bytes)}; `{command}` frees it. " if trash_bytes else ""
 
 

@@ -13,7 +13,7 @@ class NoTrash:
     async def reclaimable_bytes(self, _path=""):
         return 0
 
-    def advice(self):
+    async def advice(self):
         return ""
 
 

@@ -111,7 +111,7 @@ def _format_ended(done: UploadsAnswer) -> Text:
 
 def _format_emptied(done: RemovedAnswer) -> Text:
     where = f" of {done.path}" if done.path else ""
-    return plain(f"the trash{where} is empty: {format_size(done.size_bytes)} freed, not counting copies")
+    return plain(f"the trash{where} is empty: it held {format_size(done.size_bytes)}, not counting copies")
 
 
 def _format(done: RemovedAnswer) -> Text:

@@ -23,6 +23,8 @@ from ralnode.node.namespace.db import NamespaceDb
 
 _LOOK_SECONDS: Final = 15.0
 _RELEASE_SECONDS: Final = 10.0
+_ADVISED_MAX: Final = 2000
+"""A refusal looks for shared blocks in so many of the largest files in the trash."""
 
 
 class Trash:
@@ -49,6 +51,9 @@ class Trash:
         self._freed_bytes = 0
         """The total that `make_room` has freed."""
         self._lacked_room = False
+        self._unfreed_bytes = 0
+        """The part of the trash's size that takes no room of its own, as of `_advised_turn` of the engine's files."""
+        self._advised_turn = -1
 
     async def run(self) -> None:
         """Tend the trash until cancelled."""
@@ -136,9 +141,18 @@ class Trash:
             lambda writing: retention.room_in_quotas(writing.table, writing.policies, path, content, writing.clock)
         )
 
-    def advice(self) -> str:
-        """Return the sentence for a refused write that says how large the trash is and what empties it."""
-        return retention.trash_advice(self._engine.files.trash_bytes)
+    async def advice(self) -> str:
+        """Return the sentence for a refused write that says how large the trash is and what emptying it would free."""
+        files = self._engine.files
+        if files.trash_bytes and self._advised_turn != files.turn:
+            turn = files.turn
+            roots = await self._keeper.look(lambda looking: retention.largest_trash(looking.table, _ADVISED_MAX))
+            sizes = [source.size_bytes if (source := files.get(root)) else None for root in roots]
+            if None in sizes or not self._engine.is_listed():
+                return retention.trash_advice(files.trash_bytes)
+            self._unfreed_bytes = sum(filter(None, sizes)) - int(self._engine.table.freed_by(roots, 1).sum())
+            self._advised_turn = turn
+        return retention.trash_advice(files.trash_bytes, unfreed_bytes=self._unfreed_bytes)
 
     async def _victims(self, path: str) -> Sequence[retention.Victim]:
         now = self._clock()

@@ -75,7 +75,7 @@ class Trash(Protocol):
 
     async def check_quotas(self, path: str, size_bytes: int) -> None: ...
 
-    def advice(self) -> str: ...
+    async def advice(self) -> str: ...
 
 
 @dataclass(slots=True)
@@ -245,7 +245,7 @@ class Admission:
             if await self._can_free(to_free, destination.path, with_staged=False):
                 return
             if time.monotonic() - began > _SETTLED_SECONDS or not self._may_grow():
-                raise self.refusal(destination, to_free)
+                raise await self.refusal(destination, to_free)
             await asyncio.sleep(ROOM_SECONDS)
 
     def _lacking_for_copies(self, destination: Destination, new_bytes: int) -> int:
@@ -313,10 +313,11 @@ class Admission:
             if time.monotonic() - began > _SETTLED_SECONDS or not (self._may_grow() or await self._is_freeing()):
                 if await self.fits_here(size_bytes):  # freed while the store was read
                     return
-                raise self.refusal(destination, lacking or self._lacking_here(size_bytes), can_link=claim.can_link)
+                missing_bytes = lacking or self._lacking_here(size_bytes)
+                raise await self.refusal(destination, missing_bytes, can_link=claim.can_link)
             await asyncio.sleep(ROOM_SECONDS)
 
-    def refusal(
+    async def refusal(
         self, destination: Destination, missing_bytes: int, *, can_link: bool = False, is_upper_bound: bool = False
     ) -> StorageFullError:
         """Return the error with which every entrance refuses a write for lack of room."""
@@ -330,7 +331,7 @@ class Admission:
         missing = f"{'up to ' if is_upper_bound else ''}{format_size(missing_bytes)} are missing{purpose}"
         return StorageFullError(
             f"there is no room for {destination.path or 'this upload'}: {missing}. Nothing was stored. {disk}"
-            f"{self._giving_way.advice()}{self._trash.advice()}You can add a machine or a disk, {remedy}, {link}"
+            f"{self._giving_way.advice()}{await self._trash.advice()}You can add a machine or a disk, {remedy}, {link}"
             "or delete other files for good (ralnode rm --now)"
         )
 
@@ -446,7 +447,7 @@ class Admission:
                     self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
                 rest_bytes = max(needed_bytes, claim.unseen_bytes)
                 missing_bytes = self._lacking_for(spill, rest_bytes) or self._lacking_here(max(size_bytes, rest_bytes))
-                raise self.refusal(
+                raise await self.refusal(
                     claim.destination, missing_bytes, can_link=claim.can_link, is_upper_bound=rest_bytes > needed_bytes
                 )
             await asyncio.sleep(ROOM_SECONDS)
