@@ -21,9 +21,6 @@ class NoSettings:
     async def resolve(self, place):
         return Destination(place.path)
 
-    async def replaced_bytes(self, _path, _limit_bytes):
-        return 0
-
 
 def lone_writes(storage, index, names=None):
     """Return a write path. Without `names` it cannot commit."""

@@ -327,7 +327,7 @@ class Ingest:
 def upper_bound(totals: Totals, *, is_linked: bool) -> WriteSize:
     """Return the most that an add with these totals can take."""
     stored_bytes = totals.linked_bytes if is_linked else max(0, totals.stored_bytes - totals.here_bytes)
-    return WriteSize(totals.content_bytes, stored_bytes, is_linked=is_linked)
+    return WriteSize(totals.content_bytes, stored_bytes, is_linked=is_linked, name_count=totals.entry_count)
 
 
 def uploaded_totals(content_bytes: int, entry_count: int, profile: Profile = V1_2025, here_bytes: int = 0) -> Totals:

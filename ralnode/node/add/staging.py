@@ -96,6 +96,7 @@ class Staging:
 
     async def _commit(self, path: str, parts: Sequence[Staged], name: Callable[[Content, WriteBatch], T]) -> T:
         async with await self._writes.begin(Place(path), options=self._options) as transaction:
+            transaction.expect_whole_file(sum(part.size_bytes for part in parts))
             aligned = await self._aligned(parts, transaction)
             built, dag = await self._join(aligned, transaction)
         content = content_of(built, dag)

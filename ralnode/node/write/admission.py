@@ -3,7 +3,8 @@
 A write is refused if it exceeds a quota, or if neither this machine has room for it nor the pool for all its copies.
 Where a user has set `copies` or `sync`, only the pool counts. Only new blocks count, so an upper bound never refuses
 a write: a source that can be read twice is measured first, and a stream is judged as it arrives. Interrupted writes,
-idle uploads and trash go, in this order, when blocks that have arrived need their room.
+idle uploads and trash go, in this order, when blocks that have arrived need their room. The last two go only
+if the upper bound of the write fits its quotas, and the upper bound of its rest fits the room that can be made.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ import numpy.typing as npt
 from ralnode.api import Block, Demand, Held, Keys, Reservation, Storage, StorageFullError
 from ralnode.api.limits import MIB
 from ralnode.api.measures import host_rooms
+from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
 from ralnode.core.engine import Engine
 from ralnode.core.room import lacking_bytes, storable_bytes
@@ -84,27 +86,12 @@ class Claim:
 
     destination: Destination
     spill: Spill
-    content_bytes: int = 0
-    """As announced, or as much as has come."""
+    most_charged_bytes: int | None = None
+    """The most that a quota can charge for the write, or None if its length is unknown."""
     is_withdrawn: bool = False
     can_link: bool = False
-    unseen_bytes: int = 0
-    """The part of an upper bound that has not arrived yet. A measured write has `spill.left_bytes` instead."""
-    repeated_bytes: int = 0
-    """The size of the blocks that have arrived and needed no room, because the pool or this write already had them."""
-    replaced_bytes: int = 0
-    """The size of the version that the write replaces."""
     storing_count: int = 0
     """How many groups of blocks the store is writing. Until they are durable, the store overestimates their size."""
-
-    @property
-    def expected_bytes(self) -> int:
-        """Estimate the room that the rest of a stream needs. Trash and idle uploads go only if that much can be freed.
-
-        A stream that has begun to repeat stored blocks is expected to repeat the rest of the version that it replaces.
-        """
-        spared_bytes = max(0, self.replaced_bytes - self.repeated_bytes) if self.repeated_bytes else 0
-        return max(0, self.unseen_bytes - spared_bytes)
 
 
 class Admission:
@@ -232,11 +219,15 @@ class Admission:
     async def check_quotas(self, destination: Destination, new_bytes: int) -> None:
         """Raise QuotaError if this much new content exceeds a quota of its destination."""
         if destination.policy.quota_bytes and new_bytes:
-            try:
-                await self._trash.check_quotas(destination.path, new_bytes)
-            except StorageFullError:
-                await self._trash.wait_for_release(destination.path)
-                await self._trash.check_quotas(destination.path, new_bytes)
+            await self._wait_for_quotas(destination.path, new_bytes)
+
+    async def _wait_for_quotas(self, path: str, new_bytes: int) -> None:
+        """Check the quotas over a path, and again once the old versions there are no longer held. Raises QuotaError."""
+        try:
+            await self._trash.check_quotas(path, new_bytes)
+        except StorageFullError:
+            await self._trash.wait_for_release(path)
+            await self._trash.check_quotas(path, new_bytes)
 
     async def check_copies(self, destination: Destination, new_bytes: int) -> None:
         """Raise StorageFullError if the destination needs all its copies, and no room can be made for them."""
@@ -284,8 +275,8 @@ class Admission:
 
     async def admit_stream(self, claim: Claim) -> None:
         """Prepare for a stream whose upper bound does not fit here. If it fits the pool, peers take blocks at once."""
-        self._spiller.expect(claim.spill, claim.unseen_bytes)
-        if not self.interrupted and self.lacking_bytes(claim.unseen_bytes, claim.spill.copies) == 0:
+        self._spiller.expect(claim.spill, claim.spill.unseen_bytes)
+        if not self.interrupted and self.lacking_bytes(claim.spill.unseen_bytes, claim.spill.copies) == 0:
             await self._spiller.activate(claim.spill)
 
     async def admit_oversize(self, claim: Claim, size_bytes: int) -> None:
@@ -374,8 +365,7 @@ class Admission:
         spill, new = claim.spill, self._new_blocks(claim.spill, blocks)
         spill.count_new(new)
         spill.left_bytes = max(0, spill.left_bytes - sum(new.values()))
-        claim.unseen_bytes = max(0, claim.unseen_bytes - _stored_bytes(blocks))
-        claim.repeated_bytes += sum(len(block.data) for block in blocks) - sum(new.values())
+        spill.unseen_bytes = max(0, spill.unseen_bytes - _stored_bytes(blocks))
 
     async def _reserve(self, claim: Claim, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
         size_bytes = _stored_bytes(blocks) + margin_bytes
@@ -445,7 +435,7 @@ class Admission:
                 if not claim.is_withdrawn:
                     claim.is_withdrawn = True
                     self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
-                rest_bytes = max(needed_bytes, claim.unseen_bytes)
+                rest_bytes = max(needed_bytes, spill.unseen_bytes)
                 missing_bytes = self._lacking_for(spill, rest_bytes) or self._lacking_here(max(size_bytes, rest_bytes))
                 raise await self.refusal(
                     claim.destination, missing_bytes, can_link=claim.can_link, is_upper_bound=rest_bytes > needed_bytes
@@ -478,6 +468,38 @@ class Admission:
 
     # --- idle uploads and trash -------------------------------------------------------------------------------------
 
+    async def _check_may_evict(self, destination: Destination, most_charged_bytes: int | None) -> None:
+        """Raise QuotaError unless every quota of a destination is sure to allow a write that needs others' room."""
+        for folder in destination.quota_folders:
+            if most_charged_bytes is None:
+                reason = "its length is not known in advance, so it may exceed"
+            elif await self._fits_quota(destination.path, folder, most_charged_bytes):
+                continue
+            else:
+                reason = f"with up to {format_size(most_charged_bytes)} it may exceed"
+            raise QuotaError(
+                f"there is no room for {destination.path} unless old trash or idle uploads go. They were kept, because "
+                f"{reason} the quota of {folder}. Nothing was stored. {self._giving_way.advice()}{self._trash.advice()}"
+                "You can also add a machine or a disk, or raise a capacity (ralnode capacity)"
+            )
+
+    async def _fits_quota(self, path: str, folder: str, size_bytes: int) -> bool:
+        """Tell whether the quota of a folder, above or below the path of a write, has room for so much."""
+        try:
+            await self._wait_for_quotas(path if is_within(path, folder) else folder, size_bytes)
+        except StorageFullError:
+            return False
+        return True
+
+    async def check_early_copies(self, destination: Destination, new_bytes: int, most_charged_bytes: int) -> None:
+        """Raise QuotaError if trash or idle uploads would go for the copies of a write that a quota may refuse.
+
+        Under `sync`, the copies are made before the commit checks the quotas.
+        """
+        lacks_room = new_bytes and self._shortfall([(new_bytes, destination.policy.copies)])[1]
+        if lacks_room and await self._can_free(1, destination.path, with_staged=False):
+            await self._check_may_evict(destination, most_charged_bytes)
+
     async def make_room_for_copies(self, path: str) -> None:
         """End idle uploads and evict old trash, if that gives every copy of the committed files a place."""
         if not (self._engine.files.trash_bytes or self._spiller.has_blocks()):
@@ -502,11 +524,13 @@ class Admission:
 
         `needed_bytes` is the room that the write is sure to need.
         """
-        path, spill, rest_bytes = claim.destination.path, claim.spill, max(needed_bytes, claim.expected_bytes)
+        path, spill = claim.destination.path, claim.spill
+        rest_bytes = max(needed_bytes, spill.unseen_bytes)
         if await self._expire_trash() or await self._is_freeing():
             return True
         step_bytes = min(rest_bytes, max(needed_bytes, (spill.new_bytes + spill.spilled_bytes) // _STEP_PARTS))
         idle, reclaimable = await self._giving_way.candidates(path), await self._trash.reclaimable_bytes(path)
+        rest_bytes += self._announced_bytes(beside=spill)
         sizes, lacking = [each.staged_bytes for each in idle], self._lacking_for(spill, rest_bytes)
         if lacking is None:
             if await self.fits_here(needed_bytes):
@@ -519,11 +543,16 @@ class Admission:
             can_fit, to_free = lacking <= sum(sizes) + reclaimable, self._lacking_for(spill, step_bytes) or 0
         if not (can_fit and to_free and (any(sizes) or reclaimable)):
             return False
-        await self.check_quotas(claim.destination, claim.content_bytes)  # nothing goes for a write that cannot commit
+        await self._check_may_evict(claim.destination, claim.most_charged_bytes)
         if any(sizes):
             await self._giving_way.end(idle, sizes, to_free, path or "an upload")
             return True
         return await self._trash.make_room(min(to_free, reclaimable), path)
+
+    def _announced_bytes(self, beside: Spill) -> int:
+        """Return the most that the other open writes will still store, apart from what `lacking_bytes` counts."""
+        others = [each for each in self._spiller.spills.values() if each is not beside]
+        return sum(each.unseen_bytes + (0 if each.is_active else each.left_bytes) for each in others)
 
     async def _can_free(self, size_bytes: int, path: str, *, with_staged: bool = True) -> bool:
         """Tell whether idle uploads and old trash hold this much of the pool's room."""

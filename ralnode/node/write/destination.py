@@ -25,6 +25,8 @@ class Destination:
     asked: PolicyChange = field(default_factory=dict)
     has_sync: bool = False
     """Whether `sync` is in force at the path or anywhere below it."""
+    quota_folders: tuple[str, ...] = ()
+    """The paths whose quotas can refuse the write: those above the path, the path itself, and those below it."""
 
     @property
     def needs_all_copies(self) -> bool:
@@ -67,8 +69,12 @@ class Destinations:
                 priority=found.priority if priority is None else priority,
                 set_at={**found.set_at, **dict.fromkeys(asked, path)},
             )
-            below = policies.within(path).values() if path else ()
-            return Destination(path, policy, asked, policy.sync or any(each.get("sync") for each in below))
+            below = policies.within(path) if path else {}
+            has_sync = policy.sync or any(each.get("sync") for each in below.values())
+            quota_folders = [
+                each for each, set_ in {**policies.along(path), **below}.items() if set_.get("quota_bytes")
+            ]
+            return Destination(path, policy, asked, has_sync, tuple(quota_folders))
 
         return await self._names.look(read)
 
@@ -90,10 +96,6 @@ class Destinations:
             return size_bytes if is_file else size_bytes - _shown_bytes(names, path, size_bytes)
 
         return await self._names.look(read)
-
-    async def replaced_bytes(self, path: str, limit_bytes: int) -> int:
-        """Return the size of the files at and below a path, but at most `limit_bytes`."""
-        return await self._names.look(lambda names: _shown_bytes(names, path, limit_bytes)) if path else 0
 
     async def wanted_copies(self, path: str) -> dict[Root, int]:
         """Return the contents at and below a path, with the most copies that one of their files there inherits."""

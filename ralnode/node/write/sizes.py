@@ -4,7 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
+
+from ralnode.api.limits import KIB
+
+_NAME_BYTES: Final = 1500
+"""A quota charges this much for a name whose path has 275 bytes."""
+_METADATA_BYTES: Final = 16 * KIB
 
 
 class Measurement(NamedTuple):
@@ -41,3 +47,9 @@ class WriteSize:
     """Hashes a source that can be read twice. It is called only if the upper bound does not fit."""
     is_linked: bool = False
     """The content stays in the user's files, so `stored_bytes` is needed whatever the measurement says."""
+    name_count: int = 1
+
+
+def most_charged_bytes(content_bytes: int, name_count: int = 1) -> int:
+    """Return what a quota charges for content that is all new to its folder, with an ample allowance for the names."""
+    return content_bytes + max(1, name_count) * _NAME_BYTES + _METADATA_BYTES

@@ -53,6 +53,8 @@ class Spill:
     name: str = field(default_factory=lambda: HIDDEN + secrets.token_hex(8))
     left_bytes: int = 0
     """The new bytes of a measured write that are still to be stored."""
+    unseen_bytes: int = 0
+    """The part of an upper bound that has not arrived yet. A measured write has `left_bytes` instead."""
     part_bytes: int = _PART_BYTES
     part_count: int = 0
     is_active: bool = False
@@ -135,7 +137,7 @@ class Spiller:
 
     async def deactivate(self, spill: Spill) -> None:
         """Note that a write stores no more blocks."""
-        spill.is_active, spill.left_bytes = False, 0
+        spill.is_active, spill.left_bytes, spill.unseen_bytes = False, 0, 0
         if self._spare is not None and not any(each.is_active for each in self.spills.values()):
             await self._set_spare(None)
 

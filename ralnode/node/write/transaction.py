@@ -48,7 +48,7 @@ from ralnode.node.write.copy_check import CopyCheck
 from ralnode.node.write.destination import Destination, Destinations
 from ralnode.node.write.giving_way import GivingWay, peers_upload_bytes
 from ralnode.node.write.group_commit import GroupCommit, NeedsTransactionError
-from ralnode.node.write.sizes import WriteSize
+from ralnode.node.write.sizes import WriteSize, most_charged_bytes
 from ralnode.node.write.spill import Spiller, leaves_among
 from ralnode.node.write.spool import Record, Spool
 from ralnode.node.write.sync import SyncCommitter
@@ -108,7 +108,6 @@ class WriteTransaction:
         self._put_bytes = 0
         self._limit_bytes = 0
         self._staged_bytes = 0
-        self._is_measured = False
         if options.is_resumable and (earlier := writes.admission.interrupted.pop(destination.path, None)):
             self._track(earlier.keys)
             self._staged_bytes = earlier.size_bytes
@@ -144,13 +143,18 @@ class WriteTransaction:
         It may be called again once more is known about the size.
         """
         admission, claim = self._writes.admission, self._claim
-        claim.content_bytes, claim.unseen_bytes = size.content_bytes, size.stored_bytes
+        self._spill.unseen_bytes = size.stored_bytes
+        claim.most_charged_bytes = (
+            most_charged_bytes(size.content_bytes, size.name_count) if size.content_bytes else None
+        )
         fits_policy = await admission.fits_policy(self.destination, size.content_bytes)
         if fits_policy and await self._take_room(size.stored_bytes):
             return
         if size.measure is not None and not (fits_policy and size.is_linked):
-            new_bytes, claim.content_bytes = await size.measure()
-            await admission.check_quotas(self.destination, claim.content_bytes)
+            new_bytes, changed_bytes = await size.measure()
+            # The files in a CAR can be larger than the CAR itself.
+            claim.most_charged_bytes = most_charged_bytes(max(size.content_bytes, changed_bytes), size.name_count)
+            await admission.check_quotas(self.destination, changed_bytes)
             await admission.check_copies(self.destination, new_bytes)
             await self._admit_exactly(size.stored_bytes if size.is_linked else new_bytes, may_reserve=size.is_linked)
             return
@@ -159,16 +163,12 @@ class WriteTransaction:
         if size.is_linked:
             await self._admit_exactly(size.stored_bytes, may_reserve=True)
         elif fits_policy or not await self._take_room(size.stored_bytes):
-            claim.replaced_bytes = await self._writes.destinations.replaced_bytes(
-                self.destination.path, size.content_bytes
-            )
             await admission.admit_stream(claim)
 
     async def _check_least_charge(self, size_bytes: int) -> None:
         """Refuse unread content that exceeds a quota even if it repeats what is there. The commit knows exactly."""
         if self.destination.policy.quota_bytes:
             least_bytes = await self._writes.destinations.least_charged_bytes(self.destination.path, size_bytes)
-            self._claim.content_bytes = least_bytes
             await self._writes.admission.check_quotas(self.destination, least_bytes)
 
     async def _take_room(self, size_bytes: int) -> bool:
@@ -176,6 +176,8 @@ class WriteTransaction:
         if not self._options.reserves:
             return await self._writes.admission.fits_here(size_bytes)
         self._reservation = await self._writes.admission.try_reserve(size_bytes)
+        if self._reservation is not None:  # other writes see the reservation instead
+            self._spill.unseen_bytes = self._spill.left_bytes = 0
         return self._reservation is not None
 
     async def _admit_exactly(self, size_bytes: int, *, may_reserve: bool) -> None:
@@ -184,7 +186,7 @@ class WriteTransaction:
         A measured write reserves nothing. It also stores blocks that only peers have, which its size does not count.
         """
         admission = self._writes.admission
-        self._claim.unseen_bytes, self._spill.left_bytes, self._is_measured = 0, size_bytes, True
+        self._spill.unseen_bytes, self._spill.left_bytes = 0, size_bytes
         if not await (self._take_room(size_bytes) if may_reserve else admission.fits_here(size_bytes)):
             await admission.admit_oversize(self._claim, size_bytes)
 
@@ -196,8 +198,12 @@ class WriteTransaction:
     def expect_unsized_file(self, earlier_bytes: int) -> None:
         """Count the blocks as one file of which so much came earlier, and have `put` stop it once it outgrows its quota."""
         self._put_bytes += earlier_bytes
-        self._claim.content_bytes += earlier_bytes
+        self._claim.most_charged_bytes = None
         self._limit_bytes = self.destination.policy.quota_bytes
+
+    def expect_whole_file(self, size_bytes: int) -> None:
+        """Record the size of the file that this transaction joins from stored parts."""
+        self._claim.most_charged_bytes = most_charged_bytes(size_bytes)
 
     async def put(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
         """Store verified blocks, one call at a time. `then` is called once they and all before them are durable."""
@@ -206,8 +212,6 @@ class WriteTransaction:
             await self._spool_keys(self._options.spool)
         leaves = leaves_among(blocks) if self._reservation is None else []
         self._put_bytes += sum(leaf.stored_bytes for leaf in leaves)
-        if not self._is_measured and not self._claim.repeated_bytes:  # repeated content may be in the quota already
-            self._claim.content_bytes = max(self._claim.content_bytes, self._put_bytes)
         if 0 < self._limit_bytes < self._put_bytes:
             await self._writes.admission.check_quotas(self.destination, self._put_bytes)
 
@@ -347,6 +351,8 @@ class WriteTransaction:
             await writes.admission.check_copies(destination, await self._unpooled_bytes(dags))
         if destination.has_sync:
             wanted = await writes.destinations.under_sync(destination, files)
+            charged_bytes = most_charged_bytes(sum(dag.content_bytes for _, dag in dags), len(dags))
+            await writes.admission.check_early_copies(destination, await self._unpooled_bytes(dags), charged_bytes)
             return await writes.sync.commit(destination, dags, wanted, change)
         return await writes.committer.commit(destination.path, dags, change)
 
