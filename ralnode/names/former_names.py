@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from ralnode.core.files import HIDDEN
-from ralnode.names.marks import MARKS
+from ralnode.names.marks import MARKS, MARKS_A_ROW
 from ralnode.names.name_sizes import FREE_NAME_BYTES, NAME_BYTES_SQL
 from ralnode.names.policy import Policies
 from ralnode.names.rows import NEVER, is_within
@@ -18,10 +18,7 @@ from ralnode.names.table import Table, within
 from ralnode.names.writing import WriteBatch
 
 _FORMER: Final = f"+r.ended < {NEVER} AND +r.root = x'' AND substr(r.parent || r.name, 1, {len(HIDDEN)}) != :hidden"
-_ORPHANED_MARK: Final = (
-    "r.parent > :first AND r.parent < :last AND NOT EXISTS (SELECT 1 FROM rows m WHERE m.number = CAST(r.name AS INTEGER) "
-    "AND m.writer = (SELECT id FROM writers WHERE :first || lower(hex(writer)) = r.parent))"
-)
+_ORPHANED_MARK: Final = f"r.parent > :first AND r.parent < :last AND NOT {MARKS_A_ROW}"
 
 
 def former_bytes(table: Table, path: str) -> int:

@@ -19,6 +19,11 @@ from ralnode.names.rows import FACTS_BYTES_MAX, WRITER_BYTES, Id, Row, clamp_tim
 from ralnode.names.table import Table
 
 MARKS: Final = f"{HIDDEN}marks/"
+MARKS_A_ROW: Final = (
+    "EXISTS (SELECT 1 FROM rows m WHERE m.number = CAST(r.name AS INTEGER) "
+    f"AND m.writer = (SELECT id FROM writers WHERE '{MARKS}' || lower(hex(writer)) = r.parent))"
+)
+"""Selects the marks whose row still exists. A mark is younger, so fewer gaps delay it, but it must outlast its row."""
 VERSION: Final = "v"
 END: Final = "e"
 BOTH: Final = VERSION + END

@@ -10,7 +10,7 @@ from ralnode.api import Root
 from ralnode.core.files import HIDDEN
 from ralnode.core.trusted_time import Ages
 from ralnode.names.checksums import COMPUTED, ROW_FIELDS, row_checksum
-from ralnode.names.marks import MARKS
+from ralnode.names.marks import MARKS, MARKS_A_ROW
 from ralnode.names.name_sizes import name_bytes
 from ralnode.names.rows import (
     HOLD_MS,
@@ -27,11 +27,6 @@ from ralnode.names.rows import (
 from ralnode.names.table import BELOW, Table
 
 BLANK = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
-_MARKS_A_ROW = (
-    "EXISTS (SELECT 1 FROM rows m WHERE m.number = CAST(r.name AS INTEGER) "
-    f"AND m.writer = (SELECT id FROM writers WHERE '{MARKS}' || lower(hex(writer)) = r.parent))"
-)
-"""Selects the marks whose row still exists. A mark is younger, so fewer gaps delay it, but it must outlast its row."""
 _FETCHED_AT_ONCE = 1000
 _INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
 """Any error rolls the whole transaction back. Without OR FAIL, SQLite journals ten pages a row to undo it singly."""
@@ -233,7 +228,7 @@ class RowWriter:
         """Delete the rows that have had their time in the trash, not counting gaps. The date of the trash stays."""
         skipped = " + ".join(f"max(0, min({gap.size_ms}, {gap.end_ms} - r.ended))" for gap in ages.gaps) or "0"
         due = f"r.until < {NEVER} AND r.until <= :now AND r.until + {skipped} <= :now"
-        for kind in (f"r.parent NOT GLOB '{MARKS}*'", f"r.parent GLOB '{MARKS}*' AND NOT {_MARKS_A_ROW}"):
+        for kind in (f"r.parent NOT GLOB '{MARKS}*'", f"r.parent GLOB '{MARKS}*' AND NOT {MARKS_A_ROW}"):
             self._delete_due(f"{due} AND {kind}", {"now": ages.now_ms})
 
     def _delete_due(self, due: str, values: Mapping[str, int]) -> None:
