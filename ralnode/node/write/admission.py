@@ -34,8 +34,8 @@ from ralnode.node.clock import clock
 from ralnode.node.limits import ROOM_SECONDS
 from ralnode.node.write.commit import Committer
 from ralnode.node.write.destination import Destination
-from ralnode.node.write.giving_way import GivingWay
 from ralnode.node.write.spill import Spill, Spiller
+from ralnode.node.write.upload_evictor import UploadEvictor
 
 _INDEX_BYTES: Final = 256
 """Reserved for each block beside its content."""
@@ -104,7 +104,7 @@ class Admission:
         spiller: Spiller,
         trash: Trash,
         committer: Committer,
-        giving_way: GivingWay,
+        upload_evictor: UploadEvictor,
     ) -> None:
         self.interrupted: dict[str, Interrupted] = {}
         """By path. They yield to whatever needs their room."""
@@ -113,7 +113,7 @@ class Admission:
         self._spiller = spiller
         self._trash = trash
         self._committer = committer
-        self._giving_way = giving_way
+        self._upload_evictor = upload_evictor
         self._queue: list[object] = []
         """Groups get room in the order in which they came: leaves can only become a part after those before them."""
         self._queue_moved = asyncio.Event()
@@ -293,7 +293,7 @@ class Admission:
         await self._storage.measure()  # the table of names may have shrunk a moment ago
         while not await self.fits_here(size_bytes):
             lacking = self._lacking_for(claim.spill, size_bytes)
-            freeable_bytes = sum(each.staged_bytes for each in await self._giving_way.candidates(destination.path))
+            freeable_bytes = sum(each.staged_bytes for each in await self._upload_evictor.candidates(destination.path))
             if lacking is None:
                 freeable_bytes += await self._trash.reclaimable_bytes(destination.path)
             elif not lacking or await self._can_free(lacking, destination.path):
@@ -322,7 +322,7 @@ class Admission:
         missing = f"{'up to ' if is_upper_bound else ''}{format_size(missing_bytes)} are missing{purpose}"
         return StorageFullError(
             f"there is no room for {destination.path or 'this upload'}: {missing}. Nothing was stored. {disk}"
-            f"{self._giving_way.advice()}{await self._trash.advice()}You can add a machine or a disk, {remedy}, {link}"
+            f"{self._upload_evictor.advice()}{await self._trash.advice()}You can add a machine or a disk, {remedy}, {link}"
             "or delete other files for good (ralnode rm --now)"
         )
 
@@ -479,7 +479,7 @@ class Admission:
                 reason = f"with up to {format_size(most_charged_bytes)} it may exceed"
             raise QuotaError(
                 f"there is no room for {destination.path} unless old trash or idle uploads go. They were kept, because "
-                f"{reason} the quota of {folder}. Nothing was stored. {self._giving_way.advice()}{self._trash.advice()}"
+                f"{reason} the quota of {folder}. Nothing was stored. {self._upload_evictor.advice()}{self._trash.advice()}"
                 "You can also add a machine or a disk, or raise a capacity (ralnode capacity)"
             )
 
@@ -506,18 +506,18 @@ class Admission:
             return
         if (to_free := self._shortfall()[1]) and await self._can_free(to_free, path, with_staged=False):
             await self._expire_trash()
-            idle, to_free = await self._giving_way.candidates(path), self._shortfall()[1]
+            idle, to_free = await self._upload_evictor.candidates(path), self._shortfall()[1]
             sizes = [each.pool_bytes(self._machine_count(), with_staged=False) for each in idle]
-            await self._giving_way.end(idle, sizes, to_free, path)
+            await self._upload_evictor.end(idle, sizes, to_free, path)
             if to_free > sum(sizes):
                 await self._trash.make_room(to_free - sum(sizes), path)
 
     async def make_room_for_planned(self, size_bytes: int) -> None:
         """End idle uploads if that lets this machine store so many bytes of the copies that are planned here."""
-        idle = await self._giving_way.candidates(None)
+        idle = await self._upload_evictor.candidates(None)
         sizes = [each.staged_bytes for each in idle]
         if idle and not await self.fits_here(size_bytes) and await self.fits_here(size_bytes - sum(sizes)):
-            await self._giving_way.end(idle, sizes, self._lacking_here(size_bytes), "copies of files")
+            await self._upload_evictor.end(idle, sizes, self._lacking_here(size_bytes), "copies of files")
 
     async def _free_for(self, claim: Claim, needed_bytes: int) -> bool:
         """End idle uploads or evict old trash, if the rest of a write can fit that way. Return whether room is coming.
@@ -529,7 +529,7 @@ class Admission:
         if await self._expire_trash() or await self._is_freeing():
             return True
         step_bytes = min(rest_bytes, max(needed_bytes, (spill.new_bytes + spill.spilled_bytes) // _STEP_PARTS))
-        idle, reclaimable = await self._giving_way.candidates(path), await self._trash.reclaimable_bytes(path)
+        idle, reclaimable = await self._upload_evictor.candidates(path), await self._trash.reclaimable_bytes(path)
         rest_bytes += self._announced_bytes(beside=spill)
         sizes, lacking = [each.staged_bytes for each in idle], self._lacking_for(spill, rest_bytes)
         if lacking is None:
@@ -545,7 +545,7 @@ class Admission:
             return False
         await self._check_may_evict(claim.destination, claim.most_charged_bytes)
         if any(sizes):
-            await self._giving_way.end(idle, sizes, to_free, path or "an upload")
+            await self._upload_evictor.end(idle, sizes, to_free, path or "an upload")
             return True
         return await self._trash.make_room(min(to_free, reclaimable), path)
 
@@ -556,7 +556,7 @@ class Admission:
 
     async def _can_free(self, size_bytes: int, path: str, *, with_staged: bool = True) -> bool:
         """Tell whether idle uploads and old trash hold this much of the pool's room."""
-        idle = await self._giving_way.candidates(path)
+        idle = await self._upload_evictor.candidates(path)
         size_bytes -= sum(each.pool_bytes(self._machine_count(), with_staged=with_staged) for each in idle)
         return size_bytes <= await self._trash.reclaimable_bytes(path)
 

@@ -46,7 +46,6 @@ from ralnode.node.write.admission import Admission, Claim, Interrupted, Trash
 from ralnode.node.write.commit import Committer, Dags
 from ralnode.node.write.copy_check import CopyCheck
 from ralnode.node.write.destination import Destination, Destinations
-from ralnode.node.write.giving_way import GivingWay, peers_upload_bytes
 from ralnode.node.write.group_commit import GroupCommit, NeedsTransactionError
 from ralnode.node.write.sizes import WriteSize, most_charged_bytes
 from ralnode.node.write.spill import Spiller, leaves_among
@@ -54,6 +53,7 @@ from ralnode.node.write.spool import Record, Spool
 from ralnode.node.write.sync import SyncCommitter
 from ralnode.node.write.uncommitted import UncommittedBlocks
 from ralnode.node.write.unfinished import Part, UnfinishedUploads
+from ralnode.node.write.upload_evictor import UploadEvictor, peers_upload_bytes
 
 T = TypeVar("T")
 UNCOMMITTED_SECONDS: Final = 86_400.0
@@ -419,8 +419,8 @@ class WritePath:
         self.committer = Committer(storage, guard, names, engine, Copies(engine, finder))
         self.spiller = Spiller(storage, index, engine, names, self.committer)
         self.uploads = UnfinishedUploads()
-        giving_way = GivingWay(self.uploads, destinations, self.spiller, engine, say)
-        self.admission = Admission(storage, engine, self.spiller, trash, self.committer, giving_way)
+        upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, say)
+        self.admission = Admission(storage, engine, self.spiller, trash, self.committer, upload_evictor)
         self.sync = SyncCommitter(engine, names, self.copies, self.committer, self.spiller, self.admission)
         self.group_commit = GroupCommit(storage, guard, names)
         self.open: dict[str, WriteTransaction] = {}

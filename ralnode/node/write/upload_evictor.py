@@ -29,7 +29,7 @@ class Candidate(NamedTuple):
         return (self.spilled_bytes + self.staged_bytes * with_staged) * min(self.copies, machine_count)
 
 
-class GivingWay:
+class UploadEvictor:
     """An upload gives way only to a write under exactly the same quotas. `say` takes a line for the event log."""
 
     def __init__(
