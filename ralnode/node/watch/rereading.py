@@ -1,7 +1,8 @@
 """Recognises large files that only seem to have changed, so that they are not copied into the pool a second time.
 
-A rename, a chmod or the removal of an ACL gives a file a new change time, and so it is read again. Copying it would take
-room for all its bytes until the commit. It is therefore hashed first, and stored only if its content is new.
+A rename, a chmod or the removal of an ACL gives a file a new change time, and so it is read again. It is hashed first,
+and stored only if its content is new. `LocalMeasurer` cannot replace this: it only decides whether an add fits, and the
+add would still store the blocks that the pool keeps on other machines, and need room for them here.
 """
 
 from __future__ import annotations
