@@ -479,7 +479,8 @@ class Admission:
                 reason = f"with up to {format_size(most_charged_bytes)} it may exceed"
             raise QuotaError(
                 f"there is no room for {destination.path} unless old trash or idle uploads go. They were kept, because "
-                f"{reason} the quota of {folder}. Nothing was stored. {self._upload_evictor.advice()}{self._trash.advice()}"
+                f"{reason} the quota of {folder}. Nothing was stored. {self._upload_evictor.advice()}"
+                f"{await self._trash.advice()}"
                 "You can also add a machine or a disk, or raise a capacity (ralnode capacity)"
             )
 
