@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
@@ -16,9 +16,11 @@ CHECK_DISK: Final = "Check the disk and its cables"
 class UnreadableError(StorageError):
     """A read failed for a reason that says nothing about the stored bytes, so a later read may succeed."""
 
-    def __init__(self, reason: str, remedy: str = CHECK_DISK) -> None:
+    def __init__(self, reason: str, remedy: str = CHECK_DISK, *, segments: Collection[int] = ()) -> None:
         super().__init__(f"the disk cannot be read: {reason}. No block was deleted. {remedy}.")
         self.reason = reason
+        self.segments = segments
+        """The segments in which the read failed. It is empty if another file failed."""
 
 
 class SyncError(OSError):
@@ -45,7 +47,7 @@ class Faults:
     full_write: str = ""
     """A write found no space. Other changes are still tried, since deleting must work. A test write ends this too."""
     failed_read: str = ""
-    """The latest read that has failed. This lasts until a retry of that read succeeds."""
+    """The latest read that has failed. This lasts until every file that failed a read can be read again."""
     failed_probe: str = ""
     """The periodic probe could not read any segment."""
     hung_write: str = ""

@@ -9,16 +9,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 from ralnode.api import StorageError
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.faults import CHECK_DISK, Faults, UnreadableError
 from ralnode_storage_sqlite.home import Home
-from ralnode_storage_sqlite.probe import probe_reads, probe_writes
+from ralnode_storage_sqlite.probe import probe_reads, probe_segment, probe_writes
 from ralnode_storage_sqlite.threads import Threads
 
 T = TypeVar("T")
+Read: TypeAlias = Callable[[], Awaitable[object]]
 
 _TICK_SECONDS_MAX: Final = 1.0
 _TICKS_PER_TIMEOUT_MIN: Final = 4
@@ -36,7 +37,8 @@ class DiskMonitor:
         self._tick_count = 0
         self._callers: dict[asyncio.Timeout, int] = {}
         """For each waiting caller, the tick in which it began to wait."""
-        self._failed_read: Callable[[], Awaitable[object]] | None = None
+        self._failed_reads: dict[int | None, Read] = {}
+        """The latest read that failed in each segment. The key None stands for the other files, such as the index."""
 
     async def limit(self, work: Awaitable[T]) -> T:
         """Await `work`. While the disk hangs, cancel it after a tick or two and raise StorageError.
@@ -57,11 +59,11 @@ class DiskMonitor:
         raise StorageError(f"the disk hangs: it has not answered for {self._timeout_seconds:g} s. {CHECK_DISK}.")
 
     async def read(self, attempt: Callable[[], Awaitable[T]]) -> T:
-        """Run a read under `limit`. If it fails, the status names the error until the same read succeeds."""
+        """Run a read under `limit`. If it fails, the status names the error until the files that failed can be read again."""
         try:
             return await self.limit(attempt())
         except UnreadableError as error:
-            self._faults.failed_read, self._failed_read = error.reason, attempt
+            self._note_failed_read(attempt, error)
             raise
 
     async def watch_for_hangs(self, threads: Threads) -> None:
@@ -91,14 +93,34 @@ class DiskMonitor:
             full_ticks = full_ticks + 1 if faults.full_write else 0
             if full_ticks >= _FULL_TICKS:
                 full_ticks, faults.full_write = 0, await threads.write(probe_writes, disk, home, needs_room=True)
-            if (attempt := self._failed_read) is not None:
-                with suppress(StorageError):
-                    await attempt()
-                    if self._failed_read is attempt:
-                        self.forget_failed_read()
+            with suppress(StorageError):
+                await self._retry_reads(threads, home, disk)
 
-    def forget_failed_read(self) -> None:
-        self._faults.failed_read, self._failed_read = "", None
+    def forget_failed_reads(self) -> None:
+        self._faults.failed_read = ""
+        self._failed_reads.clear()
+
+    def _note_failed_read(self, attempt: Read, error: UnreadableError) -> None:
+        self._faults.failed_read = error.reason
+        for segment in error.segments or (None,):
+            self._failed_reads[segment] = attempt
+
+    async def _retry_reads(self, threads: Threads, home: Home, disk: Disk) -> None:
+        """Repeat the failed reads until one fails again, and clear the fault if none is left. Raises StorageError."""
+        for segment, attempt in list(self._failed_reads.items()):
+            # The read alone proves nothing about the segment if its blocks have been deleted meanwhile.
+            if segment is not None and (reason := await threads.read(probe_segment, disk, home, segment)):
+                self._faults.failed_read = reason
+                return
+            try:
+                await attempt()
+            except UnreadableError as error:
+                self._note_failed_read(attempt, error)
+                return
+            if self._failed_reads.get(segment) is attempt:
+                del self._failed_reads[segment]
+        if not self._failed_reads:
+            self._faults.failed_read = ""
 
     def _free_callers(self) -> None:
         """Time out the waiting callers. Those that came in this tick wait one more, since their part of the disk may work."""

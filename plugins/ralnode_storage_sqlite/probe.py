@@ -11,6 +11,7 @@ from ralnode.api.disk_errors import describe, is_damage, is_full
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import LinkedFile
+from ralnode_storage_sqlite.segments import segment_path
 
 _SEGMENTS_MAX: Final = 3
 """One bad sector is not a bad disk."""
@@ -36,6 +37,17 @@ def probe_reads(disk: Disk, home: Home) -> str:
         else:
             return ""
     return reason or _probe_marker(disk, home)
+
+
+def probe_segment(disk: Disk, home: Home, segment: int) -> str:
+    """Return why a segment cannot be read, or "". A damaged or removed segment passes, since the disk is not at fault."""
+    path = segment_path(home.segments, segment)
+    try:
+        _read_first_byte(disk, path)
+    except OSError as error:
+        if not is_damage(error, disk_answers=not probe_reads(disk, home)):
+            return f"{path.name}: {describe(error)}"
+    return ""
 
 
 def probe_writes(disk: Disk, home: Home, *, needs_room: bool = False) -> str:

@@ -137,15 +137,18 @@ class Reader:
 
     async def _damage_in(self, outcome: Outcome) -> list[Found]:
         """Return the blocks to quarantine. Raise UnreadableError if the fault is the disk's as a whole, or may pass."""
+        segments = {failure.pieces[0][1].file for failure in outcome.failed if failure.linked is None}
         if reason := await self._threads.read(probe_reads, self._disk, self._home):
-            raise UnreadableError(reason)
+            raise UnreadableError(reason, segments=segments)
         damaged = list(outcome.bad)
         for pieces, error, linked, is_isolated in outcome.failed:
             if linked is not None:
                 continue
             if not is_damage(error, disk_answers=is_isolated):
                 name = segment_path(self._home.segments, pieces[0][1].file).name
-                raise UnreadableError(f"{name}: {describe(error)}", "Remove the cause, and try again")
+                raise UnreadableError(
+                    f"{name}: {describe(error)}", "Remove the cause, and try again", segments=segments
+                )
             damaged += [Found(*piece, f"cannot be read: {error.strerror}") for piece in pieces]
         return damaged
 

@@ -134,7 +134,7 @@ class SqliteStorage:
     async def _reopen(self, progress: Callable[[str], None]) -> bool:
         """Close the parts and open them as at a start, but keep the lock and the reservations."""
         await self._close_parts()
-        self._monitor.forget_failed_read()
+        self._monitor.forget_failed_reads()
         if reason := await asyncio.to_thread(probe_reads, self._disk, self._home):  # create nothing on a wrong disk
             raise UnreadableError(reason)
         is_rebuilt = await self._open_parts(progress)

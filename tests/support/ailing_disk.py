@@ -1,6 +1,7 @@
 """A disk for the SQLite store whose calls fail or hang for as long as a test wants."""
 
 import os
+import re
 import sqlite3
 import subprocess
 import threading
@@ -15,17 +16,17 @@ class AilingDisk(Disk):
 
     @contextmanager
     def failing(self, call, code, only=""):
-        """Make `call` raise this errno. For the calls that open a file, `only` is a part of the paths that fail."""
+        """Make `call` raise this errno. For the calls that open or read a file, `only` is a pattern of the paths that fail."""
 
         def fail(path):
-            if only in path:
+            if re.search(only, path):
                 raise OSError(code, os.strerror(code))
 
         self._faults[call] = fail
         try:
             yield
         finally:
-            del self._faults[call]
+            self._faults.pop(call, None)
 
     @contextmanager
     def hanging(self, *calls):
@@ -47,9 +48,9 @@ class AilingDisk(Disk):
         self._strike("open_to_write", path)
         return super().open_to_write(path)
 
-    def read(self, *arguments):
-        self._strike("read")
-        return super().read(*arguments)
+    def read(self, descriptor, *arguments):
+        self._strike("read", os.path.realpath(f"/proc/self/fd/{descriptor}"))
+        return super().read(descriptor, *arguments)
 
     def sync(self, descriptor):
         self._strike("sync")

@@ -59,6 +59,24 @@ async def test_an_error_that_is_no_damage_fails_the_read_and_is_named_while_it_l
     assert (lost, await store.held(KEYS)) == ([], [Held.COPY] * 3)
 
 
+@pytest.mark.parametrize("reads", [[[0], [1]], [[1], [0]], [[0, 1], [1]]], ids=str)
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_the_fault_lasts_until_every_segment_that_failed_can_be_read(open_store, disk, reads, is_deleted):
+    store = await open_store(disk=disk, segment_bytes=30_000)
+    await store.put([BLOCKS[0], neighbour := make_block(9, 100), *BLOCKS[1:]])
+    with disk.failing("open_to_read", errno.EACCES, "00000[12]"):
+        for numbers in reads:
+            with pytest.raises(StorageError, match="EACCES"):
+                await store.get_many([KEYS[number] for number in numbers])
+        with disk.failing("open_to_read", errno.EPERM, "000001"):
+            if is_deleted:  # the read that failed now succeeds, without touching the segment
+                await store.delete(KEYS[:1])
+            await until(lambda: works(store) or "EPERM" in store.usage().unreadable_reason)
+            assert "000001" in store.usage().unreadable_reason
+    await until(lambda: works(store))
+    assert await store.get(neighbour.key) == neighbour.data
+
+
 async def test_writing_goes_on_without_a_restart_when_a_passing_error_is_over(open_store, disk):
     store = await open_store(disk=disk, segment_bytes=30_000)
     await store.put(BLOCKS[:1])
