@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api.disk_errors import describe, is_damage, is_full
+from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import LinkedFile
@@ -15,28 +16,37 @@ from ralnode_storage_sqlite.segments import segment_path
 
 _SEGMENTS_MAX: Final = 3
 """One bad sector is not a bad disk."""
+_UNCACHED_BYTES: Final = 2 * MIB
+"""The page cache drops only whole folios, which can be this large."""
 _WRITE_BYTES: Final = 4096
 """Some file systems keep less than a page in the inode, which needs no free space."""
 
 
-def probe_reads(disk: Disk, home: Home) -> str:
-    """Return why no segment can be read, or "". It reads the same cached byte each time, so a sleeping disk sleeps on."""
+def probe_reads(disk: Disk, home: Home, *, from_platter: bool = False) -> str:
+    """Return why the disk of the segments cannot be read as a whole, or "".
+
+    It reads the same cached byte each time, so a sleeping disk sleeps on. With `from_platter` it bypasses the page
+    cache, which still answers for a disk that has died.
+    """
     try:
         with os.scandir(home.segments) as found:
             paths = list(islice((Path(each.path) for each in found if each.name.endswith(".car")), _SEGMENTS_MAX))
     except OSError as error:
         return f"segments: {describe(error)}"
-    reason = ""
+    errors: list[OSError] = []
     for path in paths:
         try:
-            _read_first_byte(disk, path)
+            _read_first_byte(disk, path, from_platter=from_platter)
         except FileNotFoundError:  # it was emptied and removed just now
             continue
         except OSError as error:
-            reason = f"segments: {describe(error)}"
+            errors.append(error)
         else:
             return ""
-    return reason or _probe_marker(disk, home)
+    if len(errors) == _SEGMENTS_MAX or not all(is_damage(error, disk_answers=True) for error in errors):
+        return f"segments: {describe(errors[-1])}"
+    # A small store has too few segments to tell their damage from a failing disk, so the marker decides.
+    return _probe_marker(disk, home, from_platter=from_platter or bool(errors))
 
 
 def probe_segment(disk: Disk, home: Home, segment: int) -> str:
@@ -94,10 +104,10 @@ def is_deleted(file: LinkedFile, error: OSError) -> bool:
     return False
 
 
-def _probe_marker(disk: Disk, home: Home) -> str:
+def _probe_marker(disk: Disk, home: Home, *, from_platter: bool = False) -> str:
     """Return why the marker file cannot be read, or "". An empty store has that file, and a bare mount point does not."""
     try:
-        _read_first_byte(disk, home.marker)
+        _read_first_byte(disk, home.marker, from_platter=from_platter)
     except FileNotFoundError:
         return "segments: the disk is missing, or is not mounted"
     except OSError as error:
@@ -105,9 +115,11 @@ def _probe_marker(disk: Disk, home: Home) -> str:
     return ""
 
 
-def _read_first_byte(disk: Disk, path: Path) -> None:
+def _read_first_byte(disk: Disk, path: Path, *, from_platter: bool = False) -> None:
     descriptor = disk.open_to_read(path)
     try:
+        if from_platter:
+            disk.drop_cache(descriptor, 0, _UNCACHED_BYTES)
         disk.read(descriptor, 1, 0)
     finally:
         disk.close(descriptor)

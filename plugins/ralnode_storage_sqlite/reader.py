@@ -138,13 +138,13 @@ class Reader:
     async def _damage_in(self, outcome: Outcome) -> list[Found]:
         """Return the blocks to quarantine. Raise UnreadableError if the fault is the disk's as a whole, or may pass."""
         segments = {failure.pieces[0][1].file for failure in outcome.failed if failure.linked is None}
-        if reason := await self._threads.read(probe_reads, self._disk, self._home):
+        if reason := await self._threads.read(probe_reads, self._disk, self._home, from_platter=bool(segments)):
             raise UnreadableError(reason, segments=segments)
         damaged = list(outcome.bad)
-        for pieces, error, linked, is_isolated in outcome.failed:
+        for pieces, error, linked, _ in outcome.failed:
             if linked is not None:
                 continue
-            if not is_damage(error, disk_answers=is_isolated):
+            if not is_damage(error, disk_answers=True):
                 name = segment_path(self._home.segments, pieces[0][1].file).name
                 raise UnreadableError(
                     f"{name}: {describe(error)}", "Remove the cause, and try again", segments=segments
@@ -210,9 +210,7 @@ class Reader:
 
     def _do(self, job: Job, from_platter: bool) -> Outcome:
         try:
-            descriptor = self._disk.open_to_read(
-                job.linked.path if job.linked else segment_path(self._home.segments, job.file)
-            )
+            descriptor = self._disk.open_to_read(job.linked.path) if job.linked else self._open_segment(job.file)
             try:
                 if job.linked and self._disk.stamp(descriptor) != job.linked.stamp:
                     return Outcome(changed=[job.linked])
@@ -224,6 +222,16 @@ class Reader:
                 return Outcome(changed=[job.linked])
             is_missing = job.linked is None and isinstance(error, FileNotFoundError)
             return Outcome(failed=[Failure(job.pieces, error, job.linked, is_missing)])
+
+    def _open_segment(self, segment: int) -> int:
+        """Open a segment. An error that would count as damage must occur twice, as for a read."""
+        path = segment_path(self._home.segments, segment)
+        try:
+            return self._disk.open_to_read(path)
+        except OSError as error:
+            if not is_damage(error, disk_answers=True):
+                raise
+        return self._disk.open_to_read(path)
 
     def _read_job(self, descriptor: int, job: Job, from_platter: bool) -> Outcome:
         pieces = job.pieces

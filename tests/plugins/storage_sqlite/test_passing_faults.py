@@ -5,6 +5,7 @@ import errno
 import os
 import sqlite3
 from contextlib import closing
+from itertools import product
 
 import pytest
 from ailing_disk import AilingDisk, zero_root_page
@@ -43,8 +44,11 @@ async def until_held(store, kind):
             await asyncio.sleep(0.02)
 
 
-@pytest.mark.parametrize("name", ["EMFILE", "ENOMEM", "EACCES", "ENOSPC", "EIO"])
-@pytest.mark.parametrize(("call", "only"), [("open_to_read", ""), ("open_to_read", "000002"), ("read", "")])
+@pytest.mark.parametrize(
+    ("name", "only"),
+    [*product(["EMFILE", "ENOMEM", "EACCES", "ENOSPC"], ["", "000002"]), ("EIO", "")],
+)
+@pytest.mark.parametrize("call", ["open_to_read", "read"])
 async def test_an_error_that_is_no_damage_fails_the_read_and_is_named_while_it_lasts(
     open_store, disk, name, call, only
 ):
