@@ -119,7 +119,7 @@ async def keep_secret(node: Node, params: SecretParams) -> answers.DoneAnswer:
         secret = b""
     if len(secret) != SECRET_BYTES:
         raise UsageError("this is not a pool's secret. Nothing was changed")
-    node.rotation.keep(secret)
+    await node.rotation.keep(secret)
     return answers.DoneAnswer(node.engine.me.name)
 
 

@@ -35,7 +35,7 @@ _PATIENT_SECONDS: Final = 30.0
 
 
 class Rotation:
-    """One per node. Everything here is called on the event loop."""
+    """One per node. Everything here is called on the event loop, and waits for the disk in a thread."""
 
     def __init__(self, identity: NodeIdentity, data: DataDir, engine: Engine, reopen: Callable[[], None]) -> None:
         self._identity = identity
@@ -43,13 +43,15 @@ class Rotation:
         self._engine = engine
         self._reopen = reopen
         self._has_come = asyncio.Event()
+        self._changing = asyncio.Lock()
+        """Held while the files of the secrets change, so that no other secret arrives between a check and its use."""
         if next_secret(data.path) is not None:
             self._has_come.set()
 
     async def begin(self, named: Sequence[NodeInfo], give: Callable[[NodeInfo, bytes], Awaitable[object]]) -> bytes:
         """Steps 1 and 2; the new secret. `give` returns when that node has written it down, or raises. Raises
         UnavailableError, and then every node keeps the old one."""
-        secret, before = os.urandom(SECRET_BYTES), next_secret(self._data.path)
+        secret, before = os.urandom(SECRET_BYTES), await asyncio.to_thread(next_secret, self._data.path)
         outcomes = await asyncio.gather(*(give(node, secret) for node in named), return_exceptions=True)
         for node, outcome in zip(named, outcomes, strict=True):
             if isinstance(outcome, BaseException):
@@ -57,15 +59,17 @@ class Rotation:
                     f"cannot change the pool's secret: {node.name} did not take the new one ({outcome}). Nothing was "
                     f"changed. Try again, or leave {node.name} out and let it join again later"
                 )
-        if next_secret(self._data.path) != before:  # two that went on now would part
+        if not await asyncio.shield(self._use(secret, expected=before)):  # two that went on now would part
             raise UnavailableError("another machine is changing the pool's secret right now. Nothing was changed here")
-        keep_next(self._data.path, secret)
-        self._use()
         return secret
 
-    def keep(self, secret: bytes) -> None:
+    async def keep(self, secret: bytes) -> None:
         """Step 1 on a named node: durable on return. Raises LocalError."""
-        keep_next(self._data.path, secret)
+        await asyncio.shield(self._keep(secret))
+
+    async def _keep(self, secret: bytes) -> None:
+        async with self._changing:
+            await asyncio.to_thread(keep_next, self._data.path, secret)
         self._has_come.set()
 
     async def watch(self) -> None:
@@ -89,10 +93,10 @@ class Rotation:
         for rounds in count():
             addresses = self._others()[:_DIALLED_MAX]
             is_used = any(await asyncio.gather(*(_answers(address, tls) for address in addresses)))
-            if is_used and next_secret(self._data.path) == secret:
+            if is_used:
                 try:
-                    self._use()
-                    return
+                    if await asyncio.shield(self._use(secret, expected=secret)):
+                        return
                 except LocalError as error:
                     logger("node").error("%s", error)
             try:
@@ -102,11 +106,22 @@ class Rotation:
             except TimeoutError:
                 continue
 
-    def _use(self) -> None:
-        self._data.remember_hints(self._others())
-        use_next(self._data.path, self._identity.cluster_secret)
+    async def _use(self, secret: bytes, *, expected: bytes | None) -> bool:
+        """Begin to use `secret` if the next secret on the disk is still `expected`, and return whether it was.
+
+        Shield the call from cancellation: the thread would go on, and the node must then restart with what it wrote.
+        """
+        path = self._data.path
+        async with self._changing:
+            if await asyncio.to_thread(next_secret, path) != expected:
+                return False
+            if secret != expected:
+                await asyncio.to_thread(keep_next, path, secret)
+            await asyncio.to_thread(self._data.remember_hints, self._others())
+            await asyncio.to_thread(use_next, path, self._identity.cluster_secret)
         logger("node").warning("this pool has a new secret; restarting with it")
         asyncio.get_running_loop().call_later(STOP_DELAY_SECONDS, self._reopen)
+        return True
 
     def _others(self) -> list[Address]:
         mine = self._engine.me

@@ -302,7 +302,7 @@ class FakeRotation:
     async def begin(self, named: Sequence[NodeInfo], _give: Any) -> bytes:
         return bytes([len(named)]) * 32
 
-    def keep(self, secret: bytes) -> None:
+    async def keep(self, secret: bytes) -> None:
         self.kept = secret
 
 
