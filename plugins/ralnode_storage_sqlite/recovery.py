@@ -17,7 +17,8 @@ from logging import Logger
 from typing import Final, NamedTuple
 
 from ralnode.api import BlockKey, StorageError
-from ralnode.api.disk_errors import describe, is_damage, is_full
+from ralnode.api.database import secure_wal
+from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import MIB
 from ralnode.api.migrations import check_version
 from ralnode_storage_sqlite import carfile, schema
@@ -184,19 +185,6 @@ def _live_ends(index: sqlite3.Connection) -> list[tuple[int, int]]:
     return index.execute("SELECT id, end FROM segments WHERE live_count > 0").fetchall()
 
 
-def _empty_wal(index: sqlite3.Connection) -> None:
-    """Write the WAL's pages anew, into the index, and begin a new WAL.
-
-    After a failed fsync, the old WAL may have frames in memory that the disk lacks. A power cut would then also lose
-    every commit behind them.
-    """
-    try:
-        index.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
-    except sqlite3.Error as error:
-        if not is_full(error):  # a node must start on a full disk, so that files can be deleted
-            raise
-
-
 # --- where they differ
 
 
@@ -214,7 +202,7 @@ class _Mending:
         with closing(schema.connect(self._home.index)) as index:
             schema.prepare(index, self._home.index, say=self._say)
             index.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES}")
-            _empty_wal(index)
+            secure_wal(index)
             schema.set_owner(index, self._home.owner)
             self._home.mark()
             short = [segment for segment, end in _ends(index) if sizes.get(segment, 0) < end]

@@ -44,6 +44,20 @@ def is_safe_to_map(path: Path) -> bool:
     return file_system_type(path) in _SAFE_TO_MAP
 
 
+def secure_wal(connection: sqlite3.Connection) -> None:
+    """Move what an earlier process has left in the WAL into the database. Call it before the first commit that counts.
+
+    If that process ended after a failed fsync, its last frames may be only in the page cache, where they look valid.
+    Commits that were appended to them would be lost at the next reboot. A full disk must not stop a start, so the
+    WAL then stays. Raises sqlite3.Error.
+    """
+    try:
+        connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
+    except sqlite3.Error as error:
+        if not is_full(error):
+            raise
+
+
 def remedy_for(error: sqlite3.Error) -> str:
     """Return what the user can do about SQLite's error, as a sentence without its full stop."""
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF

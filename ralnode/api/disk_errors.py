@@ -34,6 +34,8 @@ _NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 _SQLITE_DAMAGE: Final = frozenset({sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB})
 _SQLITE_NO_ROOM: Final = frozenset({sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE})
+_SQLITE_IO: Final = frozenset({sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_FULL})
+_SQLITE_OF_QUERY: Final = frozenset({sqlite3.SQLITE_ERROR, sqlite3.SQLITE_INTERRUPT})
 _SQLITE_DAMAGE_TEXTS: Final = ("Could not decode to UTF-8", "unsupported file format")
 """These two errors come from the content of a database, but have no code of their own."""
 
@@ -65,6 +67,23 @@ def is_full(error: BaseException) -> bool:
     """Tell whether the error is the one passing condition that freeing disk space cures."""
     cause = _root_cause(error)
     return cause.errno in _NO_ROOM if isinstance(cause, OSError) else _sqlite_code(cause) in _SQLITE_NO_ROOM
+
+
+def is_failed_file_operation(error: BaseException) -> bool:
+    """Tell whether a file could not be used. A refusal, a bad query and a corrupt database do not count."""
+    cause = _root_cause(error)
+    if isinstance(cause, sqlite3.OperationalError):
+        return _sqlite_code(cause) & 0xFF not in _SQLITE_OF_QUERY and not is_damage(cause)
+    return isinstance(cause, OSError)
+
+
+def is_sqlite_io_failure(error: sqlite3.Error) -> bool:
+    """Tell whether the system failed to open, read or write a file for SQLite.
+
+    This is narrower than `is_failed_file_operation`, which includes errors that a damaged file can cause too. For
+    example, a wrong byte in the header makes a database read-only.
+    """
+    return _sqlite_code(error) & 0xFF in _SQLITE_IO
 
 
 def describe(error: BaseException) -> str:

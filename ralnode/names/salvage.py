@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from ralnode.api import LocalError
 from ralnode.api.database import database_error, database_uri
+from ralnode.api.disk_errors import is_sqlite_io_failure
 from ralnode.api.files import sync_folder
 from ralnode.api.limits import MIB
 from ralnode.core.files import HIDDEN
@@ -39,7 +40,6 @@ _BUILDING: Final = f"{FILE}.new"
 _ENDINGS: Final = ("-wal", "-shm", "")
 _HEADER: Final = b"\x02\x02\x00\x40\x20\x20"
 """Bytes 18 to 23 of every file in WAL mode. With others SQLite may read it, but never write."""
-_DISK_CODES: Final = (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_FULL)
 _NUMBERS: Final = ("clock", "expired", "lost", lacking.DIFFERING)
 _ROW, _SUM, _PAIR = (False, 19), (False, 5), (False, 2)
 _WRITER, _ENTRY, _DIGEST = (True, 5), (True, 10), (True, 3)
@@ -138,7 +138,7 @@ def _checkpoint(path: Path) -> None:
         with suppress(ValueError), closing(sqlite3.connect(database_uri(path), uri=True)) as db:
             db.execute("PRAGMA wal_checkpoint")
     except sqlite3.Error as error:
-        if getattr(error, "sqlite_errorcode", 0) & 0xFF in _DISK_CODES:
+        if is_sqlite_io_failure(error):
             raise
         require_readable(path)
 

@@ -9,13 +9,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import LocalError
-from ralnode.api.database import database_uri
+from ralnode.api.database import database_uri, secure_wal
 from ralnode.api.migrations import migrate
 from ralnode.core.trusted_time import Ages
 from ralnode.names import checksums
 from ralnode.names.checking import check_all, check_parts, check_side_tables, check_structure, check_version, damage_in
 from ralnode.names.checksums import STORED, DamagedError, row_checksum
-from ralnode.names.durability import secure_wal
 from ralnode.names.rows import KINDS, NEVER, Content, Id, Kind, Row, Writer, joined, split
 from ralnode.names.schema import SCHEMA as SCHEMA
 

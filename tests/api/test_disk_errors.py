@@ -8,7 +8,15 @@ from contextlib import closing
 import pytest
 
 from ralnode.api import StorageError
-from ralnode.api.disk_errors import Fault, classify, describe, is_damage, is_full
+from ralnode.api.disk_errors import (
+    Fault,
+    classify,
+    describe,
+    is_damage,
+    is_failed_file_operation,
+    is_full,
+    is_sqlite_io_failure,
+)
 
 
 def os_error(name):
@@ -49,6 +57,18 @@ def test_a_database_that_is_full_or_cannot_be_opened_is_not_damaged(tmp_path):
     assert classify(full) is classify(closed) is Fault.PASSING
     assert (is_full(full), is_full(closed)) == (True, False)
     assert describe(full) == "database or disk is full (SQLITE_FULL)"
+
+
+def test_a_failed_file_operation_is_told_from_a_bad_query_a_refusal_and_damage(tmp_path):
+    (tmp_path / "bad.db").write_bytes(b"x" * 4096)
+    closed = sqlite_error(tmp_path / "absent" / "a.db", "SELECT 1")
+    read_only = sqlite_error(tmp_path / "a.db", "PRAGMA query_only = 1", "CREATE TABLE t (a)")
+    mistaken = sqlite_error(tmp_path / "a.db", "SELECT * FROM absent")
+    damaged = sqlite_error(tmp_path / "bad.db", "SELECT * FROM sqlite_master")
+    errors = [closed, read_only, mistaken, damaged]
+    assert list(filter(is_sqlite_io_failure, errors)) == [closed]
+    assert list(filter(is_failed_file_operation, [*errors, StorageError("refused")])) == [closed, read_only]
+    assert is_failed_file_operation(os_error("EACCES"))
 
 
 def test_one_of_our_errors_is_judged_by_its_cause():

@@ -18,10 +18,10 @@ from threading import RLock
 from typing import Any, Final, NamedTuple
 
 from ralnode.api import LocalError, UnavailableError
-from ralnode.api.database import database_error, database_uri
+from ralnode.api.database import database_error, database_uri, secure_wal
 from ralnode.api.disk_errors import is_damage
 from ralnode.api.migrations import Schema, migrate, run_script
-from ralnode.names.durability import rewrite_header, secure_wal
+from ralnode.names.durability import rewrite_header
 from ralnode.names.readability import require_readable
 from ralnode.names.rows import Id, Writer
 from ralnode.node.add.model import Stamp

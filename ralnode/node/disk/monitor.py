@@ -7,7 +7,6 @@ the owner's `retry` succeeds. Nothing is retried while all is well, so an idle n
 from __future__ import annotations
 
 import asyncio
-import sqlite3
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
@@ -15,7 +14,7 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from ralnode.api import RalnodeError
-from ralnode.api.disk_errors import describe, is_damage, is_full
+from ralnode.api.disk_errors import describe, is_failed_file_operation, is_full
 from ralnode.api.problems import DISK_FILLED, DISK_GONE, DISK_KINDS, FILE_FAILING, Problem
 from ralnode.api.workers import Workers
 from ralnode.node import limits
@@ -25,7 +24,6 @@ from ralnode.node.disk.wal_index import lock_wal_indexes
 
 _LOOK_SECONDS: Final = 0.5
 """A call is looked at only once it has taken this long, so that a status request costs nothing while all is well."""
-_NOT_OF_DISK: Final = (sqlite3.SQLITE_ERROR, sqlite3.SQLITE_INTERRUPT)
 
 
 class FileMonitor:
@@ -55,7 +53,7 @@ class FileMonitor:
         try:
             yield
         except Exception as error:
-            if _is_of_disk(error):
+            if is_failed_file_operation(error):
                 kind = DISK_FILLED if is_full(error) else FILE_FAILING
                 self.failure = Problem(kind, text=f"{self.name}: {describe(error)}")
                 with suppress(OSError):
@@ -73,17 +71,6 @@ class FileMonitor:
             if now - began >= _LOOK_SECONDS
         )
         return Problem(FILE_FAILING, text=f"{self.name}: the disk does not answer") if self.is_stalled else self.failure
-
-
-def _is_of_disk(error: Exception) -> bool:
-    """Tell whether an error is a failed file operation. Refusals, bad queries and damage, which is reported elsewhere, are not."""
-    cause: BaseException | None = error
-    while cause is not None and not isinstance(cause, OSError | sqlite3.Error):
-        cause = cause.__cause__
-    if isinstance(cause, sqlite3.Error):
-        code = getattr(cause, "sqlite_errorcode", 0) & 0xFF
-        return isinstance(cause, sqlite3.OperationalError) and code not in _NOT_OF_DISK and not is_damage(cause)
-    return cause is not None
 
 
 class FolderMonitor:
