@@ -1,4 +1,4 @@
-"""`Faults` holds what is wrong with the store's disk at present, in the words that the status shows."""
+"""`DiskHealth` holds what is wrong with the store's disk at present, in the words that the status shows."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def syncing() -> Iterator[None]:
 
 
 @dataclass(slots=True)
-class Faults:
+class DiskHealth:
     """Each string gives the reason for one kind of fault, or is empty. The object outlives a rebuild of the index."""
 
     failed_write: str = ""

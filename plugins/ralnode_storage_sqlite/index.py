@@ -22,7 +22,7 @@ from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import BLOCK_BYTES_MAX
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Stamp
-from ralnode_storage_sqlite.faults import Faults, UnreadableError
+from ralnode_storage_sqlite.faults import DiskHealth, UnreadableError
 from ralnode_storage_sqlite.threads import Threads
 
 Row: TypeAlias = tuple[Any, ...]
@@ -53,7 +53,7 @@ _QUARANTINED: Final = (
 
 
 class IndexDamagedError(StorageError):
-    """The index seems to be corrupt. `Faults` has been told."""
+    """The index seems to be corrupt. `DiskHealth` has been told."""
 
 
 class Place(NamedTuple):
@@ -120,7 +120,7 @@ class _Reading:
 class Index:
     """Open it, ask, close it. All methods raise StorageError when SQLite cannot read its own file."""
 
-    def __init__(self, path: Path, threads: Threads, faults: Faults) -> None:
+    def __init__(self, path: Path, threads: Threads, faults: DiskHealth) -> None:
         self.path = path
         self.has_failed = False
         """Whether SQLite has complained since the start."""

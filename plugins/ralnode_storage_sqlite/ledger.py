@@ -15,7 +15,7 @@ from ralnode.api import StorageFullError, Usage
 from ralnode.api.limits import GIB, KIB, MIB, PUT_BATCH_BLOCKS, PUT_BATCH_BYTES
 from ralnode_storage_sqlite import carfile
 from ralnode_storage_sqlite.cache import Cache
-from ralnode_storage_sqlite.faults import Faults
+from ralnode_storage_sqlite.faults import DiskHealth
 from ralnode_storage_sqlite.schema import BLOCK_ROW_BYTES, CACHE_ROW_BYTES, FRAME_BYTES, PAGE_BYTES
 
 _WAL_BYTES_SMALL: Final = 2 * MIB
@@ -138,7 +138,7 @@ class Ledger:
     """Of the records of these blocks."""
     linked_count: int = 0
     linked_bytes: int = 0
-    faults: Faults = field(default_factory=Faults)
+    faults: DiskHealth = field(default_factory=DiskHealth)
 
     @property
     def used_bytes(self) -> int:

@@ -13,7 +13,7 @@ from typing import Final, TypeAlias, TypeVar
 
 from ralnode.api import StorageError
 from ralnode_storage_sqlite.disk import Disk
-from ralnode_storage_sqlite.faults import CHECK_DISK, Faults, UnreadableError
+from ralnode_storage_sqlite.faults import CHECK_DISK, DiskHealth, UnreadableError
 from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.probe import probe_reads, probe_segment, probe_writes
 from ralnode_storage_sqlite.threads import Threads
@@ -28,9 +28,9 @@ _FULL_TICKS: Final = 10
 
 
 class DiskMonitor:
-    """The store passes its callers' reads and writes through `read` and `limit`, and runs both `watch_` methods."""
+    """The store passes its callers' reads and writes through `read` and `abort_on_hang`, and runs both `watch_` methods."""
 
-    def __init__(self, faults: Faults, timeout_seconds: float) -> None:
+    def __init__(self, faults: DiskHealth, timeout_seconds: float) -> None:
         self.tick_seconds = min(_TICK_SECONDS_MAX, timeout_seconds / _TICKS_PER_TIMEOUT_MIN)
         self._faults = faults
         self._timeout_seconds = timeout_seconds
@@ -40,7 +40,7 @@ class DiskMonitor:
         self._failed_reads: dict[int | None, Read] = {}
         """The latest read that failed in each segment. The key None stands for the other files, such as the index."""
 
-    async def limit(self, work: Awaitable[T]) -> T:
+    async def abort_on_hang(self, work: Awaitable[T]) -> T:
         """Await `work`. While the disk hangs, cancel it after a tick or two and raise StorageError.
 
         A change that was cancelled may still be carried out later, so do not use this to delete or release blocks.
@@ -59,9 +59,9 @@ class DiskMonitor:
         raise StorageError(f"the disk hangs: it has not answered for {self._timeout_seconds:g} s. {CHECK_DISK}.")
 
     async def read(self, attempt: Callable[[], Awaitable[T]]) -> T:
-        """Run a read under `limit`. If it fails, the status names the error until the files that failed can be read again."""
+        """Run a read under `abort_on_hang`. If it fails, the status names the error until the files that failed can be read again."""
         try:
-            return await self.limit(attempt())
+            return await self.abort_on_hang(attempt())
         except UnreadableError as error:
             self._note_failed_read(attempt, error)
             raise

@@ -18,7 +18,7 @@ from ralnode.api.disk_errors import is_damage, is_full
 from ralnode_storage_sqlite import ledger as room
 from ralnode_storage_sqlite.disk import Disk
 from ralnode_storage_sqlite.evicting import Evictor
-from ralnode_storage_sqlite.faults import Faults
+from ralnode_storage_sqlite.faults import DiskHealth
 from ralnode_storage_sqlite.home import Home
 from ralnode_storage_sqlite.index import Index
 from ralnode_storage_sqlite.ledger import Ledger
@@ -201,9 +201,9 @@ def start_store(recovery: Recovery, listeners: Listeners, monitor: DiskMonitor) 
     return opened
 
 
-def _check_for(faults: Faults, *, is_sealed: bool) -> Check:
+def _check_for(faults: DiskHealth, *, is_sealed: bool) -> Check:
     if faults.is_index_suspect:
-        return Check.NEEDLESS if faults.is_index_inconsistent else Check.THOROUGH
+        return Check.KNOWN_CORRUPT if faults.is_index_inconsistent else Check.THOROUGH
     return Check.LATER if is_sealed else Check.QUICK
 
 

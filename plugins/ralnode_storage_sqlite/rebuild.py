@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import StorageError
-from ralnode.api.disk_errors import Fault, classify, describe, is_damage
+from ralnode.api.disk_errors import ErrorClass, classify, describe, is_damage
 from ralnode.api.migrations import check_version
 from ralnode_storage_sqlite import schema
 from ralnode_storage_sqlite.disk import Disk, Stamp
@@ -147,7 +147,7 @@ class Rebuild:
     def _note_broken(self, error: sqlite3.Error) -> None:
         """Go on without the rest of a table, unless another attempt may be able to read it."""
         lacks_table = getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_ERROR
-        is_given_up = self._skips_unreadable and classify(error) is Fault.DISK_MISSING
+        is_given_up = self._skips_unreadable and classify(error) is ErrorClass.DISK_MISSING
         if not (is_damage(error) or is_given_up or lacks_table or isinstance(error, sqlite3.IntegrityError)):
             raise error
         self._is_old_broken = True

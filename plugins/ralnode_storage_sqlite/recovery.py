@@ -17,7 +17,7 @@ from logging import Logger
 from typing import Final, NamedTuple
 
 from ralnode.api import BlockKey, StorageError
-from ralnode.api.database import secure_wal
+from ralnode.api.database import checkpoint_old_wal
 from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import MIB
 from ralnode.api.migrations import check_version
@@ -41,7 +41,7 @@ class Check(Enum):
     LATER = "the caller checks them: see seal.py"
     QUICK = "as at every start"
     THOROUGH = "SQLite has reported corruption"
-    NEEDLESS = "the index is known to be damaged"
+    KNOWN_CORRUPT = "the index is known to be damaged"
 
 
 class Recovered(NamedTuple):
@@ -123,7 +123,7 @@ def _doubt(home: Home, disk: Disk, say: Say, check: Check) -> _Doubt:
                 home.check_disk_is_there(_live_count(index))
             elif disagreement := _disagreement(home, index, sizes):
                 return _Doubt(disagreement)
-            if check is Check.NEEDLESS:
+            if check is Check.KNOWN_CORRUPT:
                 return _Doubt("index.db contradicts itself", is_damage=True)
             damage = "" if check is Check.LATER else damage_in(index, is_thorough=check is Check.THOROUGH)
             return _Doubt(damage, bool(damage))
@@ -202,7 +202,7 @@ class _Mending:
         with closing(schema.connect(self._home.index)) as index:
             schema.prepare(index, self._home.index, say=self._say)
             index.execute(f"PRAGMA wal_autocheckpoint = {_CHECKPOINT_PAGES}")
-            secure_wal(index)
+            checkpoint_old_wal(index)
             schema.set_owner(index, self._home.owner)
             self._home.mark()
             short = [segment for segment, end in _ends(index) if sizes.get(segment, 0) < end]

@@ -13,7 +13,7 @@ from logging import Logger
 from typing import Final, TypeAlias
 
 from ralnode.api import StorageError
-from ralnode_storage_sqlite.faults import Faults
+from ralnode_storage_sqlite.faults import DiskHealth
 
 Reopen: TypeAlias = Callable[[Callable[[str], None]], Awaitable[bool]]
 """Closes and opens the store, reports its progress from a thread, and returns whether the index was rebuilt."""
@@ -26,7 +26,7 @@ _REST_FACTOR: Final = 10
 class IndexRepair:
     """Runs a background task from its creation until `stop`, which reopens the store when its index is suspect."""
 
-    def __init__(self, faults: Faults, reopen: Reopen, tick_seconds: float, log: Logger) -> None:
+    def __init__(self, faults: DiskHealth, reopen: Reopen, tick_seconds: float, log: Logger) -> None:
         self._faults = faults
         self._reopen = reopen
         self._tick_seconds = tick_seconds

@@ -172,14 +172,14 @@ class SqliteStorage:
                 raise UnreadableError(describe(error)) from error
             return opened.parts.ledger.reserve(size_bytes, free_bytes)
 
-        return await self._monitor.limit(opened.evictor.make_room_for(attempt))
+        return await self._monitor.abort_on_hang(opened.evictor.make_room_for(attempt))
 
     def usage(self) -> Usage:
         return (self._ledger if self._repair is not None else self._open.parts.ledger).usage()
 
     async def measure(self) -> Usage:
         with contextlib.suppress(StorageError):  # the disk hangs or the index is being rebuilt, and the usage says so
-            await self._monitor.limit(self._measure(self._open))
+            await self._monitor.abort_on_hang(self._measure(self._open))
         return self.usage()
 
     async def _measure(self, opened: Opened) -> None:
@@ -215,7 +215,7 @@ class SqliteStorage:
         if sum(len(block.data) for block in blocks) > UNACKNOWLEDGED_BYTES_MAX:
             raise StorageError(f"cannot store more than {UNACKNOWLEDGED_BYTES_MAX} B at once. Nothing was stored.")
         if blocks:
-            await self._monitor.limit(self._put(blocks, reservation, written, staged=staged))
+            await self._monitor.abort_on_hang(self._put(blocks, reservation, written, staged=staged))
 
     async def _put(
         self,
@@ -242,7 +242,7 @@ class SqliteStorage:
         for piece in _sorted_pieces(
             opened.losses.without_banned(keys) if missing else keys, opened.parts.ledger.rows_at_once
         ):
-            missing += await self._monitor.limit(opened.writer.submit(KeepBlocks(piece)))
+            missing += await self._monitor.abort_on_hang(opened.writer.submit(KeepBlocks(piece)))
         return missing
 
     async def release(self, keys: Sequence[BlockKey], *, staged_only: bool = False) -> None:
@@ -252,8 +252,8 @@ class SqliteStorage:
         await opened.evictor.restore_room()
 
     async def link(self, path: Path, slices: Sequence[FileSlice]) -> None:
-        await self._monitor.limit(self._open.losses.lift_bans(each.key for each in slices))
-        await self._monitor.limit(self._open.linking.link(path, slices))
+        await self._monitor.abort_on_hang(self._open.losses.lift_bans(each.key for each in slices))
+        await self._monitor.abort_on_hang(self._open.linking.link(path, slices))
 
     async def delete(self, keys: Sequence[BlockKey]) -> int:
         opened = self._open
@@ -269,8 +269,10 @@ class SqliteStorage:
     async def save_state(self, items: Mapping[bytes, bytes | None]) -> None:
         if items:
             opened, change = self._open, SaveState(dict(items))
-            await self._monitor.limit(opened.evictor.restore_room(opened.parts.ledger.state_bytes(change.row_count)))
-            await self._monitor.limit(opened.writer.submit(change))
+            await self._monitor.abort_on_hang(
+                opened.evictor.restore_room(opened.parts.ledger.state_bytes(change.row_count))
+            )
+            await self._monitor.abort_on_hang(opened.writer.submit(change))
 
     # --- reading
 

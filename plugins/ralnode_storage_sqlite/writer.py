@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from ralnode.api import StorageError, StorageFullError
 from ralnode.api.database import remedy_for
-from ralnode.api.disk_errors import Fault, classify, describe, is_full
+from ralnode.api.disk_errors import ErrorClass, classify, describe, is_full
 from ralnode.api.limits import MIB
 from ralnode_storage_sqlite.admission import Admission, Entry
 from ralnode_storage_sqlite.changes import ANY_RANK, Change, MoveBlocks, PutBlocks
@@ -127,8 +127,8 @@ class Writer:
     def note_failure(self, error: Exception, reason: str = "") -> None:
         """Pause writing, end it until the next start, or have the index checked, whichever the error calls for."""
         if isinstance(error, ReadOnlyError | IndexDamagedError):
-            pass  # `Faults` has the cause already
-        elif classify(error) is Fault.DAMAGE:
+            pass  # `DiskHealth` has the cause already
+        elif classify(error) is ErrorClass.DAMAGE:
             self._faults.is_index_suspect = True
         elif _can_be_undone(error):
             self._faults.refused_write = reason or self._reason(error)
@@ -311,7 +311,7 @@ def _can_be_undone(error: Exception) -> bool:
         return True
     if isinstance(error, sqlite3.Error):  # after any other error, it is unknown whether a commit has happened
         return is_full(error)
-    return isinstance(error, OSError) and not isinstance(error, SyncError) and classify(error) is Fault.PASSING
+    return isinstance(error, OSError) and not isinstance(error, SyncError) and classify(error) is ErrorClass.PASSING
 
 
 def _remedy(error: Exception) -> str:

@@ -44,7 +44,7 @@ def is_safe_to_map(path: Path) -> bool:
     return file_system_type(path) in _SAFE_TO_MAP
 
 
-def secure_wal(connection: sqlite3.Connection) -> None:
+def checkpoint_old_wal(connection: sqlite3.Connection) -> None:
     """Move what an earlier process has left in the WAL into the database. Call it before the first commit that counts.
 
     If that process ended after a failed fsync, its last frames may be only in the page cache, where they look valid.

@@ -13,7 +13,7 @@ from enum import Enum
 from typing import Final
 
 
-class Fault(Enum):
+class ErrorClass(Enum):
     """The meaning of a failed file operation."""
 
     DAMAGE = "damage"
@@ -40,7 +40,7 @@ _SQLITE_DAMAGE_TEXTS: Final = ("Could not decode to UTF-8", "unsupported file fo
 """These two errors come from the content of a database, but have no code of their own."""
 
 
-def classify(error: BaseException, *, disk_answers: bool = False) -> Fault:
+def classify(error: BaseException, *, disk_answers: bool = False) -> ErrorClass:
     """Return what an `OSError` or `sqlite3.Error` means. Any other error is judged by the error that caused it.
 
     A bad sector and a dead disk both give EIO, and a deleted file and an unmounted disk both give ENOENT. Such errors
@@ -54,13 +54,13 @@ def classify(error: BaseException, *, disk_answers: bool = False) -> Fault:
         return _classify_sqlite(cause)
     code = cause.errno if isinstance(cause, OSError) else None
     if code in _UNREADABLE or code in _ABSENT:
-        return Fault.DAMAGE if disk_answers else Fault.DISK_MISSING
-    return Fault.DISK_MISSING if code in _DETACHED else Fault.PASSING
+        return ErrorClass.DAMAGE if disk_answers else ErrorClass.DISK_MISSING
+    return ErrorClass.DISK_MISSING if code in _DETACHED else ErrorClass.PASSING
 
 
 def is_damage(error: BaseException, *, disk_answers: bool = False) -> bool:
     """Tell whether `classify` takes the error for damage."""
-    return classify(error, disk_answers=disk_answers) is Fault.DAMAGE
+    return classify(error, disk_answers=disk_answers) is ErrorClass.DAMAGE
 
 
 def is_full(error: BaseException) -> bool:
@@ -95,15 +95,15 @@ def describe(error: BaseException) -> str:
     return f"{cause} ({name})" if name else str(cause)
 
 
-def _classify_sqlite(error: sqlite3.Error) -> Fault:
+def _classify_sqlite(error: sqlite3.Error) -> ErrorClass:
     code = _sqlite_code(error)
     if code & 0xFF in _SQLITE_DAMAGE or any(text in str(error) for text in _SQLITE_DAMAGE_TEXTS):
-        return Fault.DAMAGE
+        return ErrorClass.DAMAGE
     if code in _SQLITE_NO_ROOM or code == sqlite3.SQLITE_IOERR_NOMEM:
-        return Fault.PASSING
+        return ErrorClass.PASSING
     if code & 0xFF == sqlite3.SQLITE_IOERR or code == sqlite3.SQLITE_READONLY_DBMOVED:
-        return Fault.DISK_MISSING
-    return Fault.PASSING
+        return ErrorClass.DISK_MISSING
+    return ErrorClass.PASSING
 
 
 def _sqlite_code(error: BaseException) -> int:

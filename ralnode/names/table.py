@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from ralnode.api import LocalError
-from ralnode.api.database import database_uri, secure_wal
+from ralnode.api.database import checkpoint_old_wal, database_uri
 from ralnode.api.migrations import migrate
 from ralnode.core.trusted_time import Ages
 from ralnode.names import checksums
@@ -131,7 +131,7 @@ class Table:
             self.is_checked = False
         else:
             check_all(self.db)
-        secure_wal(self.db)
+        checkpoint_old_wal(self.db)
         checksums.keep_current(self.db)
         for each in _SCRATCH:
             self.db.execute(f"CREATE TEMP TABLE {each}")

@@ -9,7 +9,7 @@ import pytest
 
 from ralnode.api import StorageError
 from ralnode.api.disk_errors import (
-    Fault,
+    ErrorClass,
     classify,
     describe,
     is_damage,
@@ -32,18 +32,18 @@ def sqlite_error(path, *statements):
 
 @pytest.mark.parametrize("name", ["EMFILE", "ENFILE", "ENOMEM", "EACCES", "EPERM", "ENOSPC", "EROFS", "EPROTO"])
 def test_a_lack_of_something_and_an_unknown_error_are_never_damage(name):
-    assert classify(os_error(name)) is classify(os_error(name), disk_answers=True) is Fault.PASSING
+    assert classify(os_error(name)) is classify(os_error(name), disk_answers=True) is ErrorClass.PASSING
 
 
 @pytest.mark.parametrize("name", ["EIO", "EBADMSG", "EUCLEAN", "ENOENT"])
 def test_an_unreadable_or_absent_file_is_damage_only_on_a_disk_that_answers(name):
-    assert classify(os_error(name)) is Fault.DISK_MISSING
+    assert classify(os_error(name)) is ErrorClass.DISK_MISSING
     assert is_damage(os_error(name), disk_answers=True)
 
 
 @pytest.mark.parametrize("name", ["ENXIO", "ENODEV", "ESTALE", "ENOTCONN"])
 def test_a_detached_device_is_a_missing_disk(name):
-    assert classify(os_error(name), disk_answers=True) is Fault.DISK_MISSING
+    assert classify(os_error(name), disk_answers=True) is ErrorClass.DISK_MISSING
 
 
 def test_a_file_that_is_no_database_is_damage(tmp_path):
@@ -54,7 +54,7 @@ def test_a_file_that_is_no_database_is_damage(tmp_path):
 def test_a_database_that_is_full_or_cannot_be_opened_is_not_damaged(tmp_path):
     full = sqlite_error(tmp_path / "a.db", "PRAGMA max_page_count = 1", "CREATE TABLE t (a)")
     closed = sqlite_error(tmp_path / "absent" / "a.db", "SELECT 1")
-    assert classify(full) is classify(closed) is Fault.PASSING
+    assert classify(full) is classify(closed) is ErrorClass.PASSING
     assert (is_full(full), is_full(closed)) == (True, False)
     assert describe(full) == "database or disk is full (SQLITE_FULL)"
 
@@ -73,6 +73,6 @@ def test_a_failed_file_operation_is_told_from_a_bad_query_a_refusal_and_damage(t
 
 def test_one_of_our_errors_is_judged_by_its_cause():
     error = StorageError("cannot write")
-    assert (classify(error), describe(error)) == (Fault.PASSING, "cannot write")
+    assert (classify(error), describe(error)) == (ErrorClass.PASSING, "cannot write")
     error.__cause__ = os_error("ENODEV")
-    assert (classify(error), describe(error)) == (Fault.DISK_MISSING, "No such device (ENODEV)")
+    assert (classify(error), describe(error)) == (ErrorClass.DISK_MISSING, "No such device (ENODEV)")

@@ -18,7 +18,7 @@ from threading import RLock
 from typing import Any, Final, NamedTuple
 
 from ralnode.api import LocalError, UnavailableError
-from ralnode.api.database import database_error, database_uri, secure_wal
+from ralnode.api.database import checkpoint_old_wal, database_error, database_uri
 from ralnode.api.disk_errors import is_damage
 from ralnode.api.migrations import Schema, migrate, run_script
 from ralnode.names.durability import rewrite_header
@@ -267,7 +267,7 @@ class FileIndex:
             ):
                 db.execute(f"PRAGMA {setting}")
             migrate(db, self._path, SCHEMA)
-            secure_wal(db)
+            checkpoint_old_wal(db)
         except BaseException:
             db.close()
             raise

@@ -21,7 +21,7 @@ from typing import Any, Final
 from ralnode.api import Address, ConfigError, LocalError, NodeId, UnavailableError
 from ralnode.api.ballast import Ballast
 from ralnode.api.database import check_sqlite_version
-from ralnode.api.disk_errors import Fault, classify, is_full
+from ralnode.api.disk_errors import ErrorClass, classify, is_full
 from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.limits import CAPACITY_BYTES_MIN, DISK_TIMEOUT_SECONDS
 from ralnode.api.migrations import check_version
@@ -311,7 +311,7 @@ def _cure(error: OSError) -> str:
         return "Make room on that disk and start again, or set [node] data_dir to a directory on another one"
     if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM):
         return f"Give the node more {'memory' if error.errno == errno.ENOMEM else 'file descriptors'}, and try again"
-    if error.errno not in (errno.ENOENT, errno.ENOTDIR) and classify(error) is Fault.DISK_MISSING:
+    if error.errno not in (errno.ENOENT, errno.ENOTDIR) and classify(error) is ErrorClass.DISK_MISSING:
         return "Check that disk (dmesg) and its cable"
     return f"Give the user that runs ralnode (uid {os.geteuid()}) the right to write there, or set [node] data_dir"
 
