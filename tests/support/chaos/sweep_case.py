@@ -178,7 +178,8 @@ class Runner:
             assert self._node.is_running, f"it exits with {self._node.exit_code}"
             is_waiting = self._request and self._request.is_alive()
             is_harmless = case.scope == "file" and not (self._errors or is_waiting)
-            return case.scope == "once" or is_harmless or self._disk_problems()
+            is_quarantined = _is_damaged_segment(case) and "bad block in file" in self._node.log()
+            return case.scope == "once" or is_harmless or is_quarantined or self._disk_problems()
 
         self._until(is_named, "the status does not name the fault", pause_seconds=0.1)
 
@@ -217,7 +218,7 @@ class Runner:
             assert not isinstance(error, AssertionError), error
         told = "\n".join([self._node.log(), *map(str, self._errors)])
         assert not (found := _BUG.search(told)), f"it speaks of a bug: {_line_of(found)}"
-        may_suspect = (case.call, case.error, case.scope) == ("read", "EIO", "once")
+        may_suspect = (case.call, case.error, case.scope) == ("read", "EIO", "once") or _is_damaged_segment(case)
         wrong_words = _REPAIR if may_suspect else f"{_REPAIR}|{_SUSPICION}"
         assert not (found := re.search(wrong_words, told)), f"it takes the fault for damage: {_line_of(found)}"
         aside = [file.name for file in self._node.data.iterdir() if "damaged" in file.name]
@@ -263,3 +264,8 @@ def main(folder):
 
 if __name__ == "__main__":
     main(Path(sys.argv[1]))
+
+
+def _is_damaged_segment(case):
+    """Tell whether one segment gives EIO on a disk that works otherwise, for which its blocks are quarantined."""
+    return (case.file, case.error, case.scope) == ("segments/N.car", "EIO", "file") and case.call in ("open", "read")
