@@ -42,7 +42,7 @@ def test_du_lists_folders_largest_first_and_the_trash(node: NodeProcess, then: s
     assert [tuple(each.values()) for each in now["folders"]] == [
         ("trip/b", 2, 31_005), ("trip/c", 1, 3000), ("trip/b/deep", 1, 5), ("trip/a", 1, 2), ("trip/empty", 0, 0),
     ]  # fmt: skip
-    assert "another 700 B, 2% of the whole" in node.cli.ok("du", "trip").out
+    assert "up to 700 B more, 2% of the whole" in node.cli.ok("du", "trip").out
     assert node.cli.ok("du", f"trip@{then}", "--json").json["size_bytes"] == 34_707
     assert "did you mean 'trip'" in node.cli("du", "trap").err.lower()
 

@@ -69,7 +69,7 @@ def _lines(top: FolderSize, folders: list[FolderSize], trash_bytes: int) -> Iter
     if trash_bytes:
         share = round(100 * trash_bytes / (trash_bytes + top.size_bytes))
         where = f" {argument(top.path)}" if top.path else ""
-        yield f"\nDeleted files and old versions take another {format_size(trash_bytes)}, {share}% of the whole."
+        yield f"\nDeleted files and old versions take up to {format_size(trash_bytes)} more, {share}% of the whole."
         yield f"To list the deleted ones: ralnode ls --deleted{where}"
 
 

@@ -170,7 +170,7 @@ def trash(answer: TrashAnswer, now_ms: int) -> RenderableType:
     folder = f" {argument(answer.path)}" if answer.path and answer.folder_bytes is not None else ""
     size = format_size(answer.size_bytes if answer.folder_bytes is None else answer.folder_bytes)
     total = (
-        f"Deleted files and old versions take {size}.\nTo bring one back: ralnode undelete NAME\n"
+        f"Deleted files and old versions take up to {size}.\nTo bring one back: ralnode undelete NAME\n"
         f"To delete all of it for good: ralnode rm --trash{folder}"
     )
     return Group(made, Text(), Text(total, style="dim"))

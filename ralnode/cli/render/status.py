@@ -72,9 +72,8 @@ def _footer(status: ClusterStatus) -> Text:
 
 def _room(status: ClusterStatus) -> str:
     if status.trash_bytes > status.storable_bytes // _TOLD_PART:
-        trash = (
-            f" Deleted files and old versions take {format_size(status.trash_bytes)}: ralnode rm --trash frees them."
-        )
+        size = format_size(status.trash_bytes)
+        trash = f" Deleted files and old versions take up to {size}: ralnode rm --trash removes them."
     else:
         trash = ""
     if status.storable_bytes:
