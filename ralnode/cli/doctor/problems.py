@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from ralnode.api import Health, Liveness
-from ralnode.cli.doctor.finding import Finding, Target, ok, warning
+from ralnode.api.problems import DISK_KINDS
+from ralnode.cli.doctor.finding import Finding, Target, bad, ok, warning
 
 _REMEDIES: Final = {
     Health.TOO_FEW_MACHINES: "switch on or add a machine, or ask for fewer copies: ralnode set PATH --copies N",
@@ -26,6 +27,8 @@ def look(target: Target) -> Iterator[Finding]:
                 )
             elif problem.is_transient:
                 yield ok(problem.kind, found)
+            elif node.is_me and problem.kind in DISK_KINDS:
+                yield bad(problem.kind, found, problem.advice)
             else:
                 yield warning(problem.kind, found, problem.advice)
     if target.status and target.status.health in _REMEDIES:
