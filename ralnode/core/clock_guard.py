@@ -74,6 +74,8 @@ class ClockGuard:
         self._unconfirmed_since_ms = 0
         """The date of the first start since the time was last confirmed. It is 0 once confirmed, and on a lone machine."""
         self._misdated: Gap | None = None
+        self._later_peer: NodeId | None = None
+        """Another machine that has shown a later time, unless one has agreed with this clock since."""
         self._saved_at = 0.0
         self._saved_latest_ms = 0
         self._is_unsaved = False
@@ -113,12 +115,15 @@ class ClockGuard:
         is_other = info is not None and not self._shares_clock(info)
         if is_other and body.unix_ms >= EARLIEST_MS:
             self._peer_origin_ms = origin_ms(now._replace(unix_ms=body.unix_ms))
+        if is_other and self._peers.ahead_ms(peer, now) > 0:
+            self._later_peer = peer
         if info is None or self._peers.ahead_ms(peer, now) or now.unix_ms < EARLIEST_MS:
             return
-        if (self._time.is_confirmed and not self._time.gaps) or self._dispute(now) is not None:
+        is_settled = self._time.is_confirmed and not self._time.gaps and self._later_peer is None
+        if is_settled or self._dispute(now) is not None:
             return
         if is_other:
-            self._note_misdated()
+            self._note_misdated(now)
             self.confirm(now)
         elif abs(body.unix_ms - body.run_seconds * 1000 - info.started_unix_ms) <= STEP_MS:
             self._change(self._time.witnessed(now, info.started_unix_ms - STEP_MS))
@@ -126,14 +131,15 @@ class ClockGuard:
     def confirm(self, now: Instant) -> None:
         """Accept the wall clock as correct, and close all gaps. The caller has made sure that `why_unconfirmable` is empty."""
         self._is_unsaved |= bool(self._unconfirmed_since_ms)
-        self._unconfirmed_since_ms = 0
+        self._unconfirmed_since_ms, self._later_peer = 0, None
         self._change(TrustedTime(origin_ms(now), is_confirmed=True))
 
-    def _note_misdated(self) -> None:
+    def _note_misdated(self, now: Instant) -> None:
         """Record the dates at which the clock may have been behind: from an unconfirmed start until its last jump ahead."""
         since_ms = self._unconfirmed_since_ms
         steps = [gap for gap in self._time.gaps if 0 < since_ms <= gap.start_ms and gap.size_ms > WRONG_MS]
-        if steps:  # after a power cut, the gap begins at the last save, a little before the last change
+        if steps and sum(gap.size_ms for gap in steps) + self._time.step_ms(now) > WRONG_MS:  # not taken back
+            # After a power cut, the gap begins at the last save, a little before the last change.
             self._misdated = Gap(since_ms, steps[-1].start_ms + WRONG_MS)
 
     def _change(self, time: TrustedTime) -> None:
@@ -194,7 +200,13 @@ class ClockGuard:
         """Judge the ages of rows at this instant, or at the date `latest_ms` if that is earlier. Any thread may ask."""
         ages = self._time.ages(now)
         now_ms = ages.now_ms if latest_ms is None else min(ages.now_ms, latest_ms)
-        return ages._replace(now_ms=now_ms, misdated=self._misdated, shared_until_ms=self._shared_until_ms)
+        peer, has_written = self._later_peer, 0 < self._unconfirmed_since_ms < self._files.latest_ms
+        return ages._replace(
+            now_ms=now_ms,
+            misdated=self._misdated,
+            shared_until_ms=self._shared_until_ms,
+            has_doubtful_rows=has_written and peer is not None and self._membership.is_live(peer),
+        )
 
     def trusted_dates(self, now: Instant) -> TrustedDates | None:
         """Return what the expiry of trash may rely on; None while the clock is wrong, or may be."""

@@ -42,6 +42,8 @@ class Ages(NamedTuple):
     """Between these dates this node may have written with a clock that was behind."""
     shared_until_ms: int = 0
     """An upper bound on the dates of the rows that other machines may have merged from this node."""
+    has_doubtful_rows: bool = False
+    """Whether this node has written since its time was last confirmed, and another machine shows a later time."""
 
     def date_before(self, duration_ms: int) -> int:
         """Return the latest date since which this much time has certainly passed."""

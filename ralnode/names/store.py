@@ -163,6 +163,8 @@ class Names:
         `asked`: the counters that it was given. If they were empty, its news also mend this table.
         """
         ages = self.table.ages(now_ms)
+        if ages.has_doubtful_rows:  # the others have let misdated trash expire, and only this node can renew it
+            raise PeerError("this machine's clock may be behind, so its list of files waits until the clocks agree")
         news = read_news(data, now_ms, self.table.value("clock"))
         overflow = Overflow(self.table.folder)
         try:

@@ -311,6 +311,42 @@ def test_what_was_deleted_under_a_clock_that_was_behind_gets_its_whole_time(behi
         assert b.has("film")
 
 
+@pytest.mark.parametrize("names", ["ab", "abc"])
+@pytest.mark.parametrize("keep_seconds", [3000, 7 * 86_400])
+def test_a_clock_that_is_still_behind_when_it_meets_the_others_shortens_no_keep(names, keep_seconds):
+    with ClockLab(*names) as lab:
+        a, *others = lab.nodes
+        keep(a, "docs", keep_seconds)
+        lab.meet()
+        lab.part()
+        lab.true_ms += 10 * DAY_MS
+        for node in others:
+            node.confirm()
+        lab.offsets["a"] = -10 * DAY_MS
+        a.start()
+        assert a.put("docs/plan", "plan")
+        assert a.delete("docs/plan")
+        lab.meet()
+        lab.offsets["a"] = 0
+        lab.meet()
+        lab.run(keep_seconds * 900)
+        assert all(node.has("plan") for node in lab.nodes)
+
+
+def test_a_jump_ahead_that_is_taken_back_adds_nothing_to_the_history():
+    with ClockLab("a", "b") as lab:
+        a, _ = lab.nodes
+        lab.meet()
+        a.start()
+        assert a.put("film", "film")
+        assert a.delete("film")
+        lab.offsets["a"] = 3 * YEAR_MS
+        assert a.put("book", "book")
+        lab.offsets["a"] = 0
+        lab.meet()
+        assert len(a.table.ever_at("film")) == 1
+
+
 def test_two_nodes_of_one_host_and_machines_in_1970_outvote_nobody():
     for names, offsets in ((("a1", "a2", "b"), {"a": -DAY_MS}), (("a", "c", "b"), {"a": -START_MS, "c": -START_MS})):
         with ClockLab(*names) as lab:

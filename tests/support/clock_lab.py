@@ -118,7 +118,7 @@ class LabNode:
         try:
             self._turn(self.names.merge(peer.names.news_for(self.names.seen()), self.now.unix_ms))
         except PeerError as error:
-            assert "dated ahead" in str(error) or "clock of the trash" in str(error)
+            assert any(each in str(error) for each in ("dated ahead", "clock of the trash", "may be behind"))
 
     def rows(self):
         return {row.id: row for row in self.table.rows("r.root != x''")}
