@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Final
 
-from ralnode.api import RalnodeError
+from ralnode.api import LocalError, RalnodeError
 from ralnode.api.disk_errors import describe, is_failed_file_operation, is_full
 from ralnode.api.problems import DISK_FILLED, DISK_GONE, DISK_KINDS, FILE_FAILING, Problem
 from ralnode.api.workers import Workers
@@ -39,6 +39,8 @@ class FileMonitor:
         self._folder = folder
         self._calls: dict[int, tuple[float, int, StallTimer]] = {}
         """The start, the CPU clock and the timer of each call that is under way, by the id of its thread."""
+        self._waits: dict[asyncio.Timeout, str] = {}
+        """The callers within `unless_stalled`, with the name of the thread that each waits for."""
 
     def check_folder(self) -> None:
         """Raise DiskGoneError or OSError unless files may be created in the data folder. Blocking."""
@@ -62,14 +64,36 @@ class FileMonitor:
         finally:
             self._calls.pop(thread, None)
 
+    @asynccontextmanager
+    async def unless_stalled(self, thread_name: str) -> AsyncIterator[None]:
+        """Stop waiting with a LocalError once the thread of this name hangs. Its work goes on, so use this only for reads."""
+        wait = asyncio.timeout(None)
+        try:
+            async with wait:
+                self._waits[wait] = thread_name
+                yield
+        except TimeoutError:
+            if not wait.expired():
+                raise
+            raise LocalError(f"{self.name} cannot be read: its disk does not answer. Use another machine") from None
+        finally:
+            self._waits.pop(wait, None)
+
     def problem(self, timeout_seconds: float) -> Problem | None:
-        """Return what is wrong with the file now, and update `is_stalled`."""
+        """Return what is wrong with the file now, update `is_stalled`, and end the waits for threads that hang."""
         now = time.monotonic()
-        self.is_stalled = any(
-            timer.stalled_seconds(activity_of_thread(thread, cpu_clock), now) >= timeout_seconds
+        stalled = {
+            thread
             for thread, (began, cpu_clock, timer) in self._calls.copy().items()
             if now - began >= _LOOK_SECONDS
-        )
+            and timer.stalled_seconds(activity_of_thread(thread, cpu_clock), now) >= timeout_seconds
+        }
+        self.is_stalled = bool(stalled)
+        if stalled:
+            names = {each.name for each in threading.enumerate() if each.native_id in stalled}
+            for wait, name in self._waits.items():
+                if name in names and not wait.expired():
+                    wait.reschedule(0)
         return Problem(FILE_FAILING, text=f"{self.name}: the disk does not answer") if self.is_stalled else self.failure
 
 

@@ -39,6 +39,7 @@ from ralnode.node.disk.monitor import FileMonitor, FolderMonitor
 from ralnode.node.namespace.telling import Teller
 
 T = TypeVar("T")
+_READER: Final = "names read"
 _REPAIR_POLL_SECONDS: Final = 0.2
 _AT_ONCE_MAX: Final = 256
 """Changes that wait for the disk together."""
@@ -85,7 +86,7 @@ class NamespaceDb:
         self._clock = clock
         self._contents = Teller(names, lambda work: self._in(self._writer, work), tell, self.is_damaged.set)
         self._writer = Workers("names")
-        self._reader = Workers("names read")
+        self._reader = Workers(_READER)
         self._teller = Workers("names told")
         self._checker = Workers("names check")
         self._under_way: set[asyncio.Task[Any]] = set()
@@ -371,7 +372,8 @@ class NamespaceDb:
 
     async def look(self, question: Callable[[ReadTransaction], T]) -> T:
         """Beside changes that are under way, and with all that were answered."""
-        return await self._reading(self._reader, lambda: question(self._looking))
+        async with self._monitor.unless_stalled(_READER):
+            return await self._reading(self._reader, lambda: question(self._looking))
 
     async def _reading(self, thread: Workers, work: Callable[[], T]) -> T:
         while not self._is_readable.is_set():

@@ -1,5 +1,6 @@
 """Failures of the data folder's own files are named, end when the file works again, and are not taken for damage."""
 
+import asyncio
 import errno
 import os
 import sqlite3
@@ -155,3 +156,22 @@ def test_the_temporary_files_of_sqlite_lie_in_the_data_folder_while_it_is_open(t
 def test_a_node_needs_no_temporary_folder_of_the_system():
     script = "import tempfile; tempfile._candidate_tempdir_list = list; import ralnode.node.main"
     assert subprocess.run([sys.executable, "-c", script], capture_output=True).stderr == b""
+
+
+@pytest.mark.slow
+async def test_reads_of_a_table_that_hangs_fail_unless_only_a_write_hangs(home, tmp_path):
+    async with home.node("a") as a:
+        await add(a, tmp_path / "letter", 1000)
+        answers = threading.Event()
+        try:
+            writing = asyncio.create_task(a.keeper.change(lambda _: answers.wait()))
+            a.data.monitor._timeout_seconds = 0.5
+            await until(lambda: FILE_FAILING in problems(a))
+            assert len(await whole(a, "letter")) == 1000
+            for read in (lambda: a.keeper.look(lambda _: answers.wait()), lambda: whole(a, "letter")):
+                with pytest.raises(LocalError, match="does not answer"):
+                    await asyncio.wait_for(read(), 20)
+        finally:
+            answers.set()
+        await writing
+        assert len(await whole(a, "letter")) == 1000
