@@ -54,13 +54,13 @@ must "a moved folder" by_sudo ralnode watch move /home/anna/Letters /home/anna/P
 as_user anna sh -c 'umask 077; echo later >~/Post/.ssh/later'
 must "... is read as before" stored Letters/.ssh/later
 must "the folder is removed" until_true 60 by_sudo ralnode watch remove /home/anna/Post
-must "... with its grant" not on "$here" test -e /etc/ralnode/ralnode.readers
+must "... with its grant" not on "$here" test -e /etc/ralnode/ralnode.grants
 
 # What `watch add` of release 0.2.0 left behind.
 as_user anna sh -c 'umask 077; mkdir ~/Old; echo old >~/Old/old'
 by_sudo ralnode watch add /home/anna/Old >/dev/null 2>&1
 must "another folder is watched" stored Old/old
-on "$here" sh -c 'systemctl stop ralnode; rm /etc/ralnode/ralnode.readers; setfacl -R -m u:ralnode:rX,d:u:ralnode:rX /home/anna/Old'
+on "$here" sh -c 'systemctl stop ralnode; rm /etc/ralnode/ralnode.grants; setfacl -R -m u:ralnode:rX,d:u:ralnode:rX /home/anna/Old'
 echo '{"/home/anna/Old": []}' | into "$here" /etc/ralnode/ralnode.folders
 printf '[Service]\nProtectHome=tmpfs\nBindReadOnlyPaths="-/home/anna/Old"\n' |
     into "$here" /etc/systemd/system/ralnode.service.d/51-watched-folders.conf
@@ -78,5 +78,5 @@ must "... watches another user's folder" attic watch add /home/otto/Notes
 must "... and stores it" until_true 40 attic cat Notes/note
 must "the package is purged" on "$here" dpkg --force-unsafe-io --purge ralnode
 must "... and the reader has ended" not on "$here" systemctl is-active --quiet ralnode-reader.service ralnode-reader.socket
-must "... and its grants are gone" not on "$here" sh -c 'ls /etc/ralnode/*.readers /run/ralnode.reader 2>/dev/null | grep .'
+must "... and its grants are gone" not on "$here" sh -c 'ls /etc/ralnode/*.grants /run/ralnode.reader 2>/dev/null | grep .'
 kill -9 "$here"

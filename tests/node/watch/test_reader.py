@@ -37,7 +37,7 @@ PEM = b"-----BEGIN OPENSSH PRIVATE KEY-----\n"
 def running_reader(node_uid=0):
     with tempfile.TemporaryDirectory() as place:
         Path(place).chmod(0o755)
-        reader = ReaderProcess(Path(place, "socket"), Path(place, "ralnode.readers"), node_uid).start()
+        reader = ReaderProcess(Path(place, "socket"), Path(place, "ralnode.grants"), node_uid).start()
         try:
             yield reader
         finally:
@@ -254,7 +254,7 @@ def test_only_a_folder_that_root_has_granted_is_opened(reader, folder):
     for address, path in [
         (reader.address, folder.with_name("outside")),
         (reader.address, folder / "in"),
-        (replace(reader.address, grants=Path("other.readers")), folder),
+        (replace(reader.address, grants=Path("other.grants")), folder),
     ]:
         with pytest.raises(ReaderError, match="root has not opened it"):
             ReaderConnection(address, path).reconnect()

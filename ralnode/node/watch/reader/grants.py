@@ -1,4 +1,4 @@
-"""The folders that root has opened to a service, in `/etc/ralnode/UNIT.readers`. The service cannot write that file."""
+"""The folders that root has opened to a service, in `/etc/ralnode/UNIT.grants`. The service cannot write that file."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ralnode.api import ConfigError
 from ralnode.api.files import atomic_write
 from ralnode.node.watch.privacy import Privacy
 
-SUFFIX: Final = ".readers"
+SUFFIX: Final = ".grants"
 
 
 @dataclass(frozen=True, slots=True)
