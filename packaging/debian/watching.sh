@@ -28,7 +28,7 @@ must "the reader cannot write there" not sandbox ralnode-reader touch /home/anna
 must "... and has no network" test "$(on "$here" readlink "/proc/$(shown "$here" MainPID ralnode-reader)/ns/net")" != "$(on "$here" readlink /proc/1/ns/net)"
 must "its socket is for the node alone" test "$(on "$here" stat -c %a:%U /run/ralnode.reader)" = 600:ralnode
 must "keys are listed" left_out '.ssh: it holds private keys'
-must "... and so are other users' files" left_out 'ottos: it belongs to another user'
+must "... and so are other users' files" left_out 'ottos: its owner'
 for name in .ssh/id ottos; do must "... and $name is not stored" not on "$here" ralnode cat "Letters/$name" 2>/dev/null; done
 on "$here" sh -c 'cd /home/anna/Letters; mount -t tmpfs tmpfs disk; echo mounted >disk/file'
 must "a disk that is mounted later is listed" left_out 'it was mounted after'

@@ -201,17 +201,16 @@ def _watch_as_service(ctx: typer.Context, service: Service, known: FoldersAnswer
         return _send(ctx, "add", params)
     _send(ctx, "add", replace(params, dry_run=True, private_keys=None, other_users=None))
     grant = service.plan_grant(
-        folder,
-        private_keys=params.private_keys,
-        other_users=params.other_users,
-        moved_from=moved_from,
-        had_other_users=bool(old and old.includes_other_users),
+        folder, private_keys=params.private_keys, other_users=params.other_users, moved_from=moved_from
     )
+    loses_other_users = old and old.includes_other_users and params.other_users is None
     params = replace(params, private_keys=grant.includes_private_keys, other_users=grant.includes_other_users)
     with service.granting(folder, grant):
         line = _send(ctx, "add", params)
     typer.echo(f"the service reads {clean(params.path)} as {clean(grant.user)}; no permission was changed", err=True)
-    if not grant.includes_other_users and _has_other_users(folder, grant.uid):
+    if not grant.includes_other_users and loses_other_users:
+        _warn([f"from now on only the files of {grant.user} are stored. To store all, repeat this with --other-users"])
+    elif not grant.includes_other_users and _has_other_users(folder, grant.uid):
         _warn([f"it has files that do not belong to {grant.user}. To store those too, repeat this with --other-users"])
     if moved_from and moved_from != folder:
         service.record(moved_from, None)
@@ -225,7 +224,7 @@ def _watch_as_service(ctx: typer.Context, service: Service, known: FoldersAnswer
 def _why_no_reader(known: FoldersAnswer, old: FolderLine | None, folder: Path) -> str:
     """Say why a folder cannot be granted to the reader now; empty if it can."""
     if not known.has_reader:
-        return "the service's unit is not this release's, and gives it no reader"
+        return "the service's unit file is from an older release"
     if not folder.is_dir():
         return f"{folder} is missing"
     if old and old.follows_top_links and not old.read_as and access.has_links(folder):

@@ -39,7 +39,7 @@ def upgrade_folder(service: Service, folder: Path) -> list[str]:
 def _hand_over(service: Service, line: FolderLine, *, has_reader: bool) -> None:
     folder = Path(line.path)
     if not has_reader:
-        raise UnavailableError("the node's unit gives it no reader")
+        raise UnavailableError("the service's unit file is from an older release")
     if folder not in service.grants() and line.state != "missing":
         with service.granting(folder, service.plan_grant(folder)):
             pass

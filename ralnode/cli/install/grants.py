@@ -57,7 +57,8 @@ class Service:
     ) -> Grant:
         """Return the grant for a resolved folder. A flag that is None keeps its earlier value. Raises RalnodeError.
 
-        `had_other_users`: the node has stored the readable files of other users so far, and should go on.
+        `had_other_users`: the node has stored the readable files of other users so far, and should go on. This widens
+        the grant, so it must never come from a service's node.
         """
         try:
             with hold_folder(folder) as held:

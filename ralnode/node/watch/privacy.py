@@ -40,7 +40,7 @@ class Privacy:
         if not self.includes_other_users and uid != folder_uid:
             raise WithheldError(
                 Reason.OTHER_USER,
-                f"it belongs to another user (uid {uid}) than the folder; `ralnode watch add --other-users` stores it",
+                f"its owner (uid {uid}) is not the folder's owner; `ralnode watch add --other-users` stores it",
             )
 
     def check_content(self, descriptor: int) -> None:

@@ -334,3 +334,26 @@ async def test_a_file_that_is_renamed_or_gets_another_mode_needs_no_room_a_secon
         os.utime(lab.path / "movie", ns=(before.st_atime_ns, before.st_mtime_ns))
         await lab.settle()
         assert lab.left_out() or (await lab.pool())["movie"].startswith(b"other content")
+
+
+def test_an_open_connection_obeys_each_change_of_its_grant(reader, connection, folder):
+    write_as(ANNA, folder, {".ssh/id": b"k"})
+    reader.grant(folder, includes_private_keys=True)
+    assert read(connection, b".ssh/id") == b"k"
+    reader.grant(folder.with_name("outside"))
+    assert read(connection, b".ssh/id") == b"k", "the grant of another folder does not disturb it"
+    reader.grant(folder)
+    with pytest.raises(WithheldError):
+        read(connection, b".ssh/id")
+    reader.address.grants.unlink()
+    with pytest.raises(ReaderError, match="root has not opened it"):
+        read(connection, b"in/file")
+
+
+@pytest.mark.parametrize(("owner", "data", "mode"), [(OTTO, b"secret", 0o644), (ANNA, PEM, 0o600)])
+async def test_patterns_that_the_grant_withholds_are_not_read_and_their_directory_is_reported(annas, owner, data, mode):
+    write_as(ANNA, annas.path, {"a": b"a", "d/secret": b"s"})
+    write_as(owner, annas.path, {"d/.ralignore": data}, mode)
+    await annas.settle()
+    assert (await annas.pool(), annas.left_out()) == ({"a": b"a"}, {"d": "unreadable"})
+    assert ".ralignore" in annas.watcher.left_out()[0].detail

@@ -76,10 +76,13 @@ class ReaderConnection:
     def ask(self, action: str, path: bytes, sent: int | None = None, **more: object) -> tuple[Message, int | None]:
         """Return an answer and its descriptor. Raises what `unpack` does, ReaderError and MissingError."""
         with self._lock:
-            if self._socket is None:
-                self._connect()
-            answer, descriptor = self._exchange({"action": action, "path": to_text(path), **more}, sent)
-        return unpack(answer), descriptor
+            while True:
+                if self._socket is None:
+                    self._connect()
+                answer, descriptor = self._exchange({"action": action, "path": to_text(path), **more}, sent)
+                if not answer.get("is_outdated"):
+                    return unpack(answer), descriptor
+                self._disconnect()
 
     def release(self) -> None:
         with self._lock:

@@ -106,11 +106,14 @@ class ConfinedFolder:
         return descriptor
 
     def _open_ignore_file(self, directory: bytes) -> int:
-        """Open a directory's patterns, whoever wrote them: without them, excluded files would be stored."""
+        """Open a directory's patterns. If they are withheld, the directory is unreadable, or its excluded files would be stored."""
         self._walk(directory)
         if os.path.islink(IGNORE_FILE):
             raise OSError(errno.ELOOP, "its .ralignore is a symbolic link, which the service does not follow")
-        return _open_regular(IGNORE_FILE)
+        try:
+            return self._open(join_local(directory, IGNORE_FILE))
+        except WithheldError as error:
+            raise OSError(errno.EACCES, f"its .ralignore may not be read: {error}") from error
 
 
 def describe_entry(name: bytes) -> Entry:

@@ -5,6 +5,8 @@ Paths travel as Latin-1, which keeps every byte. A request names its `action`. A
     errno     a system call has failed for this entry
     withheld  the entry is not to be read; the value is a `Reason`
     refused   the request as a whole was turned down
+
+Once root has changed the grants, the answer is `is_outdated` and the connection ends. The node then asks on a new one.
 """
 
 from __future__ import annotations

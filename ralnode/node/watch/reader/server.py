@@ -19,7 +19,7 @@ from ralnode.node.identity.held_folder import hold_folder
 from ralnode.node.watch.reader import protocol
 from ralnode.node.watch.reader.confinement import confine
 from ralnode.node.watch.reader.folder import ConfinedFolder, describe_entry
-from ralnode.node.watch.reader.grants import SUFFIX, Grant, read_grants
+from ralnode.node.watch.reader.grants import SUFFIX, Grant, GrantsVersion, read_grants
 from ralnode.node.watch.reader.protocol import Message, to_text
 
 _UCRED: Final = struct.Struct("iII")
@@ -53,9 +53,14 @@ def _run_child(connection: socket.socket, grants_dir: Path) -> NoReturn:
 
 def _serve(connection: socket.socket, grants_dir: Path) -> None:
     try:
-        folder = _greet(connection, grants_dir)
+        request, _ = protocol.receive(connection, protocol.REQUEST_BYTES_MAX)
+        path, grant, version = _find_grant(request, grants_dir)
+        folder = _greet(connection, path, grant)
         while folder is not None:
             request, received = protocol.receive(connection, protocol.REQUEST_BYTES_MAX)
+            if version.is_outdated():
+                protocol.send(connection, {"is_outdated": True})
+                return
             answer, opened = folder.answer(request, received)
             protocol.send(connection, answer, opened)
             for descriptor in (received, opened):
@@ -67,10 +72,8 @@ def _serve(connection: socket.socket, grants_dir: Path) -> None:
         protocol.send(connection, {"refused": f"the request is malformed: {error}"})
 
 
-def _greet(connection: socket.socket, grants_dir: Path) -> ConfinedFolder | None:
-    """Take the first request, which names the folder, and confine this process to it. Return None if it is missing."""
-    request, _ = protocol.receive(connection, protocol.REQUEST_BYTES_MAX)
-    path, grant = _find_grant(request, grants_dir)
+def _greet(connection: socket.socket, path: Path, grant: Grant) -> ConfinedFolder | None:
+    """Confine this process to a folder, and answer the first request. Return None if the folder is missing."""
     try:
         with hold_folder(path) as held:
             if held.stat().st_uid != grant.uid:
@@ -94,12 +97,14 @@ def _greet(connection: socket.socket, grants_dir: Path) -> ConfinedFolder | None
     return ConfinedFolder(grant, below)
 
 
-def _find_grant(request: Message, grants_dir: Path) -> tuple[Path, Grant]:
+def _find_grant(request: Message, grants_dir: Path) -> tuple[Path, Grant, GrantsVersion]:
     if request["version"] != protocol.VERSION:
         raise RefusedError("the reader is of another release. Run: sudo systemctl restart ralnode-reader")
     name, path = request["grants"], Path(request["folder"])
     if "/" in name or not name.endswith(SUFFIX):
         raise ValueError("it names no list of grants")
-    if (grant := read_grants(grants_dir / name, must_be_roots=True).get(path)) is None:
-        raise RefusedError("root has not opened it to the service. Repeat `sudo ralnode watch add`")
-    return path, grant
+    with suppress(FileNotFoundError):
+        version = GrantsVersion(grants_dir / name)  # before the reading, so that no change falls between the two
+        if grant := read_grants(grants_dir / name, must_be_roots=True).get(path):
+            return path, grant, version
+    raise RefusedError("root has not opened it to the service. Repeat `sudo ralnode watch add`")
