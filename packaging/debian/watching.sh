@@ -38,8 +38,9 @@ must "the disk can be unmounted" until_true 20 on "$here" umount /home/anna/Lett
 on "$here" rmdir /home/anna/Letters/disk
 on "$here" ralnode rm --now --yes Letters/first >/dev/null
 must "a file that is removed from the pool is listed" left_out 'first: it was removed from the pool'
-by_sudo ralnode watch add /home/anna/Letters >/dev/null 2>&1
-must "... and repeating the command stores it again" stored Letters/first
+must "... and stays out when the excludes change" says 'still left out: 1 file' by_sudo ralnode watch add /home/anna/Letters --exclude '*.tmp'
+must "... and repeating the command stores it again" says 'storing 1 file again' by_sudo ralnode watch add /home/anna/Letters
+must "... so that it can be read" stored Letters/first
 
 on "$here" systemctl stop ralnode-reader.socket
 must "a reader that is down shows in the status" status_says 'cannot be watched'

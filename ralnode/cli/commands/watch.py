@@ -24,7 +24,7 @@ from ralnode.cli.install.grants import Service
 from ralnode.cli.install.layout import Layout
 from ralnode.cli.output import grid, plain, show
 from ralnode.cli.pathargument import local_path
-from ralnode.cli.text import clean
+from ralnode.cli.text import clean, count
 from ralnode.node.commands.jsonable import from_jsonable
 from ralnode.node.commands.watching import FolderLine, FoldersAnswer, UnwatchParams, WatchParams
 
@@ -33,6 +33,9 @@ app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 _UPGRADE_SECONDS: Final = 120.0
 """`finish-upgrade` waits this long for the node to scan and copy; systemd then runs it again later."""
 _UPGRADE_PAUSE_SECONDS: Final = 5.0
+_SCAN_SECONDS: Final = 10.0
+"""A repeated `watch add` waits this long for the scan that finds the removed files."""
+_SCAN_PAUSE_SECONDS: Final = 0.1
 
 Folder = Annotated[str, typer.Argument(metavar="FOLDER", help="A folder on this machine.")]
 
@@ -86,7 +89,7 @@ def add(
 ) -> None:
     """Watch a folder, or change what a watched one leaves out.
 
-    Repeating it also stores the folder's files again that were removed from the pool.
+    Repeating it without a change brings back the files that were removed from the pool.
 
     For the service, use sudo. It then reads the folder as the folder's owner, so no permission changes.
 
@@ -180,14 +183,44 @@ def finish_upgrade() -> None:
 def _watch(ctx: typer.Context, params: WatchParams) -> None:
     known = _folders_to_change(ctx)
     path, service = _as_listed(known, params.path), _service(known)
-    if all(each.path != path for each in known.folders):
+    old = next((each for each in known.folders if each.path == path), None)
+    if old is None:
         _check_folder(path)
         if params.to is None and not params.moved_from:
             params = replace(params, to=Path(params.path).name)
     params = replace(params, path=path, moved_from=params.moved_from and _as_listed(known, params.moved_from))
     line = _watch_as_service(ctx, service, known, params) if service else _send(ctx, "add", params)
+    if old and not params.moved_from:
+        line = _wait_for_scan(ctx, line)
     without = f", without {_leaves_out(line)}" if _leaves_out(line) else ""
-    show(ctx, line, lambda _: plain(f"watching {line.path}; its files go to /{line.to}{without}"))
+    sentences = [f"watching {line.path}; its files go to /{line.to}{without}"]
+    if old and not params.moved_from:
+        sentences += _describe_removed(line, old.removed_count)
+    show(ctx, line, lambda _: Group(*map(plain, sentences)))
+
+
+def _wait_for_scan(ctx: typer.Context, line: FolderLine) -> FolderLine:
+    """Return the folder's state once its removed files are known, or when that takes too long."""
+    end = time.monotonic() + _SCAN_SECONDS
+    while line.removed_count is None and not line.problem and time.monotonic() < end:
+        time.sleep(_SCAN_PAUSE_SECONDS)
+        line = next((each for each in _folders(ctx).folders if each.id == line.id), line)
+    return line
+
+
+def _describe_removed(line: FolderLine, earlier_count: int | None) -> list[str]:
+    """Say what a repeated `watch add` does with the files that were removed from the pool."""
+    remedy = f"To store them again: ralnode watch add {shlex.quote(line.path)}"
+    so_far = f" ({earlier_count:,} at the last count)" if earlier_count else ""
+    if line.restored_count is None:
+        return [f"after the scan, any files that were removed from the pool are stored again{so_far}"]
+    if line.restored_count:
+        return [f"storing {count(line.restored_count, 'file')} again that had been removed from the pool"]
+    if line.removed_count is None:
+        return [f"any files that were removed from the pool stay out{so_far}. {remedy}"]
+    if line.removed_count:
+        return [f"still left out: {count(line.removed_count, 'file')} that had been removed from the pool. {remedy}"]
+    return []
 
 
 def _watch_as_service(ctx: typer.Context, service: Service, known: FoldersAnswer, params: WatchParams) -> FolderLine:
@@ -204,6 +237,7 @@ def _watch_as_service(ctx: typer.Context, service: Service, known: FoldersAnswer
         folder, private_keys=params.private_keys, other_users=params.other_users, moved_from=moved_from
     )
     loses_other_users = old and old.includes_other_users and params.other_users is None
+    params = replace(params, keeps_removed=old is not None and _changes_flags(params, old))
     params = replace(params, private_keys=grant.includes_private_keys, other_users=grant.includes_other_users)
     with service.granting(folder, grant):
         line = _send(ctx, "add", params)
@@ -219,6 +253,11 @@ def _watch_as_service(ctx: typer.Context, service: Service, known: FoldersAnswer
     if service.has_acls(folder):
         units.systemctl("restart", "--no-block", units.WATCH_UPGRADE, may_fail=True)
     return line
+
+
+def _changes_flags(params: WatchParams, old: FolderLine) -> bool:
+    changes_keys = params.private_keys not in (None, old.includes_private_keys)
+    return changes_keys or params.other_users not in (None, old.includes_other_users)
 
 
 def _why_no_reader(known: FoldersAnswer, old: FolderLine | None, folder: Path) -> str:
@@ -317,7 +356,7 @@ def _format(answer: FoldersAnswer) -> RenderableType:
     numbers = ("WAITING", "LEFT OUT", "EXCLUDED")
     table = grid("FOLDER", "TO", "STATE", *numbers, "WITHOUT", right=numbers)
     for line in answer.folders:
-        counts = (f"{count:,}" for count in (line.waiting_count, line.left_out_count, line.excluded_count))
+        counts = (f"{each:,}" for each in (line.waiting_count, line.left_out_count, line.excluded_count))
         table.add_row(*map(plain, (line.path, f"/{line.to}", line.state, *counts, _leaves_out(line))))
     notes = [f"! {line.problem}" for line in answer.folders if line.problem]
     if any(line.state == "missing" for line in answer.folders):

@@ -18,6 +18,8 @@ class WatchParams:
     dry_run: bool = False
     private_keys: bool | None = None
     other_users: bool | None = None
+    keeps_removed: bool | None = None
+    """Whether the flags of a grant change, so that removed files stay out. The node cannot tell, since root writes the grant first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +49,10 @@ class FolderLine:
     read_as: str = ""
     """The user as whom the reader opens its files; empty if the node reads them itself."""
     follows_top_links: bool = False
+    removed_count: int | None = 0
+    """The files of `left_out_count` that were removed from the pool. None until the first scan has ended."""
+    restored_count: int | None = 0
+    """How many removed files the last `watch add` stores again. None while it has yet to find them."""
 
 
 @dataclass(frozen=True, slots=True)

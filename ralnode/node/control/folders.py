@@ -83,4 +83,6 @@ def _describe(watcher: FolderWatcher) -> FolderLine:
         includes_other_users=watcher.files.privacy.includes_other_users,
         read_as=watcher.grant.user if watcher.grant else "",
         follows_top_links=folder.follows_top_links,
+        removed_count=watcher.removed_count,
+        restored_count=watcher.restored_count,
     )

@@ -49,9 +49,11 @@ class FolderWatcher:
         self.reader = reader
         self.grant: Grant | None = None
         self.files: FolderFiles = DirectFiles(folder)
+        self.restored_count: int | None = None if restores else 0
+        """How many removed files are stored again. None while they are still to be found."""
         self._node = node
         self._is_new = is_new
-        self._restores = restores
+        self._knows_removed = False
         self._clock = clock or Clock()
         self._thread = Workers("watch")
         self._woken = asyncio.Event()
@@ -67,6 +69,11 @@ class FolderWatcher:
         if since is not None and self._clock.seconds() - since > _HUNG_SECONDS:
             return replace(state, problem=f"the disk of the watched folder {self.folder.path} does not answer")
         return state
+
+    @property
+    def removed_count(self) -> int | None:
+        """Count the files that stay removed from the pool. Return None until they are known."""
+        return self.state().left_out.get(Reason.REMOVED, 0) if self._knows_removed else None
 
     def left_out(self) -> list[LeftOut]:
         """List what is not in the pool, problems first, then by path."""
@@ -148,9 +155,10 @@ class FolderWatcher:
             self._end_session()
             session = self._session = Session(publisher, disk, self._clock, self._woken.set)
         seconds = await session.step()
-        if self._restores and await session.restore_removed():
-            self._restores = False
-            return 0
+        if not self._knows_removed and await session.find_removed():
+            if self.restored_count is None:
+                self.restored_count, seconds = await session.restore_removed(), 0
+            self._knows_removed = True
         return seconds
 
     def _find_disk(self) -> Disk:
@@ -195,7 +203,7 @@ class FolderWatcher:
     def _end_session(self) -> None:
         if self._session is not None:
             self._session.feed.close()
-        self._session, self._failure = None, FolderState()
+        self._session, self._failure, self._knows_removed = None, FolderState(), False
 
     def _log_news(self) -> None:
         """Warn once of each kind of trouble, and again only after it has ended."""

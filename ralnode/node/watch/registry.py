@@ -16,6 +16,7 @@ from ralnode.names.rows import Kind, folders_above
 from ralnode.node.add.excludes import check_syntax
 from ralnode.node.commands.watching import UnwatchParams, WatchParams
 from ralnode.node.node import Node
+from ralnode.node.watch.files import DirectFiles
 from ralnode.node.watch.folder import FolderWatcher
 from ralnode.node.watch.folder_list import check_apart, parse_target, read_folders, real_path, write_folders
 from ralnode.node.watch.model import WatchedFolder
@@ -75,7 +76,7 @@ class FolderRegistry:
             folder = await self._apply(params, old.folder if old else None)
             if old is None or old.folder.path != folder.path:
                 await self._check_place(folder)
-            restores = old is not None and not params.moved_from
+            restores = old is not None and _is_plain_repeat(params, old, folder)
             watcher = self._watcher_for(folder, is_new=old is None, restores=restores)
             await asyncio.to_thread(watcher.choose_files)
             _check_granted(watcher, params)
@@ -222,6 +223,17 @@ class FolderRegistry:
             await asyncio.wait([task])
         watcher.close()
         self._node.watchers.remove(watcher)
+
+
+def _is_plain_repeat(params: WatchParams, old: FolderWatcher, new: WatchedFolder) -> bool:
+    """Tell whether a request leaves the choice of files as it is. Only such a request stores removed files again."""
+    if params.moved_from or params.keeps_removed or new.includes_hidden != old.folder.includes_hidden:
+        return False
+    if params.keeps_removed is None and old.grant is None and DirectFiles(new).privacy != old.files.privacy:
+        return False
+    if any(pattern.startswith("!") for pattern in new.excludes):  # only then does their order matter
+        return new.excludes == old.folder.excludes
+    return set(new.excludes) == set(old.folder.excludes)
 
 
 def _check_granted(watcher: FolderWatcher, params: WatchParams) -> None:

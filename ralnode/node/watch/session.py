@@ -97,17 +97,22 @@ class Session:
             self._saved.identity = []
             await self._save()
 
-    async def restore_removed(self) -> bool:
-        """Have the files stored again that were removed from the pool. Return False if it is too early to know them."""
+    async def find_removed(self) -> bool:
+        """Bring `removed` up to date. Return False if it is too early to know these files."""
         if self._scanner.is_first or self._saved.is_adopting:
             return False
         await self._removals.find()
         self._count()
-        if self.removed:
-            await self._removals.forget([each.path for each in self.removed])
-            self._scanner.queue[b""] = None
-            self.state = replace(self.state, is_scanning=True)
         return True
+
+    async def restore_removed(self) -> int:
+        """Have the files of `removed` stored again, and return how many they are."""
+        if paths := [each.path for each in self.removed]:
+            await self._removals.forget(paths)
+            self._scanner.queue[b""] = None
+            self._count()
+            self.state = replace(self.state, is_scanning=True)
+        return len(paths)
 
     def _queue_timed_scans(self) -> None:
         now, pause = self._clock.seconds(), _POLL_SECONDS if self.feed.failure else RESCAN_SECONDS

@@ -10,12 +10,13 @@ from reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
 from released_acls import grant, grant_tree
 
 from ralnode.api import LocalError
+from ralnode.cli.commands import watch
 from ralnode.cli.install import access, acl, acl_upgrade, datafolder
 from ralnode.cli.install.grants import Service
 from ralnode.cli.install.layout import Layout
 from ralnode.node.add.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, read_acl, write_acl
 from ralnode.node.add.tree import scan
-from ralnode.node.commands.watching import FolderLine
+from ralnode.node.commands.watching import FolderLine, FoldersAnswer, WatchParams
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
@@ -148,3 +149,24 @@ def test_a_private_file_with_an_acl_is_stored_as_private(tmp_path):
     grant_tree(tmp_path, NODE)
     assert (tmp_path / "diary").stat().st_mode & 0o777 == 0o640
     assert [item.mode for item in scan(tmp_path, hidden=False)] == [0o700, 0o600, 0o640]
+
+
+def test_the_nodes_answer_does_not_widen_a_new_grant(service, reader, folder, monkeypatch, capsys):
+    line = FolderLine("1", str(folder), "letters", (), True, "up to date", "", 0, 0, 0, includes_other_users=True)
+    monkeypatch.setattr(watch, "_send", lambda *_: line)
+    reader.start()
+    watch._watch_as_service(None, service, FoldersAnswer((line,), True, 1, True), WatchParams(str(folder)))
+    assert not service.grants()[folder].includes_other_users
+    assert "--other-users" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("private_keys", "keeps_removed"), [(None, False), (False, False), (True, True)])
+def test_the_node_is_told_to_keep_removed_files_out_when_a_flag_of_the_grant_changes(
+    service, reader, folder, monkeypatch, private_keys, keeps_removed
+):
+    line, sent = FolderLine("1", str(folder), "letters", (), True, "up to date", "", 0, 0, 0, 0, False, False), []
+    monkeypatch.setattr(watch, "_send", lambda _ctx, _action, params: sent.append(params))
+    reader.start()
+    params = WatchParams(str(folder), private_keys=private_keys)
+    watch._watch_as_service(None, service, FoldersAnswer((line,), True, 1, True), params)
+    assert bool(sent[-1].keeps_removed) == keeps_removed

@@ -52,6 +52,7 @@ def test_a_folder_is_added_changed_moved_and_removed(machine):
     assert b"/a: it was removed from the pool" in machine.run("watch", "left-out")
     write_tree(new, {".later": b"l", "b": b"b"})
     ask(machine, "add", new, clear_excludes=True, hidden=False)
+    ask(machine, "add", new)
     with pytest.raises(RefusedError, match="--force"):
         ask(machine, "remove", new)
     settled(machine)
@@ -179,3 +180,23 @@ def test_a_key_that_was_stored_by_mistake_can_be_left_out_again_and_removed(mach
     wait_for(lambda: b"/b: it was removed from the pool" in machine.run("watch", "left-out"), 30, explain=machine.log)
     assert b"/tls.key: it is a private key" in machine.run("watch", "left-out")
     assert machine.read("docs") == {"a": b"a"}
+
+
+def test_only_a_watch_add_that_changes_nothing_stores_removed_files_again(machine):
+    files = {"a": b"a", "b": b"b", "c": b"c", "d": b"d"}
+    home = write_tree(machine.folder / "home", files)
+    first = ("watch", "add", home, "--to", "home", "--exclude", "*.tmp")
+    machine.start().run(*first)
+    settled(machine)
+    for name in "abc":
+        machine.run("rm", "--now", "--yes", f"home/{name}")
+    said = machine.run("watch", "add", home, "--exclude", "/a")
+    wait_for(lambda: folders(machine)["home"]["state"] in ("incomplete", "up to date"), 20)
+    assert machine.read("home") == {"d": b"d"}
+    assert b"still left out: 2 files" in said
+    for flag in ("--no-hidden", "--private-keys"):
+        line = machine.json("watch", "add", home, flag)
+        assert (line["removed_count"], line["restored_count"]) == (2, 0)
+    assert b"storing 2 files again" in machine.run(*first)
+    settled(machine)
+    assert set(machine.read("home")) == {"b", "c", "d"}
