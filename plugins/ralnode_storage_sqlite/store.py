@@ -255,6 +255,10 @@ class SqliteStorage:
         await self._monitor.abort_on_hang(self._open.losses.lift_bans(each.key for each in slices))
         await self._monitor.abort_on_hang(self._open.linking.link(path, slices))
 
+    async def unlink_folder(self, folder: Path) -> None:
+        """See `ralnode.api.roles.storage.UnlinkingStorage`."""
+        await self._monitor.limit(self._open.linking.unlink_folder(folder))
+
     async def delete(self, keys: Sequence[BlockKey]) -> int:
         opened = self._open
         count = 0

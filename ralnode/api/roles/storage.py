@@ -175,4 +175,15 @@ class RecoveringStorage(Protocol):
         ...
 
 
+@runtime_checkable
+class UnlinkingStorage(Protocol):
+    """Optional for a `Storage`: it can give up its links into a folder that the node will no longer be able to read."""
+
+    async def unlink_folder(self, folder: Path) -> None:
+        """Forget the blocks that are held only by reference into files below `folder`, and report them to `on_lost`.
+
+        The caller knows that the readable ones have copies. Links that cannot be read just now stay. Durable on return."""
+        ...
+
+
 restore(__name__)

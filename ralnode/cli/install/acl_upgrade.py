@@ -4,7 +4,7 @@ ralnode-watch-upgrade.service runs this while a unit has such folders. Each fold
 
     1. It is granted to the reader, which is tested. If the test fails, the node goes on reading it through the ACLs.
     2. The node has scanned it through the reader, and no content depends on blocks that are linked into local files.
-    3. Its ACLs are removed, and so is its bind mount, which ends with the node's next start.
+    3. The links into it are dropped. Its ACLs are removed, and so is its bind mount, which ends with the node's next start.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ def upgrade_folder(service: Service, folder: Path) -> list[str]:
             access.forget_acl_grant(service.config, folder)  # from now on the user manages these ACLs
             return [f"{folder} keeps its ACLs, since the node follows the links in it"]
         _hand_over(service, line, has_reader=known.has_reader)
-    _check_unlinked(service)
+    _drop_links(service, folder)
     for config in service.layout.configs:  # all nodes run as one user, so any may have linked a file of this folder
         if config != service.config and service.layout.control_socket(config).exists():
-            _check_unlinked(Service(service.layout, config))
+            _drop_links(Service(service.layout, config), folder)
     return remove_acls(service, folder)
 
 
@@ -47,16 +47,17 @@ def _hand_over(service: Service, line: FolderLine, *, has_reader: bool) -> None:
         raise UnavailableError(line.problem or "the reader has not scanned it yet")
 
 
-def _check_unlinked(service: Service) -> None:
-    count = from_jsonable(LinkedAnswer, _ask(service, "linked")).uncopied_count
+def _drop_links(service: Service, folder: Path) -> None:
+    """Have a node forget its links into a folder. Raises UnavailableError while any content still needs a link."""
+    count = from_jsonable(LinkedAnswer, _ask(service, "unlink", path=str(folder))).uncopied_count
     if count is None:
         raise UnavailableError("the node is still listing its blocks")
     if count:
         raise UnavailableError(f"the node still reads files where they lie, because they have no copy yet ({count:,})")
 
 
-def _ask(service: Service, action: str) -> object:
-    return NodeClient([service.layout.control_socket(service.config)]).post(f"/v1/folders/{action}", {}, {})
+def _ask(service: Service, action: str, **params: str) -> object:
+    return NodeClient([service.layout.control_socket(service.config)]).post(f"/v1/folders/{action}", {}, params)
 
 
 def remove_acls(service: Service, folder: Path) -> list[str]:

@@ -29,6 +29,13 @@ class UnwatchParams:
 
 
 @dataclass(frozen=True, slots=True)
+class UnlinkParams:
+    """Names a folder that the node is about to lose access to."""
+
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
 class FolderLine:
     id: str
     path: str

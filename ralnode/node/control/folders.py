@@ -1,4 +1,4 @@
-"""`POST /v1/folders/{list,add,remove,linked}`: the watched folders. These are no commands, so no peer, page or key reaches them.
+"""`POST /v1/folders/{list,add,remove,unlink}`: the watched folders. These are no commands, so no peer, page or key reaches them.
 
 Only root and the node's own user change the list. A lent descriptor, as for `add --link`, would prove nothing about the
 files below a folder, or about those that come later.
@@ -8,20 +8,28 @@ from __future__ import annotations
 
 import json
 import os
+from pathlib import Path
 
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from ralnode.api import RefusedError
+from ralnode.api import RefusedError, UsageError
 from ralnode.node.commands.jsonable import to_jsonable
-from ralnode.node.commands.watching import FolderLine, FoldersAnswer, LinkedAnswer, UnwatchParams, WatchParams
+from ralnode.node.commands.watching import (
+    FolderLine,
+    FoldersAnswer,
+    LinkedAnswer,
+    UnlinkParams,
+    UnwatchParams,
+    WatchParams,
+)
 from ralnode.node.control.app import read_params
 from ralnode.node.control.peer_user import is_owner
 from ralnode.node.node import Node
 from ralnode.node.settings.options import parse_request
 from ralnode.node.watch.folder import FolderWatcher
-from ralnode.node.watch.originals import count_linked_only
+from ralnode.node.watch.originals import unlink_if_copied
 from ralnode.node.watch.registry import FolderRegistry
 
 
@@ -40,10 +48,14 @@ def folder_routes(node: Node, registry: FolderRegistry) -> list[Route]:
         _check_owner(request)
         return _answer(_describe(await registry.remove(params)))
 
-    async def linked(request: Request) -> Response:
-        return _answer(LinkedAnswer(await count_linked_only(node)))
+    async def unlink(request: Request) -> Response:
+        folder = Path(parse_request(UnlinkParams, await read_params(request), "watch finish-upgrade").path)
+        _check_owner(request)
+        if not folder.is_absolute():
+            raise UsageError(f"{str(folder)[:200]!r} is not an absolute path")
+        return _answer(LinkedAnswer(await unlink_if_copied(node, node.store, folder)))
 
-    actions = {"list": show, "add": add, "remove": remove, "linked": linked}
+    actions = {"list": show, "add": add, "remove": remove, "unlink": unlink}
     return [Route(f"/v1/folders/{name}", action, methods=["POST"]) for name, action in actions.items()]
 
 

@@ -11,9 +11,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 from typing import Final
 
-from ralnode.api import Held, NotFoundError, Root
+from ralnode.api import Held, NotFoundError, Root, Storage
+from ralnode.api.roles.storage import UnlinkingStorage
 from ralnode.api.workers import Workers
 from ralnode.core.blocktable import BlockTable
 from ralnode.core.keysets import distinct
@@ -110,6 +112,14 @@ async def count_linked_only(node: Host) -> int | None:
         linked = _having(table, {root for root in roots[start : start + _PAGE_ENTRIES] if root in table}, LINKED)
         count += len(linked - await node.namespace.copies.whole(linked))
         await asyncio.sleep(0)
+    return count
+
+
+async def unlink_if_copied(node: Host, store: Storage, folder: Path) -> int | None:
+    """Drop the store's links into a folder if no content needs a link. Return what `count_linked_only` has found."""
+    count = await count_linked_only(node)
+    if count == 0 and isinstance(store, UnlinkingStorage):
+        await store.unlink_folder(folder)
     return count
 
 

@@ -85,8 +85,8 @@ def test_the_acls_go_only_after_the_reader_has_scanned_and_no_linked_block_needs
         return " ".join(acl_upgrade.upgrade_all([service])[1])
 
     line = asdict(FolderLine("1", str(folder), "letters", (), True, "up to date", "", 0, 0, 0))
-    answers = {"list": {"folders": [line], "may_change": True, "pid": 1, "has_reader": True}}
-    monkeypatch.setattr(acl_upgrade, "_ask", lambda _service, action: answers[action])
+    answers = {("list",): {"folders": [line], "may_change": True, "pid": 1, "has_reader": True}}
+    monkeypatch.setattr(acl_upgrade, "_ask", lambda _service, action, **params: answers[action, *params.values()])
     monkeypatch.setattr(access, "_HIDDEN", (str(folder.parent),))
     line["excludes"] = []
     before = permissions(folder.parent)
@@ -108,11 +108,11 @@ def test_the_acls_go_only_after_the_reader_has_scanned_and_no_linked_block_needs
     assert "has not scanned" in advance()
     line.update(state="up to date")
     for count, reason in ((None, "still listing"), (2, "no copy yet")):
-        answers["linked"] = {"uncopied_count": count}
+        answers["unlink", str(folder)] = {"uncopied_count": count}
         assert reason in advance()
     assert permissions(folder.parent) == with_acls and datafolder.made(service.layout)
 
-    answers["linked"] = {"uncopied_count": 0}
+    answers["unlink", str(folder)] = {"uncopied_count": 0}
     assert not advance()
     assert permissions(folder.parent) == before
     assert not datafolder.made(service.layout) and not list(service.layout.config_dir.glob("*.folders"))

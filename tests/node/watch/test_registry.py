@@ -73,6 +73,7 @@ def test_bad_requests_change_nothing(machine):
     (machine.folder / "link").symlink_to(photos)
     machine.start().add("file", b"f")
     assert ask(machine, "add", photos)["id"] == ask(machine, "add", machine.folder / "link")["id"]
+    wait_for(lambda: ask(machine, "unlink", photos) == {"uncopied_count": 0}, 20)
     before = (machine.data / "watched.json").read_bytes()
     for action, path, params, why in [
         ("add", photos / "2026", {}, "is part of"),
@@ -87,6 +88,7 @@ def test_bad_requests_change_nothing(machine):
         ("add", other, {"to": "file/x"}, "is a file"),
         ("add", other, {"excludes": ["!"]}, "pattern"),
         ("remove", other, {}, "not a watched"),
+        ("unlink", "relative", {}, "absolute"),
         ("remove", machine.watched, {}, "sources_dir"),
     ]:
         with pytest.raises(RalnodeError, match=why):
@@ -104,7 +106,7 @@ def test_another_user_of_the_socket_can_neither_add_nor_redirect_a_folder(machin
     os.seteuid(1001)
     try:
         assert "mine" in folders(machine)
-        for action in ("add", "remove"):
+        for action in ("add", "remove", "unlink"):
             with pytest.raises(RefusedError, match="only root"):
                 ask(machine, action, mine)
     finally:

@@ -64,3 +64,31 @@ async def test_an_edit_warns_only_of_blocks_that_are_gone(
     await store.put(copied)
     await store.link(path, write(path, edited, mtime_ns=10**9))
     assert ("has changed since" in caplog.text) == warns
+
+
+async def test_links_into_a_folder_that_is_given_up_leave_no_warning_and_no_quarantine(open_store, tmp_path, caplog):
+    folder, lost = tmp_path / "home/docs", []
+    folder.mkdir(parents=True)
+    store = await open_store(lost=lost)
+    await store.link(folder / "file", write(folder / "file", [A, B]))
+    await store.link(tmp_path / "home/docs2", write(tmp_path / "home/docs2", [C]))
+    await store.put([B])
+    await store.unlink_folder(folder)
+    assert (await store.held([A.key, B.key, C.key]), lost) == ([Held.NO, Held.COPY, Held.LINKED], [A.key])
+    await store.close()
+    (folder / "file").unlink()  # the folder is now empty, like one that the service no longer sees
+    store = await open_store()
+    assert not [report async for report in store.verify()][-1].quarantined
+    assert str(folder) not in caplog.text
+
+
+async def test_a_suspended_link_outlasts_the_giving_up_of_its_folder(open_store, tmp_path):
+    disk, store = tmp_path / "docs/disk", await open_store()
+    disk.mkdir(parents=True)
+    await store.link(disk / "file", write(disk / "file", [A]))
+    (disk / "file").rename(tmp_path / "unplugged")
+    assert await store.get(A.key) is None
+    await store.unlink_folder(disk.parent)
+    (tmp_path / "unplugged").rename(disk / "file")
+    assert [report async for report in store.verify()][-1].recovered_count == 1
+    assert await store.get(A.key) == A.data
