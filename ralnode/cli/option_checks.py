@@ -6,18 +6,24 @@ meaning beside its other arguments. Every command line imports this module, so i
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from copy import copy
-from typing import Any, NoReturn
+from typing import Any, Final, NoReturn
 
 import typer
 
 from ralnode.cli.lazy import load
 
+_TEXT_TYPES: Final = ("text", "str")
+"""The names that versions of typer give to the type of a text option."""
+
 
 def refuse_repeated(command: Any, arguments: Sequence[str]) -> None:
-    """Raise UsageError if an option that holds one value is given several that differ, since only the last would count.
+    """Raise UsageError if an option that holds one name is given several, since that reads as a list but is none.
 
+    Scripts override their own defaults by repeating an option. So the last of several numbers, switches or local paths
+    counts, with a warning, and so does the last value of any option of `run`, which units start.
     `command` is the click command of the whole program. Other mistakes in the arguments are left for it to report.
     """
     collecting = copy(command)
@@ -32,9 +38,9 @@ def refuse_repeated(command: Any, arguments: Sequence[str]) -> None:
     for option in single:
         given = values.get(option.name)
         if isinstance(given, list) and any(each != given[0] for each in given):
-            if option.secondary_opts:
-                _refuse_pair(option.opts[0], option.secondary_opts[0])
-            _refuse(f"{option.opts[0]} takes one value, and was given several; give it once")
+            if option.type.name in _TEXT_TYPES and command.name != "run":
+                _refuse(f"{option.opts[0]} takes one value, and was given several; give it once")
+            sys.stderr.write(f"warning: {option.opts[0]} was given several values; the last one counts\n")
     if rest and (subcommand := getattr(command, "commands", {}).get(rest[0])):
         refuse_repeated(subcommand, rest[1:])
 
@@ -48,7 +54,7 @@ def refuse_given(ctx: typer.Context, *flags: str, because: str) -> None:
 def refuse_together(ctx: typer.Context, *flags: str) -> None:
     """Raise UsageError if more than one of these options is on the command line."""
     if len(given := _given(ctx, flags)) > 1:
-        _refuse_pair(*given[:2])
+        _refuse(f"{given[0]} and {given[1]} do not go together; leave one of them out")
 
 
 def _given(ctx: typer.Context, flags: Sequence[str]) -> list[str]:
@@ -62,10 +68,6 @@ def _given(ctx: typer.Context, flags: Sequence[str]) -> list[str]:
                 typed.update(option.opts)
         context = context.parent
     return [flag for flag in flags if flag in typed]
-
-
-def _refuse_pair(one: str, other: str) -> NoReturn:
-    _refuse(f"{one} and {other} do not go together; leave one of them out")
 
 
 def _refuse(reason: str) -> NoReturn:

@@ -29,8 +29,6 @@ def without_a_node(tmp_path, monkeypatch):
         ("key add guest --scope read --folder one --folder two", "--folder"),
         ("key list --scope read", "--scope"),
         ("key remove guest --folder one", "--folder"),
-        ("get a -o one --output=two", "--output"),
-        ("set a --sync --no-sync", "--no-sync"),
         ("--node attic drain --node cellar", "--node"),
         ("watch add a --to one --to two", "--to"),
         ("verify --pause --resume", "--resume"),
@@ -60,7 +58,7 @@ def test_lists_and_equal_values_may_be_repeated(line):
     assert main(line.split()) == 69  # no node runs
 
 
-def test_no_option_of_any_command_keeps_only_the_last_of_two_values(monkeypatch):
+def test_no_option_of_any_command_drops_the_first_of_two_values_without_a_word(monkeypatch, capsys):
     def single_options(command, words):
         for each in command.params:
             if each.param_type_name == "option" and not (each.is_flag or each.multiple):
@@ -74,8 +72,17 @@ def test_no_option_of_any_command_keeps_only_the_last_of_two_values(monkeypatch)
     assert len(options) > 80
     for words, option in options:
         flag = option.opts[0]
-        with pytest.raises(UsageError, match=flag):
+        try:
             refuse_repeated(program, [*words, flag, *["1"] * option.nargs, flag, *["2"] * option.nargs])
+        except UsageError as error:
+            assert flag in str(error) and words != ["run"]
+        else:
+            assert f"{flag} was given several values; the last one counts" in capsys.readouterr().err
+
+
+def test_a_script_may_override_its_own_default(capsys):
+    assert main(["du", "--depth", "1", "--depth", "2"]) == 69  # no node runs
+    assert "--depth was given several values" in capsys.readouterr().err
 
 
 def test_beside_json_the_qr_code_goes_to_standard_error(monkeypatch, capsys):
