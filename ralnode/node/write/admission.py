@@ -86,8 +86,8 @@ class Claim:
 
     destination: Destination
     spill: Spill
-    most_charged_bytes: int | None = None
-    """The most that a quota can charge for the write, or None if its length is unknown."""
+    most_charged_bytes: int = 0
+    """The most that a quota can charge for the write, or for what has arrived of a write without a length."""
     is_withdrawn: bool = False
     can_link: bool = False
     storing_count: int = 0
@@ -468,19 +468,15 @@ class Admission:
 
     # --- idle uploads and trash -------------------------------------------------------------------------------------
 
-    async def _check_may_evict(self, destination: Destination, most_charged_bytes: int | None) -> None:
+    async def _check_may_evict(self, destination: Destination, most_charged_bytes: int) -> None:
         """Raise QuotaError unless every quota of a destination is sure to allow a write that needs others' room."""
         for folder in destination.quota_folders:
-            if most_charged_bytes is None:
-                reason = "its length is not known in advance, so it may exceed"
-            elif await self._fits_quota(destination.path, folder, most_charged_bytes):
+            if await self._fits_quota(destination.path, folder, most_charged_bytes):
                 continue
-            else:
-                reason = f"with up to {format_size(most_charged_bytes)} it may exceed"
             raise QuotaError(
                 f"there is no room for {destination.path} unless old trash or idle uploads go. They were kept, because "
-                f"{reason} the quota of {folder}. Nothing was stored. {self._upload_evictor.advice()}"
-                f"{await self._trash.advice()}"
+                f"with up to {format_size(most_charged_bytes)} it may exceed the quota of {folder}. Nothing was stored. "
+                f"{self._upload_evictor.advice()}{await self._trash.advice()}"
                 "You can also add a machine or a disk, or raise a capacity (ralnode capacity)"
             )
 

@@ -105,6 +105,7 @@ class WriteTransaction:
         self._keys = array("Q")
         self._spooled: list[Record] = []
         self._spooled_counts: UncommittedBlocks | None = None
+        self._is_sized = False
         self._put_bytes = 0
         self._limit_bytes = 0
         self._staged_bytes = 0
@@ -144,9 +145,8 @@ class WriteTransaction:
         """
         admission, claim = self._writes.admission, self._claim
         self._spill.unseen_bytes = size.stored_bytes
-        claim.most_charged_bytes = (
-            most_charged_bytes(size.content_bytes, size.name_count) if size.content_bytes else None
-        )
+        claim.most_charged_bytes = most_charged_bytes(size.content_bytes, size.name_count)
+        self._is_sized = bool(size.content_bytes)
         fits_policy = await admission.fits_policy(self.destination, size.content_bytes)
         if fits_policy and await self._take_room(size.stored_bytes):
             return
@@ -198,12 +198,12 @@ class WriteTransaction:
     def expect_unsized_file(self, earlier_bytes: int) -> None:
         """Count the blocks as one file of which so much came earlier, and have `put` stop it once it outgrows its quota."""
         self._put_bytes += earlier_bytes
-        self._claim.most_charged_bytes = None
+        self._is_sized = False
         self._limit_bytes = self.destination.policy.quota_bytes
 
     def expect_whole_file(self, size_bytes: int) -> None:
         """Record the size of the file that this transaction joins from stored parts."""
-        self._claim.most_charged_bytes = most_charged_bytes(size_bytes)
+        self._claim.most_charged_bytes, self._is_sized = most_charged_bytes(size_bytes), True
 
     async def put(self, blocks: Sequence[Block], then: Callable[[], None] | None = None) -> None:
         """Store verified blocks, one call at a time. `then` is called once they and all before them are durable."""
@@ -212,6 +212,8 @@ class WriteTransaction:
             await self._spool_keys(self._options.spool)
         leaves = leaves_among(blocks) if self._reservation is None else []
         self._put_bytes += sum(leaf.stored_bytes for leaf in leaves)
+        if not self._is_sized:
+            self._claim.most_charged_bytes = most_charged_bytes(self._put_bytes)
         if 0 < self._limit_bytes < self._put_bytes:
             await self._writes.admission.check_quotas(self.destination, self._put_bytes)
 

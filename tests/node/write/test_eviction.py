@@ -125,3 +125,13 @@ async def test_uploads_that_count_on_the_same_trash_do_not_waste_it(tmp_path):
         assert node.engine.files.trash_bytes == 26 * MIB
         may_go_on.set()
         assert (await node.tree.put("other", [await other])).size_bytes == 20 * MIB
+
+
+async def test_a_repeated_multipart_upload_under_a_quota_ends_its_idle_predecessor(tmp_path):
+    async with Home(tmp_path).node("solo", "40 MB") as node:
+        await set_quota(node, "a", 30)
+        idle = await stage(node, "a/backup", noise(22), is_part=True, upload_id="first")
+        for each in node.writes.uploads.all():
+            each.active_at -= 3601
+        await put(node, "a/backup", data := noise(22), is_part=True, upload_id="second")
+        assert node.tree.was_discarded(idle) and await whole(node, "a/backup") == data
