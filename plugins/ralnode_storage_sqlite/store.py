@@ -257,7 +257,7 @@ class SqliteStorage:
 
     async def unlink_folder(self, folder: Path) -> None:
         """See `ralnode.api.roles.storage.UnlinkingStorage`."""
-        await self._monitor.limit(self._open.linking.unlink_folder(folder))
+        await self._monitor.abort_on_hang(self._open.linking.unlink_folder(folder))
 
     async def delete(self, keys: Sequence[BlockKey]) -> int:
         opened = self._open
