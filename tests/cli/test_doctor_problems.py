@@ -5,9 +5,13 @@ from dataclasses import replace
 import pytest
 from page_status import node, status
 
-from ralnode.api.problems import DISK_KINDS, Problem
-from ralnode.cli.doctor import problems
+from ralnode.api.problems import DISK_KINDS, FILE_FAILING, READ_ONLY, UNREADABLE, Problem
+from ralnode.cli.client import NodeClient
+from ralnode.cli.commands import doctor
+from ralnode.cli.doctor import disk, peers, problems
 from ralnode.cli.doctor.finding import Level, Target
+from ralnode.node.identity import secret_file
+from ralnode.node.settings.config import load
 
 
 @pytest.mark.parametrize("kind", DISK_KINDS)
@@ -16,3 +20,17 @@ def test_a_failing_disk_is_an_error_on_its_own_machine_and_a_warning_elsewhere(k
     failing = node("attic", is_me=is_me, problems=(Problem(kind),))
     findings = problems.look(Target(None, None, replace(status(0), nodes=(failing,))))
     assert [each.level for each in findings if each.about == kind] == [level]
+
+
+@pytest.mark.parametrize("kind", [UNREADABLE, READ_ONLY, FILE_FAILING])
+def test_doctor_does_not_touch_a_disk_that_may_hang(kind, tmp_path, monkeypatch):
+    told = replace(status(0), nodes=(node("attic", problems=(Problem(kind, text="it hangs"),)),))
+    touched = []
+    monkeypatch.setattr(doctor, "_running", lambda _client: (told, None))
+    monkeypatch.setattr(secret_file, "read_secret", lambda path, _size: touched.append(path))
+    monkeypatch.setattr(doctor, "load_config", lambda _: load({}, {"node.data_dir": str(tmp_path)}, is_root=False))
+    monkeypatch.setattr(doctor, "node_client", lambda _: NodeClient([tmp_path / "no socket"]))
+    monkeypatch.setattr(doctor, "PARTS", (disk, peers, problems))
+    findings = doctor._examine(None).findings
+    assert not touched
+    assert any(each.level is Level.BAD and "it hangs" in each.found for each in findings)

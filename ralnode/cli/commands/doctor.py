@@ -12,6 +12,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from ralnode.api import ClusterStatus, ConfigError, PluginError, RalnodeError, UnavailableError
+from ralnode.api.problems import FILE_FAILING, READ_ONLY, UNREADABLE
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import load_config, node_client
 from ralnode.cli.doctor import announcements, clock, disk, peers, ports, problems, service, software, wording
@@ -26,6 +27,7 @@ from ralnode.node.settings.plugins import load as load_plugins
 
 PARTS: Final = (software, disk, service, ports, peers, announcements, clock, problems)
 """In the order of the report. Each has `look(target)`."""
+_USING_DATA_FOLDER: Final = (disk, peers, announcements)
 
 _LOOKS = {Level.OK: ("✓", "green"), Level.WARNING: ("!", "yellow"), Level.BAD: ("✗", "bold red")}
 
@@ -61,11 +63,22 @@ def _examine(ctx: typer.Context) -> Diagnosis:
     status, running = _running(client)
     target = Target(config, client, status)
     findings = [*_configuration(config, is_running=status is not None)]
-    with ThreadPoolExecutor(len(PARTS)) as pool:  # several of them wait for the network
-        for found in pool.map(lambda part: _looked(part.look, target), PARTS):
+    parts = list(PARTS)
+    if _may_disk_hang(status):
+        parts = [part for part in parts if part not in _USING_DATA_FOLDER]
+        skipped = "its disk fails, so the folder and the connections to other machines were not checked"
+        findings.append(warning("data folder", skipped, "run ralnode doctor again when the disk works"))
+    with ThreadPoolExecutor(len(parts)) as pool:  # several of them wait for the network
+        for found in pool.map(lambda part: _looked(part.look, target), parts):
             findings += found
     rows = running.rows if running else _local_rows(config)
     return Diagnosis(tuple(findings), rows, is_running=status is not None)
+
+
+def _may_disk_hang(status: ClusterStatus | None) -> bool:
+    nodes = status.nodes if status else ()
+    kinds = {problem.kind for node in nodes if node.is_me for problem in node.problems}
+    return not kinds.isdisjoint((UNREADABLE, READ_ONLY, FILE_FAILING))
 
 
 def _looked(look: Callable[[Target], Iterable[Finding]], target: Target) -> list[Finding]:
