@@ -12,7 +12,7 @@ import private_network
 import pytest
 import tiers
 from cli_process import Cli
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, given, settings, strategies
 
 CPU_SECONDS_BEFORE = pytest.StashKey[float]()
 
@@ -60,6 +60,12 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         private_network.enter()
 
 
+@settings(database=None)
+@given(strategies.none())
+def _start_hypothesis(_nothing: None) -> None:
+    """Let Hypothesis register its random generator. After `gc.freeze` it would find no reference to it, and warn."""
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, Any, Any]:
     """Keep the garbage collector away from modules and test items, which it would otherwise scan again and again."""
@@ -67,6 +73,7 @@ def pytest_collection() -> Generator[None, Any, Any]:
     try:
         return (yield)
     finally:
+        _start_hypothesis()
         gc.freeze()
         gc.enable()
 
