@@ -258,7 +258,9 @@ class StatusMaker:
             return Health.UNCOPIED
         if copies.unplaced_bytes:
             is_certain = facts.now.seconds >= (self._lacks_room_since or 0.0) + _CERTAIN_SECONDS
-            return Health.NO_ROOM if is_certain else Health.MOVING if was_whole else Health.UNCOPIED
+            if is_certain or not was_whole:
+                return Health.NO_ROOM if is_certain else Health.UNCOPIED
+            return Health.REPAIRING if lacking.is_lossy else Health.MOVING
         return Health.TOO_FEW_MACHINES if wanted > facts.machines.count(facts.holders) else Health.HEALTHY
 
     def _has_lost_nodes(self, facts: Facts) -> bool:

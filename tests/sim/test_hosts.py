@@ -128,6 +128,23 @@ def test_a_planner_that_ignores_hosts_is_not_trusted(parts: Parts) -> None:
     assert health is Health.NO_ROOM and "disks of one machine" in sentence
 
 
+def test_copies_that_died_with_a_machine_and_find_no_room_are_never_said_to_be_kept(parts: Parts) -> None:
+    c = cluster(1, [NodeSpec(400 * MIB), NodeSpec(400 * MIB), NodeSpec(10 * MIB)], parts)
+    c.run(15)
+    c.add_source("n0", 30)
+    c.run(40)
+    assert {health for health, _ in said(c)} == {Health.HEALTHY}
+    c.crash("n1")
+    seen = set()
+    for _ in range(400):
+        c.run(2)
+        seen |= {health for health, _ in said(c)}
+        if Health.NO_ROOM in seen:
+            break
+    assert Health.NO_ROOM in seen
+    assert Health.MOVING not in seen
+
+
 def test_another_planner_is_named(parts: Parts) -> None:
     c = pool(parts, "a", "b")
     odd = c.join()
