@@ -67,6 +67,7 @@ def test_a_machine_that_starts_in_1970_meets_its_peer_and_leaves_the_history_alo
     right.wait_for(lambda: "On wrong, 1 clock is wrong" in right.ask("status")["sentence"])
     refused = add(wrong, tmp_path, "book", "book")
     assert (refused.code, "This machine's clock" in refused.err) == (77, True)
+    assert wrong.cli("key", "add", "early", "--scope", "view").code == 77
     assert wrong.cli("clock", "--confirm", "--yes").code == 77
     client = NodeClient([wrong.socket])
     findings = doctor.look(Target(None, client, client.ask(ClusterStatus, "status", {})))

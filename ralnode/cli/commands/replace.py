@@ -41,4 +41,6 @@ def _shown(answer: ReplacedAnswer) -> Text:
         return Text(
             f"{new} takes over from {old}. Leave {old} on until `ralnode status` says that you can switch it off"
         )
-    return Text(f"{new} takes over from {old}. The copies that were there are made again from the other machines")
+    return Text(
+        f"{new} takes over from {old}. The copies that were there are made again from the other machines, as far as there is room; `ralnode status` shows that"
+    )

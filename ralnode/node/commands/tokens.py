@@ -29,6 +29,7 @@ async def _add(node: Node, page: ManagedUi | None, params: TokenParams) -> Token
     if set(params.scopes).isdisjoint(SCOPES):
         if params.folder:
             raise UsageError("only keys with the scope read or write can be for one folder. Nothing was changed")
+        node.check_clock()  # the key expires by this date
         return await _answer(node, page, await _tell(page, "add_token", params))
     if not set(params.scopes) <= set(SCOPES):
         raise UsageError("read and write cannot be combined with other scopes. Nothing was changed")
