@@ -274,7 +274,17 @@ class Admission:
         return size_bytes <= freeable_bytes + min(0, content_room_bytes) and not self._is_disk_full()
 
     async def admit_stream(self, claim: Claim) -> None:
-        """Prepare for a stream whose upper bound does not fit here. If it fits the pool, peers take blocks at once."""
+        """Prepare for a stream whose upper bound does not fit here. If it fits the pool, peers take blocks at once.
+
+        It first waits until the parts of failed writes are erased. The stream may repeat one of them, and would otherwise
+        rely on blocks that are about to go.
+        """
+        deadline, has_waited = time.monotonic() + _SETTLED_SECONDS, False
+        while self._spiller.has_leftovers() or (has_waited and await self._is_freeing()):
+            if time.monotonic() >= deadline:
+                break
+            has_waited = True
+            await asyncio.sleep(ROOM_SECONDS)
         self._spiller.expect(claim.spill, claim.spill.unseen_bytes)
         if not self.interrupted and self.lacking_bytes(claim.spill.unseen_bytes, claim.spill.copies) == 0:
             await self._spiller.activate(claim.spill)
