@@ -141,6 +141,8 @@ async def test_interrupted_add_needs_room_only_for_the_rest(make_bench, tmp_path
     storage.left_bytes = 86 * MIB
     with pytest.raises(StorageError, match="plug"):
         await bench.ingest.add_path(tmp_path / "big", AddOptions())
+    await storage.close()
+    await storage.open(lambda keys: None)
     assert (await bench.again().ingest.add_path(tmp_path / "big", AddOptions())).size_bytes == BIG
 
 

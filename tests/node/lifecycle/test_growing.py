@@ -126,6 +126,5 @@ async def test_an_add_that_broke_off_is_not_in_the_way_of_the_next(tmp_path: Pat
 
 async def test_nobody_adds_a_file_under_the_name_of_a_part(pool: list[Node], tmp_path: Path) -> None:
     (tmp_path / "a").write_bytes(b"a")
-    added = await pool[0].ingest.add_path(tmp_path / "a", AddOptions(name=f"{HIDDEN}a"))
     with pytest.raises(RefusedError, match="Choose another one"):
-        await pool[0].publish(added)
+        await pool[0].ingest.add_path(tmp_path / "a", AddOptions(name=f"{HIDDEN}a"))
