@@ -62,6 +62,7 @@ from ralnode.core.events import (
     PeerHinted,
     ReadersChosen,
     Stopping,
+    TimeConfirmed,
 )
 from ralnode.core.features import PATH_POLICY
 from ralnode.core.fields import INT_MAX
@@ -746,6 +747,12 @@ class Node:
         self.check_clock()
         self.core_loop.turn([ReadersChosen(readers)])
         await self.saver.flush()
+
+    async def confirm_time(self) -> None:
+        """Accept this machine's clock as right, durably, and expire the trash by it."""
+        self.core_loop.turn([TimeConfirmed()])
+        await self.saver.flush()
+        await self.trash.look()
 
     async def require_feature(self, feature: str, purpose: str) -> None:
         """Activate a feature for the whole pool, durably. Raises RefusedError that names the machines to upgrade."""

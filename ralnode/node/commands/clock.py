@@ -6,7 +6,6 @@ from dataclasses import replace
 
 from ralnode.api import RefusedError
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
-from ralnode.core.events import TimeConfirmed
 from ralnode.names import redating
 from ralnode.node.clock import clock
 from ralnode.node.commands.clock_answers import ClockAnswer, ClockParams
@@ -23,9 +22,7 @@ async def show_or_confirm(node: Node, params: ClockParams) -> ClockAnswer:
         raise RefusedError(f"{objection} Nothing was changed")
     if params.unix_ms and abs(now.unix_ms - params.unix_ms) > CLOCK_AHEAD_MS_MAX:
         raise RefusedError("this machine's clock no longer shows the time that you confirmed. Nothing was changed")
-    node.core_loop.turn([TimeConfirmed()])
-    await node.saver.flush()
-    await node.trash.look()
+    await node.confirm_time()
     node.say("info", "the owner has confirmed this machine's clock")
     return replace(await _describe(node), future_count=before.future_count, expiring_count=before.expiring_count)
 

@@ -474,6 +474,9 @@ class ControlNode:
     async def share(self, readers: Readers) -> None:
         self.tell(ev.ReadersChosen(readers))
 
+    async def confirm_time(self) -> None:
+        self.tell(ev.TimeConfirmed())
+
     async def tell_page_url(self) -> None:
         """It is the same."""
 
