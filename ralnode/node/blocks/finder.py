@@ -334,6 +334,8 @@ class BlockFinder:
         nobody = f"no machine that is online has {block}"
         if source is None and not wanted.path:
             return f"{nobody}. If you gave a CID, look for a typing mistake. `ralnode status` names the machines that are offline"
+        if len(self._engine.live()) == len(self._engine.nodes()):
+            return f"{what}: no machine has an intact copy of {block}. `ralnode verify` checks damaged blocks again"
         return f"{what}: {nobody}. `ralnode status` names those that are offline"
 
     def _everybody(self) -> Sequence[Peer]:
