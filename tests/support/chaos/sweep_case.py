@@ -231,6 +231,11 @@ class Runner:
             time.sleep(pause_seconds)
 
 
+def _is_damaged_segment(case):
+    """Tell whether one segment gives EIO on a disk that works otherwise, for which its blocks are quarantined."""
+    return (case.file, case.error, case.scope) == ("segments/N.car", "EIO", "file") and case.call in ("open", "read")
+
+
 def _line_of(found):
     return found.string[found.string.rfind("\n", 0, found.start()) + 1 :].partition("\n")[0]
 
@@ -264,8 +269,3 @@ def main(folder):
 
 if __name__ == "__main__":
     main(Path(sys.argv[1]))
-
-
-def _is_damaged_segment(case):
-    """Tell whether one segment gives EIO on a disk that works otherwise, for which its blocks are quarantined."""
-    return (case.file, case.error, case.scope) == ("segments/N.car", "EIO", "file") and case.call in ("open", "read")
