@@ -142,7 +142,7 @@ async def test_the_trash_of_one_folder_is_emptied_alone(attic, cli):
         await cli(f"rm --trash --yes {rest}", code)
     with pytest.raises(UsageError):
         await dispatch(attic, "empty_trash", {"path": ""}, None)
-    assert "the trash of a is empty: 100 B" in await cli("rm --trash a --yes")
+    assert "the trash of a is empty: it held 100 B" in await cli("rm --trash a --yes")
     assert await trashed(attic) == {"ab"}
     assert await whole(attic, "a/stays")
 
