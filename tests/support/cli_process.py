@@ -78,6 +78,7 @@ class Cli:
         return result
 
 
+CRASH_SIGNALS = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS)
 SOURCE = [sys.executable, "-m", "ralnode"]
 FROZEN = [str(Path(os.environ["RALNODE_FROZEN"]).absolute())] if os.environ.get("RALNODE_FROZEN") else None
 PROGRAMS = {"frozen": FROZEN} if FROZEN else {"source": SOURCE}
@@ -146,12 +147,14 @@ class NodeProcess:
         return self.wait()
 
     def wait(self) -> int:
-        """The exit code of a node that is ending."""
+        """Wait for the node to end, and return its exit code. A crash fails the test and shows the node's log."""
         assert self.process is not None
         try:
-            return self.process.wait(60)
+            code = self.process.wait(60)
         finally:
             self.process.kill()
+        assert -code not in CRASH_SIGNALS, f"the node crashed with {signal.Signals(-code).name}:\n{self.log.read_text()}"
+        return code
 
 
 @pytest.fixture(scope="module")
