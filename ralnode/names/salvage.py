@@ -21,7 +21,7 @@ from ralnode.api.disk_errors import is_sqlite_io_failure
 from ralnode.api.files import sync_folder
 from ralnode.api.limits import MIB
 from ralnode.core.files import HIDDEN
-from ralnode.names import lacking
+from ralnode.names import lacking, loss_wait
 from ralnode.names.checksums import ENTRIES, META, ROWS, WRITERS, DamagedError, Part, checksum, row_checksum
 from ralnode.names.lacking import RowSet
 from ralnode.names.merging import News, is_same_version, merge, read_entry, read_row
@@ -40,7 +40,7 @@ _BUILDING: Final = f"{FILE}.new"
 _ENDINGS: Final = ("-wal", "-shm", "")
 _HEADER: Final = b"\x02\x02\x00\x40\x20\x20"
 """Bytes 18 to 23 of every file in WAL mode. With others SQLite may read it, but never write."""
-_NUMBERS: Final = ("clock", "expired", "lost", lacking.DIFFERING)
+_NUMBERS: Final = ("clock", "expired", "lost", loss_wait.REMAINING, lacking.DIFFERING)
 _ROW, _SUM, _PAIR = (False, 19), (False, 5), (False, 2)
 _WRITER, _ENTRY, _DIGEST = (True, 5), (True, 10), (True, 3)
 """The shapes of records, as pages.py names them. Pairs are those of `meta`, and of two indexes."""
@@ -245,8 +245,10 @@ class _Remains:
         merge(WriteBatch(table, me, 0), news)
         for key in ("lost", lacking.ENDED, *lacking.FLAGS):
             table.set_value(key, self._meta.get(key, 0))
+        if remaining_ms := self._meta.get(loss_wait.REMAINING):
+            table.set_value(loss_wait.REMAINING, remaining_ms)
         if self._has_forgotten(lacking.WANTED):
-            table.set_value("lost", news.latest)
+            loss_wait.begin(table, news.latest)
         table.set_value("is_used", int(bool(self.rows) or self.is_whole))  # else it is lost altogether
         self._record_lack(table, {each[0]: each[2] for each in writers if each[2]}, {each[0] for each, _ in entries})
 

@@ -19,7 +19,7 @@ from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.core.events import ContentsChanged, NamesChanged
 from ralnode.core.files import HIDDEN
 from ralnode.core.trusted_time import Gap
-from ralnode.names import contents, lacking, redating
+from ralnode.names import contents, lacking, loss_wait, redating
 from ralnode.names.checking import damage_in
 from ralnode.names.checksums import DamagedError, digest_of
 from ralnode.names.compaction import Compactor
@@ -30,7 +30,7 @@ from ralnode.names.overflow import Overflow
 from ralnode.names.policy import Policies
 from ralnode.names.room import Room, has_more_rows_than, too_many_rows
 from ralnode.names.row_writer import Touched
-from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, KEEP_MS, NEVER, Kind, Writer, node_of
+from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer, node_of
 from ralnode.names.spool import Spool
 from ralnode.names.table import FILE, Table
 from ralnode.names.witness import Witness
@@ -74,7 +74,7 @@ class Names:
         with self._transaction():
             if not self.table.value("is_used"):
                 self.table.set_value("is_used", 1)
-                self.table.set_value("lost", lost_ms)
+                loss_wait.begin(self.table, lost_ms)
             self.table.db.execute("DELETE FROM writers WHERE seen = 0")  # starts without a change
             self.table.clear_caches()
 
@@ -223,15 +223,20 @@ class Names:
         """Stop waiting for names that are gone. If they do come back, they are still no removal."""
         return self.change(lambda writing: lacking.accept(writing.table), now_ms)[1]
 
+    def count_down_loss_wait(self, running_ms: int, now_ms: int) -> NamesChanged:
+        """Take this much running time off the wait for a lost table."""
+        return self.change(lambda writing: loss_wait.count_down(writing.table, running_ms), now_ms)[1]
+
     def _writing(self, now_ms: int) -> WriteBatch:
         self.table.number_of(self._me, self.machine)
+        loss_wait.follow_clock(self.table, now_ms)
         return WriteBatch(self.table, self._me, now_ms, self.rules)
 
     def _look_whether_found(self) -> None:
         """Another node has told of files that are older than the loss: it knows what was known here."""
-        lost_ms = self.table.value("lost")
+        lost_ms = self.table.value(loss_wait.LOST)
         if lost_ms and self.table.db.execute("SELECT 1 FROM rows WHERE born < ? LIMIT 1", (lost_ms,)).fetchone():
-            self.table.set_value("lost", 0)
+            self.table.set_value(loss_wait.LOST, 0)
 
     def tend(self, until: int, now_ms: int) -> NamesChanged:
         """Move the date of the trash forward to a date that has certainly passed."""
@@ -363,7 +368,9 @@ class Names:
     ) -> NamesChanged:
         names = [each for entry in sorted(entries) for each in self._entries(entry)]
         seen = self.table.seen()
-        latest_ms, expired_ms, lost_ms, *flags = self.table.values("clock", "expired", "lost", *lacking.FLAGS)
+        latest_ms, expired_ms, lost_ms, remaining_ms, *flags = self.table.values(
+            "clock", "expired", loss_wait.LOST, loss_wait.REMAINING, *lacking.FLAGS
+        )
         wanted, options_lost, differing_count = flags
         return NamesChanged(
             sources=tuple(sources),
@@ -375,7 +382,7 @@ class Names:
             mark=_mark(seen, expired_ms),
             latest_ms=latest_ms,
             expired_ms=expired_ms,
-            is_lost=lost_ms > max(0, latest_ms - KEEP_MS),
+            is_lost=loss_wait.is_waiting(lost_ms, remaining_ms, latest_ms),
             is_incomplete=bool(wanted or options_lost) or not self.table.is_checked,
             differing_count=differing_count,
         )

@@ -34,6 +34,8 @@ class TrashExpiry:
         """The table's dates after the last re-dating, which may have had to leave rows in the future."""
         self._renewed: Gap | None = None
         self._is_redating = False
+        self._waiting_since: float | None = None
+        """Monotonic seconds since which the wait for a lost table has not been counted down."""
 
     def due(self, files: Files, dates: TrustedDates, now: Instant) -> list[ExpiryTask]:
         tasks: list[ExpiryTask] = []
@@ -52,6 +54,11 @@ class TrashExpiry:
         if dates.ages_alone and files.latest_ms and now.seconds >= self._age_at:
             self._age_at = now.seconds + _AGEING_SECONDS
             tasks.append(partial(Names.age_trash, now_ms=now.unix_ms))
+        if not files.is_all_lost or self._waiting_since is None:
+            self._waiting_since = now.seconds if files.is_all_lost else None
+        elif (seconds := now.seconds - self._waiting_since) >= _AGEING_SECONDS:
+            self._waiting_since = now.seconds
+            tasks.append(partial(Names.count_down_loss_wait, running_ms=int(seconds * 1000), now_ms=now.unix_ms))
         return tasks
 
     def done(self, files: Files, dates: TrustedDates) -> None:

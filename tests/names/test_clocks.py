@@ -12,6 +12,8 @@ from ralnode.names import marks, restoring, shared_links
 from ralnode.names.checking import check_all
 from ralnode.names.looking import ReadTransaction
 from ralnode.names.rows import DAY_MS, HOUR_MS, KEEP_MS, NEVER, STALE_MS, Content, Kind
+from ralnode.names.store import Names
+from ralnode.names.table import Table
 
 POOLS = (("a",), ("a1", "a2"), ("a", "b"), ("a1", "a2", "b"), ("a", "b", "c"))
 """The clock of host a is the one that goes wrong."""
@@ -367,3 +369,46 @@ def test_no_date_counts_as_older_than_the_running_time_since(spans, duration_ms)
     date_ms = time.ages(now).date_before(duration_ms)
     assert len(time.gaps) <= GAPS_MAX
     assert all((now.seconds - then.seconds) * 1000 >= duration_ms - 2 for then in written if then.unix_ms <= date_ms)
+
+
+def lose_table(node):
+    """Start the node again without its list of files."""
+    node.names.close()
+    node.table = Table(":memory:")
+    Names(node.table, node.id, node.name, b"lost", lost_ms=node.now.unix_ms)
+    node.start()
+    assert node.files.is_lost
+
+
+@pytest.mark.parametrize(
+    ("at_loss_ms", "later_ms"), [(0, 0), (0, 40 * DAY_MS), (60_000 - START_MS, 0), (-40 * DAY_MS, 0), (YEAR_MS, 0)]
+)
+def test_copies_are_kept_for_thirty_days_of_running_time_after_the_list_of_files_was_lost(at_loss_ms, later_ms):
+    with ClockLab("a", a=at_loss_ms) as lab:
+        (node,) = lab.nodes
+        lose_table(node)
+        lab.offsets["a"] = later_ms
+        node.confirm()
+        for days in (0, 15, 14, 2):
+            lab.run(days * DAY_MS)
+            assert node.put("notes", f"after {days} more days")
+            node.start()
+            node.look()
+            assert node.files.is_lost == (days != 2)
+
+
+@pytest.mark.parametrize("at_loss_ms", [0, 60_000 - START_MS, -40 * DAY_MS, YEAR_MS])
+def test_only_a_machine_that_has_the_old_files_ends_the_wait_for_a_lost_list(at_loss_ms):
+    with ClockLab("a", "b", "c") as lab:
+        a, knowing, new = lab.nodes
+        assert knowing.put("film", "film")
+        lab.true_ms += HOUR_MS
+        lab.offsets["a"] = at_loss_ms
+        lose_table(a)
+        lab.offsets["a"] = 0
+        a.confirm()
+        assert a.put("notes", "notes")
+        lab.meet(a, new)
+        assert a.files.is_lost
+        lab.meet(a, knowing)
+        assert not a.files.is_lost

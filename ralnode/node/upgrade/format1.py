@@ -18,6 +18,7 @@ from ralnode.api import Identity, NodeId, NodeInfo, Root, Storage
 from ralnode.api.migrations import require_space
 from ralnode.core.sentence import listed
 from ralnode.dag import cid
+from ralnode.names import loss_wait
 from ralnode.names.merging import batched
 from ralnode.names.rows import NEVER
 from ralnode.names.store import Names
@@ -113,7 +114,7 @@ class Format1Upgrade:
 
 def _mark_as_lost(writing: WriteBatch) -> None:
     """Keep blocks that belong to no known file, as after the loss of the whole table, until a peer sends its rows."""
-    writing.table.set_value("lost", writing.clock)
+    loss_wait.begin(writing.table, writing.clock)
 
 
 def _convert_seeds(
