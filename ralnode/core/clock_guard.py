@@ -6,6 +6,7 @@ node's running time (trusted_time.py).
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -23,7 +24,7 @@ from ralnode.core.health import has_left
 from ralnode.core.membership import Membership
 from ralnode.core.peerclocks import EARLIEST_MS, STEP_MS, WRONG_MS, ClockFault, PeerClocks, origin_ms
 from ralnode.core.sync import SyncBody
-from ralnode.core.trusted_time import GAPS_MAX, Ages, Gap, TrustedTime
+from ralnode.core.trusted_time import GAPS_MAX, Ages, Gap, Skew, TrustedTime
 
 DOCUMENT: Final = b"catalogue/clock"
 """The name under which the guard's state is saved."""
@@ -76,6 +77,8 @@ class ClockGuard:
         self._misdated: Gap | None = None
         self._later_peer: NodeId | None = None
         """Another machine that has shown a later time, unless one has agreed with this clock since."""
+        self._skews: tuple[tuple[int, float], ...] = ()
+        """The size of each recent `Skew`, and the monotonic seconds at which it was last seen. The largest comes first."""
         self._saved_at = 0.0
         self._saved_latest_ms = 0
         self._is_unsaved = False
@@ -115,6 +118,7 @@ class ClockGuard:
         is_other = info is not None and not self._shares_clock(info)
         if is_other and body.unix_ms >= EARLIEST_MS:
             self._peer_origin_ms = origin_ms(now._replace(unix_ms=body.unix_ms))
+            self._note_skew(now.unix_ms - body.unix_ms, now)
         if is_other and self._peers.ahead_ms(peer, now) > 0:
             self._later_peer = peer
         if info is None or self._peers.ahead_ms(peer, now) or now.unix_ms < EARLIEST_MS:
@@ -141,6 +145,16 @@ class ClockGuard:
         if steps and sum(gap.size_ms for gap in steps) + self._time.step_ms(now) > WRONG_MS:  # not taken back
             # After a power cut, the gap begins at the last save, a little before the last change.
             self._misdated = Gap(since_ms, steps[-1].start_ms + WRONG_MS)
+
+    def _note_skew(self, ahead_ms: int, now: Instant) -> None:
+        """Remember for a day that this clock differed from another machine's by more than a minute.
+
+        If this clock is far behind, `_note_misdated` protects its rows instead.
+        """
+        if abs(ahead_ms) > STEP_MS and ahead_ms >= -CLOCK_AHEAD_MS_MAX:
+            size_ms = min(_DAY_MS, math.ceil(abs(ahead_ms) / STEP_MS) * STEP_MS)  # whole minutes bound their number
+            larger = [(size, at) for size, at in self._skews if size > size_ms and (now.seconds - at) * 1000 < _DAY_MS]
+            self._skews = (*larger, (size_ms, now.seconds))
 
     def _change(self, time: TrustedTime) -> None:
         self._is_unsaved |= abs(time.skipped_ms - self._time.skipped_ms) > STEP_MS
@@ -206,6 +220,7 @@ class ClockGuard:
             misdated=self._misdated,
             shared_until_ms=self._shared_until_ms,
             has_doubtful_rows=has_written and peer is not None and self._membership.is_live(peer),
+            skews=tuple(Skew(size_ms, round((now.seconds - at) * 1000)) for size_ms, at in self._skews),
         )
 
     def trusted_dates(self, now: Instant) -> TrustedDates | None:

@@ -31,6 +31,14 @@ class Gap(NamedTuple):
         return self.end_ms - self.start_ms
 
 
+class Skew(NamedTuple):
+    """A difference between two machines' clocks, by which a row may seem older than it is."""
+
+    size_ms: int
+    age_ms: int
+    """The running time since it was last seen."""
+
+
 class Ages(NamedTuple):
     """Tells how old stored dates certainly are. Without gaps, it takes `now_ms` for the true time."""
 
@@ -44,6 +52,12 @@ class Ages(NamedTuple):
     """An upper bound on the dates of the rows that other machines may have merged from this node."""
     has_doubtful_rows: bool = False
     """Whether this node has written since its time was last confirmed, and another machine shows a later time."""
+    skews: tuple[Skew, ...] = ()
+    """The differences between the pool's clocks that were seen within the last day."""
+
+    def skew_ms(self, duration_ms: int) -> int:
+        """Return the largest difference between the pool's clocks that was seen within this much running time."""
+        return max((skew.size_ms for skew in self.skews if max(0, skew.age_ms) < duration_ms), default=0)
 
     def date_before(self, duration_ms: int) -> int:
         """Return the latest date since which this much time has certainly passed."""

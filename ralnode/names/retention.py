@@ -98,7 +98,8 @@ def overdue(table: Table, now_ms: int) -> list[Row]:
     for path, settings in policies.within("").items():
         if settings.get("keep_seconds", NEVER) * 1000 < DAY_MS:
             where, values = within(path)
-            since_ms = table.ages(now_ms).date_before(settings["keep_seconds"] * 1000)
+            ages, keep_ms = table.ages(now_ms), settings["keep_seconds"] * 1000
+            since_ms = ages.date_before(keep_ms + ages.skew_ms(keep_ms))
             for row in table.rows(f"{ENDED} AND r.ended <= :since AND {where}", since=since_ms, **values):
                 if not row.is_held and policies.at(row.path).set_at["keep_seconds"] == path:
                     found[row.id] = row

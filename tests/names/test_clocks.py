@@ -412,3 +412,29 @@ def test_only_a_machine_that_has_the_old_files_ends_the_wait_for_a_lost_list(at_
         assert a.files.is_lost
         lab.meet(a, knowing)
         assert not a.files.is_lost
+
+
+@pytest.mark.parametrize("is_set_right", [False, True])
+@pytest.mark.parametrize("offset_ms", [-3 * HOUR_MS, -8 * 60_000, -4 * 60_000, 4 * 60_000])
+def test_a_short_keep_allows_for_the_difference_between_the_clocks(offset_ms, is_set_right):
+    with ClockLab("a", "b", "c") as lab:
+        a, b, _ = lab.nodes
+        keep(a, "docs", 600)
+        assert a.put("docs/plan", "plan")
+        lab.meet()
+        lab.part()
+        lab.true_ms += DAY_MS
+        lab.offsets["a"] = offset_ms
+        a.start()
+        assert (a if offset_ms < 0 else b).delete("docs/plan")
+        lab.meet()
+        if is_set_right:
+            lab.offsets["a"] = 0
+        for _ in range(9):
+            lab.run(60_000)
+            lab.meet()
+            assert all(node.has("plan") for node in lab.nodes)
+        lab.offsets["a"] = 0
+        lab.meet()
+        lab.run(11 * 60_000)
+        assert not any(node.has("plan") for node in lab.nodes)
