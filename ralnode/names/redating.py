@@ -12,7 +12,7 @@ from ralnode.api import NodeId
 from ralnode.core.files import HIDDEN
 from ralnode.core.trusted_time import Gap
 from ralnode.names.retention import ENDED, HAS_PRESENT_CONTENT
-from ralnode.names.rows import NEVER, node_of
+from ralnode.names.rows import INTERMEDIATE_MS, NEVER, REWRITTEN_MS, node_of
 from ralnode.names.table import Table
 from ralnode.names.writing import WriteBatch
 
@@ -40,6 +40,7 @@ def redate(writing: WriteBatch, now_ms: int, limit_ms: int, nodes: Set[NodeId]) 
     """Move the dates of `future_rows` to the present. They keep their order, and the length of their stay in the trash."""
     table, db = writing.table, writing.table.db
     where, limit_ms = future_rows(table, limit_ms, nodes)
+    _exempt_from_thinning(writing, where)
     dates = "SELECT r.born AS date FROM rows r WHERE {0} UNION SELECT r.ended FROM rows r WHERE {0}"
     (earlier_ms,) = db.execute(f"SELECT max(date) FROM ({dates.format(1)}) WHERE date <= {limit_ms}").fetchone()
     db.execute("CREATE TEMP TABLE IF NOT EXISTS redated(old INTEGER PRIMARY KEY, new INTEGER)")
@@ -54,6 +55,17 @@ def redate(writing: WriteBatch, now_ms: int, limit_ms: int, nodes: Set[NodeId]) 
     (latest_ms,) = db.execute(f"SELECT max(max(born, iif(ended < {NEVER}, ended, 0))) FROM rows").fetchone()
     writing.rows.clock = max(now_ms, latest_ms or 0)
     table.set_value("clock", writing.rows.clock)
+
+
+def _exempt_from_thinning(writing: WriteBatch, where: str) -> None:
+    """Remove the mark of a rewritten version from these rows, or versions of many days would be thinned out as those of one.
+
+    A row whose successor leaves the trash before it keeps the mark, without which it would then seem deleted.
+    """
+    lasts = f"(s.ended = {NEVER} OR (s.until - s.ended) % 1000 != {INTERMEDIATE_MS % 1000})"
+    successor = f"SELECT 1 FROM rows s WHERE s.parent = r.parent AND s.name = r.name AND s.born = r.ended AND {lasts}"
+    marked = f"{where} AND (r.until - r.ended) % 1000 = {REWRITTEN_MS} AND EXISTS ({successor})"
+    writing.rows.update_where(marked, {}, f"until = until - {REWRITTEN_MS}")
 
 
 def effects(table: Table, now_ms: int, limit_ms: int, nodes: Set[NodeId]) -> tuple[int, int]:

@@ -438,3 +438,23 @@ def test_a_short_keep_allows_for_the_difference_between_the_clocks(offset_ms, is
         lab.meet()
         lab.run(11 * 60_000)
         assert not any(node.has("plan") for node in lab.nodes)
+
+
+@pytest.mark.parametrize("labels", ["a", "abcd"])
+def test_versions_of_several_days_are_not_thinned_out_after_they_were_dated_again(lone, labels):
+    def rewrite(label):
+        assert lone.change(lambda writing: writing.put("plan", content(label)))
+
+    lone.lab.offsets["a"] = YEAR_MS
+    for day in range(5):
+        for label in labels:
+            rewrite(f"{day}{label}")
+        lone.lab.run(DAY_MS)
+    kept = {row.id for row in lone.rows().values() if row.path == "plan" and not row.is_intermediate}
+    lone.lab.offsets["a"] = 0
+    lone.confirm()
+    for label in "123":
+        rewrite(label)
+    assert lone.change(lambda writing: writing.release(list(lone.rows().values())))
+    lone.lab.run(20 * DAY_MS)
+    assert kept - lone.rows().keys() <= {max(kept)}, "only the version that was current may count as one of today"
