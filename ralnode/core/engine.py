@@ -96,6 +96,11 @@ _SWEEP_SECONDS: Final = 0.001
 _TIDY_SECONDS: Final = 2.0
 """The block table is tidied when it has not changed for so long."""
 _RETRY_SECONDS: Final = 60.0
+_FREEING_PAUSED: Final = (
+    "the room of deleted files is not freed yet: their blocks may belong to a version in the trash whose list of blocks is on "
+    "no machine that is online. Start the machines that are off, forget those that are gone (ralnode forget), or empty the "
+    "trash (ralnode rm --trash)"
+)
 _LOOK_SECONDS: Final = 86_400.0
 """Between two looks for copies that no file has."""
 _FIRST_LOOK_SECONDS_PER_BLOCK: Final = 60e-6
@@ -197,6 +202,8 @@ class Engine:
         self._next_question = 1
         self._has_dropped = False
         """Files have gone, and what only they had is still to be looked for."""
+        self._has_reported_pause = False
+        """The log already says that freeing is paused; see `is_freeing_paused`."""
         self._look_at = float("inf")
         """When to look for copies that no file has."""
         self._pulling: dict[NodeId, bytes] = {}
@@ -258,7 +265,15 @@ class Engine:
     @property
     def is_freeing(self) -> bool:
         """Whether blocks of files that have gone are still to be deleted, or to become cache."""
-        return (self._has_dropped and not self._files.is_lost) or bool(self._letting_go.leaving_count)
+        is_due = self._has_dropped and not self._files.is_lost and not self.is_freeing_paused
+        return is_due or bool(self._letting_go.leaving_count)
+
+    @property
+    def is_freeing_paused(self) -> bool:
+        """Whether the missing interior nodes of some trash may be on a member that is offline, so that any block may be in use."""
+        return self._lacks_only_unreachable_trash() and any(
+            info.id not in self.live() and not has_left(info, self.liveness(info.id)) for info in self.nodes()
+        )
 
     @property
     def is_loading(self) -> bool:
@@ -1047,10 +1062,15 @@ class Engine:
     def _was_said(self, text: str, since_ms: int) -> bool:
         return any(line.text == text and line.unix_ms > since_ms for line in reversed(self.events))
 
-    def _let_unused_go(self) -> list[Effect]:
+    def _let_unused_go(self, now: Instant) -> list[Effect]:
         """What only files had that are gone: it becomes cache, since another node may know of a file that has it, or is deleted when a
         user has said so. While the interior nodes of a file are missing here, that very file may have these blocks."""
         if not self._has_dropped or not self._knows_blocks_in_use() or self._files.is_lost:
+            return []
+        was_reported, self._has_reported_pause = self._has_reported_pause, self.is_freeing_paused
+        if self._has_reported_pause:
+            if not was_reported:
+                self._say(now, "warning", _FREEING_PAUSED)
             return []
         effects: list[Effect] = []
         for is_erased, let_go in ((True, self._letting_go.erase), (False, self._letting_go.of_no_file)):
@@ -1063,8 +1083,12 @@ class Engine:
 
     def _knows_blocks_in_use(self) -> bool:
         """Tell whether every file is listed, apart from trash whose interior nodes no machine that is online has."""
-        if self._listing.is_busy or not self._interiors.count:
-            return not self._listing.is_busy
+        return not self._listing.is_busy and (not self._interiors.count or self._lacks_only_unreachable_trash())
+
+    def _lacks_only_unreachable_trash(self) -> bool:
+        """Tell whether interior nodes are missing, all of them of trash, and no machine that is online has them."""
+        if not self._interiors.count:
+            return False
         unreachable = self._interiors.nowhere() if self._membership.live_others() else self._interiors.wanted.numbers()
         return len(unreachable) == self._interiors.count and bool(self._files.are_trash(unreachable).all())
 
@@ -1299,7 +1323,7 @@ class Engine:
             self._absences = absences
             self._documents[_ABSENCES] = dagcbor.encode([[node, seconds] for node, seconds in sorted(absences.items())])
         effects += self._fetch(now)
-        effects += self._let_unused_go()
+        effects += self._let_unused_go(now)
         if now.seconds >= self._look_at and not self._listing.is_checking and not self._interiors.count:
             self._look_at = now.seconds + _LOOK_SECONDS
             effects.append(ev.ListCopies())

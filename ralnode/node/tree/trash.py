@@ -158,6 +158,8 @@ class Trash:
         now = self._clock()
         if not self._engine.files.trash_bytes or self._engine.clocks.trusted_dates(now) is None:
             return []
+        if self._engine.is_freeing_paused:  # the trash would go without freeing any room
+            return []
         return await self._keeper.look(lambda looking: retention.victims(looking.table, now.unix_ms, path))
 
     def _freed_by(self, victims: Sequence[retention.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:

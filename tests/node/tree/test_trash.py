@@ -37,7 +37,10 @@ class Bench:
             lambda: [] if self.others == 0 else [self._peer.id],
         )
         self.clocks.start(b"", machine.now)
-        engine = SimpleNamespace(files=machine.files, clocks=self.clocks, made=None, table=BlockTable())
+        engine = SimpleNamespace(
+            files=machine.files, clocks=self.clocks, made=None, table=BlockTable(), is_freeing_paused=False
+        )
+        self.engine = engine
         self.table = engine.table
         self.trash = Trash(machine.keeper, engine, lambda: machine.now, None)  # type: ignore[arg-type]
 
@@ -201,3 +204,14 @@ def test_expanding_an_imported_folder_keeps_the_hold_on_the_one_before() -> None
         node.change(lambda writing: expander._open(writing, "site", new.root, [NewFile("index", content(1))]))
         node.release([row for hold in retention.holds(node.table) for row in hold.released_by(set())])
         assert [row.content for row in node.rows().values() if row.is_held] == [old]
+
+
+async def test_no_trash_goes_for_room_while_freeing_is_paused(bench: Bench) -> None:
+    await bench.machine.keeper.change(lambda writing: writing.delete("film"))
+    bench.others = 1
+    bench.pass_days(8)
+    await bench.date()
+    bench.engine.is_freeing_paused = True
+    assert not await bench.trash.make_room(1)
+    bench.engine.is_freeing_paused = False
+    assert await bench.trash.make_room(1)
