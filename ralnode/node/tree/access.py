@@ -49,7 +49,7 @@ class NamespaceAccess:
         self.expander = DagExpander(finder, keeper)
         self.copies = Copies(engine, finder)
         self.former_names = FormerNames(keeper, engine, finder)
-        self.replacements = ReplacementGuard(keeper, engine, self.reader, self.copies, now)
+        self.replacements = ReplacementGuard(keeper, self.reader, self.copies)
 
     # --- questions --------------------------------------------------------------------------------------------------
 

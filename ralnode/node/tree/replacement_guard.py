@@ -11,20 +11,20 @@ from contextlib import aclosing
 from functools import partial
 from typing import Final, TypeAlias
 
-from ralnode.api import Instant, Root, UnavailableError
+from ralnode.api import Root, UnavailableError
 from ralnode.api.limits import GIB, MIB
-from ralnode.core.engine import Engine
 from ralnode.dag import cid
 from ralnode.names.looking import ReadTransaction
-from ralnode.names.rows import Content, Kind, Row
+from ralnode.names.policy import Policies
+from ralnode.names.rows import DAY_MS, Content, Kind, Row
 from ralnode.node.blocks.copies import Copies
 from ralnode.node.blocks.reading import Reader
 from ralnode.node.namespace.db import NamespaceDb
 
 _MOVE_READ_BYTES_MAX: Final = 16 * MIB
-"""A larger move reads only the files that are known to be damaged, since many programs end every upload with a move."""
+"""A larger move reads only the files that `_doubtful` returns, since many programs end every upload with a move."""
 _RESTORE_READ_BYTES_MAX: Final = GIB
-"""A larger restore reads only the versions that seem to lack blocks, since its command would otherwise wait for hours."""
+"""A larger restore reads only the versions that `_doubtful` returns, since its command would otherwise wait for hours."""
 
 Sources: TypeAlias = Callable[[ReadTransaction], Iterable[tuple[str, Row]]]
 """Lists the paths that a change would write, each with the row whose content it would get."""
@@ -33,14 +33,10 @@ Sources: TypeAlias = Callable[[ReadTransaction], Iterable[tuple[str, Row]]]
 class ReplacementGuard:
     """Each method is called before the change that it is named for. None of them changes anything."""
 
-    def __init__(
-        self, names: NamespaceDb, engine: Engine, reader: Reader, copies: Copies, now: Callable[[], Instant]
-    ) -> None:
+    def __init__(self, names: NamespaceDb, reader: Reader, copies: Copies) -> None:
         self._names = names
-        self._engine = engine
         self._reader = reader
         self._copies = copies
-        self._now = now
 
     async def check_copy(self, sources: Sources) -> None:
         """Raise UnavailableError if a source that would replace a file cannot be read."""
@@ -50,17 +46,26 @@ class ReplacementGuard:
         """Raise UnavailableError if a moved file that would replace another one cannot be read."""
         suspects = await self._replacements(partial(relocated, old=old, new=new))
         if sum(content.size_bytes for content in suspects.values()) > _MOVE_READ_BYTES_MAX:
-            damaged = self._engine.damage(self._now())
-            suspects = {path: content for path, content in suspects.items() if content.root in damaged}
+            suspects = await self._doubtful(suspects)
         refuse_unreadable(await self._unreadable(suspects))
 
     async def unreadable_in_restore(self, path: str, time_ms: int) -> list[str]:
         """Return the files at and below a path whose version of that time differs from today's and cannot be read."""
         suspects = await self._replacements(lambda names: ((row.path, row) for row in names.at(path, time_ms)))
         if len(suspects) > 1 and sum(content.size_bytes for content in suspects.values()) > _RESTORE_READ_BYTES_MAX:
-            whole = await self._copies.whole(content.root for content in suspects.values())
-            suspects = {path: content for path, content in suspects.items() if content.root not in whole}
+            suspects = await self._doubtful(suspects)
         return await self._unreadable(suspects)
+
+    async def _doubtful(self, contents: Mapping[str, Content]) -> dict[str, Content]:
+        """Return the contents that seem to lack blocks, and those that replace a file which is then kept for less than a day."""
+
+        def find_unkept(names: ReadTransaction) -> set[str]:
+            policies = Policies(names.table)
+            return {path for path in contents if policies.at(path).keep_seconds * 1000 < DAY_MS}
+
+        unkept = await self._names.look(find_unkept)
+        whole = await self._copies.whole(content.root for path, content in contents.items() if path not in unkept)
+        return {path: content for path, content in contents.items() if path in unkept or content.root not in whole}
 
     async def _replacements(self, sources: Sources) -> dict[str, Content]:
         """Return, by path, the contents of files that would replace different content."""

@@ -1,6 +1,7 @@
 """A version that cannot be read never takes the place of a file, whether or not its damage is known yet."""
 
 import asyncio
+import hashlib
 import os
 from datetime import UTC, datetime
 
@@ -8,6 +9,8 @@ import pytest
 from home_nodes import Home, whole
 
 from ralnode.api import UnavailableError
+from ralnode.names.rows import Content, Kind
+from ralnode.node.tree import replacement_guard
 
 pytestmark = pytest.mark.slow
 
@@ -78,3 +81,46 @@ async def test_a_folder_is_restored_except_for_its_damaged_versions_which_are_na
     answer = await node.tree.restore(f"docs@{then}", trash_later=True)
     assert (await whole(node, "docs/a"), await whole(node, "docs/b")) == (b"good", b"old b")
     assert "1 file not restored, since the version of that time cannot be read" in str(answer)
+
+
+@pytest.fixture
+def all_changes_are_large(monkeypatch):
+    monkeypatch.setattr(replacement_guard, "_MOVE_READ_BYTES_MAX", 0)
+    monkeypatch.setattr(replacement_guard, "_RESTORE_READ_BYTES_MAX", 0)
+
+
+@pytest.mark.usefixtures("all_changes_are_large")
+async def test_a_large_move_is_read_if_the_trash_would_not_keep_what_it_replaces(node):
+    data = os.urandom(5000)
+    await put(node, "docs/plan", b"good")
+    await put(node, "spare/plan", data)
+    await node.policies.set("docs", {"keep_seconds": 0})
+    rot(node, data)
+    with pytest.raises(UnavailableError, match=r"docs/plan .*cannot be read"):
+        await node.tree.rename("spare", "docs", replaces=True)
+    assert await whole(node, "docs/plan") == b"good"
+
+
+@pytest.mark.usefixtures("all_changes_are_large")
+async def test_a_large_restore_is_read_if_the_trash_would_not_keep_what_it_replaces(node):
+    data = os.urandom(5000)
+    await put(node, "docs/a", data)
+    await put(node, "docs/b", b"old b")
+    then = await moment()
+    await put(node, "docs/a", b"good")
+    await put(node, "docs/b", b"new b")
+    await node.policies.set("docs", {"keep_seconds": 3600})
+    rot(node, data)
+    await node.tree.restore(f"docs@{then}")
+    assert (await whole(node, "docs/a"), await whole(node, "docs/b")) == (b"good", b"old b")
+
+
+@pytest.mark.usefixtures("all_changes_are_large")
+async def test_a_large_move_of_blocks_that_no_machine_has_is_refused_before_the_status_knows_of_them(node, monkeypatch):
+    monkeypatch.setattr(type(node.engine), "damage", lambda *_: {})
+    absent = Content(Kind.FILE, b"\x01\x55\x12\x20" + hashlib.sha256(b"absent").digest(), 6, 6, 1, 6)
+    await put(node, "plan", b"good")
+    await node.keeper.change(lambda batch: batch.put("spare", absent))
+    with pytest.raises(UnavailableError, match=r"plan .*cannot be read"):
+        await node.tree.move("spare", "plan")
+    assert await whole(node, "plan") == b"good"
