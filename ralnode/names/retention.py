@@ -214,12 +214,36 @@ def _room_in_quota(
             found += victim.rows
             lacking_bytes -= victim.size_bytes
     if lacking_bytes > 0:
-        raise QuotaError(
-            f"{charge.path} ({format_size(added_bytes)}) does not fit the quota of {folder}: {format_size(used_bytes)} "
-            f"of {format_size(quota_bytes)} are used. Nothing was changed. {trash_advice(trash_bytes, folder)}"
-            f"{names_advice(charged_name_bytes, folder)}To raise the quota: ralnode set --quota SIZE {path_argument(folder)}"
-        )
+        used = Usage(used_bytes, trash_bytes, charged_name_bytes)
+        cause = QuotaExcessError(charge.path, added_bytes, folder, quota_bytes, used)
+        raise QuotaError(str(cause)) from cause
     return found
+
+
+class QuotaExcessError(QuotaError):
+    """Holds the figures of a refusal, whose usage includes the rows that its change has written so far.
+
+    It is only the cause of a plain `QuotaError`, because programs see the name of an error's class.
+    """
+
+    def __init__(self, path: str, added_bytes: int, folder: str, quota_bytes: int, used: Usage) -> None:
+        self._path, self._added_bytes, self._folder, self._quota_bytes = path, added_bytes, folder, quota_bytes
+        self._used_bytes = used.used_bytes
+        super().__init__(self._message(used))
+
+    def after_rollback(self, table: Table) -> QuotaError:
+        """Return this refusal with the usage that the folder has without the change."""
+        return QuotaError(self._message(usage(table, self._folder)))
+
+    def _message(self, used: Usage) -> str:
+        folder, earlier_bytes = self._folder, self._used_bytes - used.used_bytes
+        earlier = f", after {format_size(earlier_bytes)} of other files" if earlier_bytes > 0 else ""
+        return (
+            f"{self._path} ({format_size(self._added_bytes)}{earlier}) does not fit the quota of {folder}: "
+            f"{format_size(used.used_bytes)} of {format_size(self._quota_bytes)} are used. Nothing was changed. "
+            f"{trash_advice(used.trash_bytes, folder)}{names_advice(used.name_bytes, folder)}"
+            f"To raise the quota: ralnode set --quota SIZE {path_argument(folder)}"
+        )
 
 
 def names_exceed_quota(table: Table, policies: Policies, path: str, factor: int = 1) -> bool:

@@ -28,6 +28,7 @@ from ralnode.names.looking import ReadTransaction
 from ralnode.names.merging import News, frames_for, merge, merge_whole, read_news
 from ralnode.names.overflow import Overflow
 from ralnode.names.policy import Policies
+from ralnode.names.retention import QuotaExcessError
 from ralnode.names.room import Room, has_more_rows_than, too_many_rows
 from ralnode.names.row_writer import Touched
 from ralnode.names.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer, node_of
@@ -120,7 +121,7 @@ class Names:
             except Exception as error:
                 if isinstance(error, DamagedError) or isinstance(error.__cause__, sqlite3.Error):
                     raise
-                return [error], self._changed(Touched())
+                return [self._after_rollback(error)], self._changed(Touched())
         results: list[T | Exception] = []
         touched = Touched()
         with self._transaction():
@@ -135,10 +136,15 @@ class Names:
                 except Exception as error:
                     self.table.db.execute("ROLLBACK TO work")
                     self.table.clear_caches()
-                    results.append(error)
+                    results.append(self._after_rollback(error))
                 self.table.db.execute("RELEASE work")
             changed = self._changed(touched)
         return results, changed
+
+    def _after_rollback(self, error: Exception) -> Exception:
+        """Return the error of a change that was rolled back, with figures that do not count that change."""
+        cause = error.__cause__
+        return cause.after_rollback(self.table) if isinstance(cause, QuotaExcessError) else error
 
     def change(self, work: Callable[[WriteBatch], T], now_ms: int) -> tuple[T, NamesChanged]:
         """One change. Raises what `work` raises; then nothing was changed."""

@@ -6,6 +6,7 @@ import pytest
 from name_tables import Tables, content
 
 from ralnode.api.policy import QuotaError
+from ralnode.api.quantities import format_size
 from ralnode.names import retention
 from ralnode.names.checking import check_all
 from ralnode.names.former_names import burdened_paths, drop_former, former_bytes
@@ -131,3 +132,18 @@ def test_a_machine_that_missed_the_erasure_loses_no_file_and_shows_none(pool, no
     pool.meet()
     for each in pool.nodes:
         assert each.table.exists("b/meanwhile") and not each.table.exists("b/d/file")
+
+
+@pytest.mark.parametrize("change_count", [1, 2])
+def test_a_refusal_in_the_middle_of_a_change_names_what_the_folder_uses_without_that_change(node, change_count):
+    node.put("b/old", content("old", 4000))
+    used = format_size(retention.usage(node.names.table, "b").used_bytes)
+
+    def add(batch):
+        for name in ("old", "second", "third"):
+            batch.put(f"b/{name}", content(f"new {name}", 10_000))
+
+    (*_, error), _ = node.names.write([add] * change_count, node.pool.now + 1)
+    assert isinstance(error, QuotaError)
+    assert f"(10.0 kB, after 20.0 kB of other files) does not fit the quota of b: {used} of 30.0 kB" in str(error)
+    assert "The trash holds" not in str(error)

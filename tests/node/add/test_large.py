@@ -8,11 +8,13 @@ from pathlib import Path
 import pytest
 from home_nodes import Home, whole
 
-from ralnode.api import Held, LocalError, OccupiedError, RefusedError
+from ralnode.api import Held, LocalError, OccupiedError, RefusedError, StorageFullError
+from ralnode.api.quantities import format_size
 from ralnode.cli.client import NodeClient
 from ralnode.cli.packing import pack, survey
 from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import Profile
+from ralnode.names import retention
 from ralnode.names.adding import NewFile
 from ralnode.names.adding_parts import LargeAdd
 from ralnode.names.place import Place
@@ -238,3 +240,14 @@ async def test_empty_folders_come_back_from_the_trash_with_their_folder(lab):
     await lab.node.tree.remove("x")
     await lab.node.api.command("undelete", {"path": "x"})
     assert (await lab.rows("x")).keys() - FILES.keys() == {"empty", "b/deep/er"}
+
+
+async def test_an_add_whose_names_exceed_a_quota_says_how_many_files_stay_and_what_they_use(lab):
+    lab.write({f"z/{number:0200}": "" for number in range(10)})
+    await lab.node.policies.set("inner", {"quota_bytes": 8000}, makes_folder=True)
+    with pytest.raises(StorageFullError, match="does not fit the quota") as raised:
+        await lab.add("x", to="inner")
+    used = await lab.node.keeper.look(lambda names: retention.usage(names.table, "inner"))
+    assert f" {format_size(used.used_bytes)} of 8.0 kB are used" in str(raised.value)
+    assert str(raised.value).endswith(f". {len(await lab.texts('inner/x'))} of 25 files were added before that")
+    assert "Nothing was" not in str(raised.value)
