@@ -114,6 +114,10 @@ class RemovedAnswer:
     is_for_good: bool = False
     keep_seconds: tuple[int, ...] = (KEEP_SECONDS,)
     """The different times for which its files stay in the trash."""
+    name_count: int = 0
+    """How many former names were freed before their time."""
+    name_bytes: int = 0
+    """The room that these names took, as a quota counts it."""
 
 
 @dataclass(frozen=True, slots=True)

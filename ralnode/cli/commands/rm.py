@@ -111,13 +111,20 @@ def _format_ended(done: UploadsAnswer) -> Text:
 
 def _format_emptied(done: RemovedAnswer) -> Text:
     where = f" of {done.path}" if done.path else ""
-    return plain(f"the trash{where} is empty: it held {format_size(done.size_bytes)}, not counting copies")
+    return plain(
+        f"the trash{where} is empty: it held {format_size(done.size_bytes)}, not counting copies{_freed_names(done)}"
+    )
+
+
+def _freed_names(done: RemovedAnswer) -> str:
+    names = f"{count(done.name_count, 'former name')} ({format_size(done.name_bytes)})"
+    return f"; also freed {names}" if done.name_count else ""
 
 
 def _format(done: RemovedAnswer) -> Text:
     what = f"{done.path} ({count(done.file_count, 'file')}, {format_size(done.size_bytes)})"
     if done.is_for_good:
-        return plain(f"deleted {what} for good")
+        return plain(f"deleted {what} for good{_freed_names(done)}")
     kept = "" if done.keep_seconds == (KEEP_SECONDS,) else f" {undo_sentence(done.keep_seconds)}"
     undo = f" To bring it back: ralnode undelete {argument(done.path)}" if any(done.keep_seconds) else ""
     return plain(f"removed {what}.{kept}{undo}")

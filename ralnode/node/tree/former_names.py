@@ -11,8 +11,9 @@ import numpy as np
 
 from ralnode.api import Liveness, RalnodeError, limits
 from ralnode.core.engine import Engine
-from ralnode.names.former_names import burdened_paths, drop_former
+from ralnode.names.former_names import burdened_paths, drop_former, former_bytes
 from ralnode.names.name_sizes import ROW_BYTES
+from ralnode.names.writing import WriteBatch
 from ralnode.node.blocks.finder import BlockFinder
 from ralnode.node.limits import ROOM_SECONDS
 from ralnode.node.namespace.db import NamespaceDb
@@ -32,17 +33,28 @@ class FormerNames:
         self._engine = engine
         self._finder = finder
 
-    async def free(self, path: str, erased_ms: int) -> None:
-        """Drop the former names at and below a path, whose trash the owner has erased at this time."""
+    async def free(self, path: str, erased_ms: int) -> tuple[int, int]:
+        """Drop the former names at and below a path, whose trash the owner has erased at this time.
+
+        Return how many names were dropped, and the bytes that they took.
+        """
         capacities = [each.capacity_bytes for each in self._engine.nodes() if each.capacity_bytes]
         harmful_bytes = int(_HARMFUL_SHARE * min([*capacities, ROW_BYTES * limits.NAME_ROWS_MAX]))
         paths = await self._burdened(path, min(_WORTHWHILE_BYTES, harmful_bytes), 0)
         if paths and not await self._is_known_to_all():
             paths = await self._burdened(path, harmful_bytes, _HARMFUL_SHARE)
-        if paths:
-            await self._names.remove(lambda batch: [drop_former(batch, each, erased_ms) for each in paths])
-            with suppress(RalnodeError):  # the names are gone, and the file shrinks at a later attempt
-                await self._names.compact()
+        if not paths:
+            return 0, 0
+
+        def drop(batch: WriteBatch) -> tuple[int, int]:
+            before_bytes = former_bytes(batch.table, path)
+            count = sum(drop_former(batch, each, erased_ms) for each in paths)
+            return count, before_bytes - former_bytes(batch.table, path)
+
+        freed = await self._names.remove(drop)
+        with suppress(RalnodeError):  # the names are gone, and the file shrinks at a later attempt
+            await self._names.compact()
+        return freed
 
     async def _burdened(self, path: str, pool_bytes: int, quota_share: float) -> list[str]:
         return await self._names.look(lambda names: burdened_paths(names.table, path, pool_bytes, quota_share))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -95,9 +96,8 @@ class History:
             return writing.clock
 
         removed_ms = await self._namespace.remove(work)
-        if for_good:
-            await self._namespace.former_names.free(path, removed_ms)
-        return RemovedAnswer(path, *found, for_good, kept)
+        freed = await self._namespace.former_names.free(path, removed_ms) if for_good else (0, 0)
+        return RemovedAnswer(path, *found, for_good, kept, *freed)
 
     async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
         path, time_ms = await self._split_time(path)
@@ -170,8 +170,8 @@ class History:
         ):
             raise await self._namespace.reader.unknown(path)
         answer, emptied_ms = await self._namespace.remove(work)
-        await self._namespace.former_names.free(path, emptied_ms)
-        return answer
+        name_count, name_bytes = await self._namespace.former_names.free(path, emptied_ms)
+        return replace(answer, name_count=name_count, name_bytes=name_bytes)
 
 
 def _restore_answer(

@@ -7,6 +7,8 @@ from home_nodes import Home, add, know_each_other, until
 
 from ralnode.api import RefusedError, StorageFullError
 from ralnode.api.policy import QuotaError
+from ralnode.api.quantities import format_size
+from ralnode.cli.commands.rm import _format_emptied
 from ralnode.node.commands.registry import run
 
 pytestmark = pytest.mark.slow
@@ -38,7 +40,13 @@ async def test_a_quota_stops_a_flood_and_emptying_the_trash_frees_it(tmp_path):
         await add(node, tmp_path / "own", MB)
         await node.tree.delete("backups")
         await node.policies.set("backups", {"quota_bytes": MB // 2}, makes_folder=True)
-        await run(node, "empty_trash", {"path": "backups"})
+        emptied = await node.tree.empty_trash("backups")
+        assert emptied.name_count > 100 and MB // 2 < emptied.name_bytes < 2 * MB
+        assert (
+            f"freed {emptied.name_count:,} former names ({format_size(emptied.name_bytes)})"
+            in _format_emptied(emptied).plain
+        )
+        assert (await node.tree.empty_trash("backups")).name_count == 0
         await put(node, "backups/new", os.urandom(MB // 2))
 
 
