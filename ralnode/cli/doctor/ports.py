@@ -12,11 +12,10 @@ def look(target: Target) -> Iterator[Finding]:
     if target.status is not None:  # it has them; what its gateways lack is in its warning
         for me in target.status.nodes:
             if me.is_me and me.other_warning:
-                yield warning(
-                    "this machine",
-                    me.other_warning,
-                    "mend that; if a port is in use, `ss -lntp` shows by which program",
-                )
+                remedy = "mend the cause"
+                if "already in use" in me.other_warning:
+                    remedy += "; `ss -lntup` shows which program uses the port"
+                yield warning("this machine", me.other_warning, remedy)
         return
     node = target.config.node
     wanted = (

@@ -139,6 +139,15 @@ def test_what_the_node_warns_of_is_told(tmp_path: Path) -> None:
     assert list(ports.look(target(tmp_path, STATUS))) == []
 
 
+def test_only_a_warning_about_a_port_in_use_gets_advice_about_ports(tmp_path: Path) -> None:
+    def remedy(text: str) -> str:
+        status = replace(STATUS, nodes=(replace(ME, warning=text),))
+        return worst(ports, "this machine", target(tmp_path, status)).remedy
+
+    assert "port" not in remedy("its clock is 2 h behind")
+    assert "ss -lntup" in remedy("the gateway s3 is down: cannot listen on port 9000: Address already in use")
+
+
 # --- peers ------------------------------------------------------------------------------------------------------------
 
 
