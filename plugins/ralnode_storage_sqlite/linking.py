@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -94,17 +94,18 @@ class Linking:
             for key in await self._writer.submit(QuarantineBlocks(piece)):
                 lost[files[-places[key].file]].append(key)
 
-    async def unlink_folder(self, folder: Path) -> None:
+    async def unlink_folder(self, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]) -> None:
         """Forget the links into a folder, except those of suspended files, whose blocks may have no copy."""
         prefix, last_id = _name(folder).rstrip(b"/") + b"/", 0
         while files := await self._index.linked_files_after(last_id, _FILES_PER_CHECK):
             for file in (each for each in files if each.path.startswith(prefix)):
                 if not self._losses.banned_of(key for key, _ in await self._index.in_file(-file.id, -1)):
-                    await asyncio.shield(self._unlink(file))
+                    await asyncio.shield(self._unlink(file, on_unlinked))
             last_id = files[-1].id
 
-    async def _unlink(self, file: LinkedFile) -> None:
-        self._losses.report(await self._losses.forget_file(file))
+    async def _unlink(self, file: LinkedFile, on_unlinked: Callable[[Sequence[BlockKey]], None]) -> None:
+        if keys := await self._losses.forget_file(file):
+            on_unlinked(keys)
 
     async def check_all(self) -> None:
         """Drop the blocks of files that have changed, and suspend those of files that cannot be reached."""

@@ -255,9 +255,9 @@ class SqliteStorage:
         await self._monitor.abort_on_hang(self._open.losses.lift_bans(each.key for each in slices))
         await self._monitor.abort_on_hang(self._open.linking.link(path, slices))
 
-    async def unlink_folder(self, folder: Path) -> None:
+    async def unlink_folder(self, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]) -> None:
         """See `ralnode.api.roles.storage.UnlinkingStorage`."""
-        await self._monitor.abort_on_hang(self._open.linking.unlink_folder(folder))
+        await self._monitor.abort_on_hang(self._open.linking.unlink_folder(folder, on_unlinked))
 
     async def delete(self, keys: Sequence[BlockKey]) -> int:
         opened = self._open

@@ -19,6 +19,7 @@ from typing import Any, TypeVar, cast
 from ralnode.api import (
     READERS_SENTENCES,
     Address,
+    BlockKey,
     ClusterStatus,
     ConfigError,
     Context,
@@ -695,6 +696,10 @@ class Node:
             await make_way(self.namespace, added, self.say)
 
         return await publish(self.writes, adds, prepare)
+
+    def note_unlinked(self, keys: Sequence[BlockKey]) -> None:
+        """Tell the engine of blocks whose links the store has dropped on purpose."""
+        self._lost.add_unlinked(keys)
 
     # --- changes to this node ---------------------------------------------------------------------------------------
 

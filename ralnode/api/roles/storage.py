@@ -179,10 +179,11 @@ class RecoveringStorage(Protocol):
 class UnlinkingStorage(Protocol):
     """Optional for a `Storage`: it can give up its links into a folder that the node will no longer be able to read."""
 
-    async def unlink_folder(self, folder: Path) -> None:
-        """Forget the blocks that are held only by reference into files below `folder`, and report them to `on_lost`.
+    async def unlink_folder(self, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]) -> None:
+        """Forget the blocks that are held only by reference into files below `folder`. Durable on return.
 
-        The caller knows that the readable ones have copies. Links that cannot be read just now stay. Durable on return."""
+        They are reported to `on_unlinked` and not to `on_lost`, since the caller knows that the readable ones have copies.
+        Links that cannot be read just now stay."""
         ...
 
 

@@ -72,16 +72,23 @@ class LostBlocks:
     def __init__(self) -> None:
         self.news = asyncio.Event()
         self._keys: list[BlockKey] = []
+        self._lost_count = 0
 
     def add(self, keys: Sequence[BlockKey]) -> None:
+        self._lost_count += len(keys)
+        self.add_unlinked(keys)
+
+    def add_unlinked(self, keys: Sequence[BlockKey]) -> None:
+        """Add blocks whose links were dropped on purpose. The engine must hear of them, but they are no loss."""
         self._keys += keys
         self.news.set()
 
-    def take(self) -> Sequence[BlockKey]:
-        """Those since it was asked last."""
-        keys, self._keys = self._keys, []
+    def take(self) -> tuple[Sequence[BlockKey], int]:
+        """Return the blocks that have gone since the last call, and how many of them were lost."""
+        taken = self._keys, self._lost_count
+        self._keys, self._lost_count = [], 0
         self.news.clear()
-        return keys
+        return taken
 
 
 class Inventory:
@@ -190,9 +197,10 @@ class Inventory:
         while True:
             await lost.news.wait()
             await asyncio.sleep(LOST_SECONDS)
-            keys = lost.take()
-            blocks = "1 block here was" if len(keys) == 1 else f"{len(keys):,} blocks here were"
-            self._say("warning", f"{blocks} lost (damaged, or their file has changed); fetching again")
+            keys, lost_count = lost.take()
+            if lost_count:
+                blocks = "1 block here was" if lost_count == 1 else f"{lost_count:,} blocks here were"
+                self._say("warning", f"{blocks} lost (damaged, or their file has changed); fetching again")
             self._stored()
             await self._inbox.put(BlocksGone(cid.short_keys(keys)))
 

@@ -53,7 +53,7 @@ def folder_routes(node: Node, registry: FolderRegistry) -> list[Route]:
         _check_owner(request)
         if not folder.is_absolute():
             raise UsageError(f"{str(folder)[:200]!r} is not an absolute path")
-        return _answer(LinkedAnswer(await unlink_if_copied(node, node.store, folder)))
+        return _answer(LinkedAnswer(await unlink_if_copied(node, node.store, folder, node.note_unlinked)))
 
     actions = {"list": show, "add": add, "remove": remove, "unlink": unlink}
     return [Route(f"/v1/folders/{name}", action, methods=["POST"]) for name, action in actions.items()]

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from ralnode.api import Held, NotFoundError, Root, Storage
+from ralnode.api import BlockKey, Held, NotFoundError, Root, Storage
 from ralnode.api.roles.storage import UnlinkingStorage
 from ralnode.api.workers import Workers
 from ralnode.core.blocktable import BlockTable
@@ -115,11 +115,13 @@ async def count_linked_only(node: Host) -> int | None:
     return count
 
 
-async def unlink_if_copied(node: Host, store: Storage, folder: Path) -> int | None:
+async def unlink_if_copied(
+    node: Host, store: Storage, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]
+) -> int | None:
     """Drop the store's links into a folder if no content needs a link. Return what `count_linked_only` has found."""
     count = await count_linked_only(node)
     if count == 0 and isinstance(store, UnlinkingStorage):
-        await store.unlink_folder(folder)
+        await store.unlink_folder(folder, on_unlinked)
     return count
 
 

@@ -17,13 +17,14 @@ async def test_links_are_dropped_only_once_their_blocks_have_copies(tmp_path):
     async with home.node("laptop", "20 MB") as laptop:
         await add(laptop, film, 24_000_000, link=True)
         await until(lambda: laptop.engine.is_listed() and laptop.engine.table.count(LINKED))
-        assert await unlink_if_copied(laptop, laptop.store, film.parent) == 1
+        assert await unlink_if_copied(laptop, laptop.store, film.parent, laptop.note_unlinked) == 1
         assert await whole(laptop, "film") == film.read_bytes()
         async with home.node("nas") as nas, home.node("attic") as attic:
             await until(lambda: know_each_other(laptop, nas, attic))
             while await count_linked_only(laptop) != 0:
                 await asyncio.sleep(0.1)
             assert laptop.engine.table.count(LINKED)
-            assert await unlink_if_copied(laptop, laptop.store, film.parent) == 0
+            assert await unlink_if_copied(laptop, laptop.store, film.parent, laptop.note_unlinked) == 0
             await until(lambda: not laptop.engine.table.count(LINKED))
+            assert not [line for line in laptop.engine.events if " lost" in line.text]
             assert await whole(laptop, "film") == film.read_bytes()

@@ -67,14 +67,15 @@ async def test_an_edit_warns_only_of_blocks_that_are_gone(
 
 
 async def test_links_into_a_folder_that_is_given_up_leave_no_warning_and_no_quarantine(open_store, tmp_path, caplog):
-    folder, lost = tmp_path / "home/docs", []
+    folder, lost, unlinked = tmp_path / "home/docs", [], []
     folder.mkdir(parents=True)
     store = await open_store(lost=lost)
     await store.link(folder / "file", write(folder / "file", [A, B]))
     await store.link(tmp_path / "home/docs2", write(tmp_path / "home/docs2", [C]))
     await store.put([B])
-    await store.unlink_folder(folder)
-    assert (await store.held([A.key, B.key, C.key]), lost) == ([Held.NO, Held.COPY, Held.LINKED], [A.key])
+    await store.unlink_folder(folder, unlinked.extend)
+    assert await store.held([A.key, B.key, C.key]) == [Held.NO, Held.COPY, Held.LINKED]
+    assert (unlinked, lost) == ([A.key], [])
     await store.close()
     (folder / "file").unlink()  # the folder is now empty, like one that the service no longer sees
     store = await open_store()
@@ -88,7 +89,9 @@ async def test_a_suspended_link_outlasts_the_giving_up_of_its_folder(open_store,
     await store.link(disk / "file", write(disk / "file", [A]))
     (disk / "file").rename(tmp_path / "unplugged")
     assert await store.get(A.key) is None
-    await store.unlink_folder(disk.parent)
+    unlinked = []
+    await store.unlink_folder(disk.parent, unlinked.extend)
+    assert not unlinked
     (tmp_path / "unplugged").rename(disk / "file")
     assert [report async for report in store.verify()][-1].recovered_count == 1
     assert await store.get(A.key) == A.data
