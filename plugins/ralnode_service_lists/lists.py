@@ -14,6 +14,7 @@ from urllib.parse import unquote, urlsplit
 from ralnode.api import Context, LocalError, NotFoundError, UnavailableError, UsageError
 from ralnode.api.files import atomic_write
 from ralnode.api.httpaddress import GatewayAddress
+from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.api.paths import check_path
 from ralnode_service_lists.follower import Follower
 from ralnode_service_lists.model import Followed, ListStatus
@@ -60,6 +61,11 @@ class Lists:
     async def follow(self, followed: Followed) -> ListStatus:
         """Follow a list, or change its options. Raises RalnodeError, nothing changed, when the list cannot be read."""
         followed = _checked(followed)
+        if followed.to.startswith(RESERVED_PREFIX):
+            raise UsageError(
+                f"names that begin with {RESERVED_PREFIX!r} belong to ralnode itself. Nothing was changed. "
+                "Choose another folder: --to"
+            )
         follower = Follower(followed, self._node)
         try:
             await follower.look()

@@ -26,6 +26,8 @@ RECORD_BYTES_MAX: Final = 4 * KIB
 
 FORBIDDEN_IN_NAMES: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff\u2028-\u202e\u2066-\u2069]")
 """Control characters, lone surrogates, line separators and direction overrides: they would let a name disguise itself on a terminal or page."""
+RESERVED_PREFIX: Final = ".ralnode "
+"""No path that begins with this can be written, since such names belong to ralnode itself."""
 FILE_NAME_BYTES_MAX: Final = 255
 """Of one file or folder, without those above it: what disks take."""
 NAME_BYTES_MAX: Final = 1024

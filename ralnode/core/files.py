@@ -13,13 +13,14 @@ import numpy as np
 import numpy.typing as npt
 
 from ralnode.api import Entry, NodeId, Root, Source
+from ralnode.api.limits import RESERVED_PREFIX
 from ralnode.core.events import ContentsChanged, GivenKey, NamesChanged
 from ralnode.core.keysets import Flags
 from ralnode.core.packed_sources import PackedSources
 from ralnode.core.roots import Numbers, Roots, RootSet
 from ralnode.core.rows import Indexes, Options, options_of
 
-HIDDEN: Final = ".ralnode "
+HIDDEN: Final = RESERVED_PREFIX
 """Names at the top that begin so are not shown to people. They hold the keys for programs (`names/keys.py`), and the parts of adds that
 are under way: these are files of their own until the whole is there, so that other machines take their copies meanwhile."""
 _UNPACKED_MAX: Final = 2048

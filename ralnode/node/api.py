@@ -226,6 +226,8 @@ class Api:
             return found.content.root
 
         async with self._node.writes.syncing(path):
+            if await self._node.namespace.look(lambda names: rows_with_root(names.table)):
+                await self._node.namespace.prepare(path)
             await self._node.namespace.replacements.check_copy(
                 lambda names: [(path, row) for row in rows_with_root(names.table)]
             )

@@ -249,6 +249,27 @@ async def test_a_list_that_cannot_be_followed_is_refused_at_once(world: World, n
         await run(node, "follow", {"where": str(other), "to": "films"})
 
 
+async def test_a_list_cannot_go_into_a_reserved_folder(world: World) -> None:
+    world.write()
+    async with world.start() as node:
+        with pytest.raises(UsageError, match="belong to ralnode itself"):
+            await world.follow(node, to=".ralnode keys")
+        assert not await node.services.running("lists").status()
+
+
+async def test_content_of_the_pool_can_be_named_inside_a_folder_that_came_by_its_cid(world: World) -> None:
+    inner, known = made(1), made(2)
+    folder = folder_of({"inner": inner})
+    world.serve(folder, known)
+    world.write(line("folder", folder, len(inner.content)), line("known", known))
+    async with world.start() as node:
+        await world.follow(world.connect(node))
+        await until(lambda: node.api.find(folder.root) and node.api.find(known.root))
+        assert await node.api.name(known.root, "films/folder/known")
+        assert await whole(node, "films/folder/known") == known.content
+        assert await whole(node, "films/folder/inner") == inner.content
+
+
 async def test_the_state_and_plugin_choice_of_a_release_go_on_working(world: World) -> None:
     removed, new = made(1), made(2)
     world.serve(removed, new)
