@@ -243,11 +243,14 @@ class Catalogue:
         )
 
     def _open(self, envelope: bytes, now_ms: int) -> Signed:
-        """Raises RecordRefusedError."""
+        """Verify a record that a peer has sent. Raises RecordRefusedError.
+
+        This node's own record passes whatever its date: a peer that holds it takes only a record with a higher number.
+        """
         signed = verify(self._identity, envelope)
         if signed.author not in self._records and len(self._records) >= AUTHORS_MAX:
             raise RecordRefusedError(f"too many nodes (at most {AUTHORS_MAX:,})")
-        if not self._clock.observe(signed.clock, now_ms):
+        if not self._clock.observe(signed.clock, now_ms) and signed.author != self._me:
             raise RecordRefusedError(TOO_FAR_AHEAD)
         return signed
 

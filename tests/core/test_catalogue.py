@@ -271,6 +271,22 @@ def test_a_node_whose_clock_had_run_ahead_is_heard_again_once_it_is_right() -> N
     assert bob.known() == {"ann": 1000}
 
 
+def test_a_node_replaces_its_unsaved_future_record_that_a_peer_with_the_same_wrong_clock_has_taken(three) -> None:
+    ann, bob, eve = three
+    saved = dict(ann.disk)
+    ann.unix_ms = bob.unix_ms = eve.unix_ms + DAY_MS
+    ann.say(2000)
+    assert not bob.pull(ann).refused
+    ann.unix_ms = bob.unix_ms = eve.unix_ms
+    ann.save(saved)
+    ann.crash()
+    ann.say(3000)
+    bob.maintain()
+    settle(three)
+    assert [author.known()["ann"] for author in three] == [3000] * 3
+    assert not ann.catalogue.is_ahead(ann.now)
+
+
 def test_a_record_that_cannot_be_read_is_named_kept_and_passed_on_as_it_came() -> None:
     ann, bob, eve = Author("ann"), Author("bob"), Author("eve")
     ann.say()
