@@ -23,6 +23,7 @@ ONLY = os.environ.get("RALNODE_SWEEP_ONLY", "")
 SEED = int(os.environ.get("RALNODE_SWEEP_SEED", "0"))
 WORKER_COUNT = int(os.environ.get("RALNODE_SWEEP_WORKERS", "6"))
 SAMPLE_COUNT = 60
+FAILED_ONCE = ("put/write:names.db-wal:2/ENOSPC/disk",)
 
 pytestmark = pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler")
 
@@ -41,7 +42,8 @@ def test_a_sample_of_failing_file_operations_is_named_and_loses_nothing():
         if CASE:
             check(sweep, [Case.parse(CASE)])
         else:
-            check(sweep, Random(SEED).sample(one_for_each_call(all_cases(sweep.trace()), SEED), SAMPLE_COUNT))
+            sample = Random(SEED).sample(one_for_each_call(all_cases(sweep.trace()), SEED), SAMPLE_COUNT)
+            check(sweep, [*map(Case.parse, FAILED_ONCE), *sample])
 
 
 @pytest.mark.release
