@@ -335,7 +335,9 @@ class BlockFinder:
         if source is None and not wanted.path:
             return f"{nobody}. If you gave a CID, look for a typing mistake. `ralnode status` names the machines that are offline"
         if len(self._engine.live()) == len(self._engine.nodes()):
-            return f"{what}: no machine has an intact copy of {block}. `ralnode verify` checks damaged blocks again"
+            return (
+                f"{what}: no machine can read {block} at present. Try again, or check the disks with `ralnode verify`"
+            )
         return f"{what}: {nobody}. `ralnode status` names those that are offline"
 
     def _everybody(self) -> Sequence[Peer]:

@@ -90,7 +90,7 @@ async def test_a_lone_node_is_healthy_again_when_a_quarantined_block_can_be_read
         await until(lambda: node.status().health is Health.UNAVAILABLE)
         again = await check()
         assert (again.bad_count, again.quarantined_count) == (1, 1)
-        with pytest.raises(UnavailableError, match=r"no machine has an intact copy of block .*`ralnode verify`"):
+        with pytest.raises(UnavailableError, match=r"no machine can read block .*`ralnode verify`"):
             await whole(node, "film")
         flip()
         assert await whole(node, "film") == content
