@@ -210,28 +210,31 @@ class Reader:
 
     def _do(self, job: Job, from_platter: bool) -> Outcome:
         try:
-            descriptor = self._disk.open_to_read(job.linked.path) if job.linked else self._open_segment(job.file)
-            try:
-                if job.linked and self._disk.stamp(descriptor) != job.linked.stamp:
-                    return Outcome(changed=[job.linked])
-                return self._read_job(descriptor, job, from_platter)
-            finally:
-                self._disk.close(descriptor)
+            return self._open_and_read(job, from_platter) if job.linked else self._read_segment(job, from_platter)
         except OSError as error:
             if job.linked and is_deleted(job.linked, error):
                 return Outcome(changed=[job.linked])
             is_missing = job.linked is None and isinstance(error, FileNotFoundError)
             return Outcome(failed=[Failure(job.pieces, error, job.linked, is_missing)])
 
-    def _open_segment(self, segment: int) -> int:
-        """Open a segment. An error that would count as damage must occur twice, as for a read."""
-        path = segment_path(self._home.segments, segment)
+    def _read_segment(self, job: Job, from_platter: bool) -> Outcome:
+        """Read blocks of a segment. An error that would count as damage must occur twice, whichever call raises it."""
         try:
-            return self._disk.open_to_read(path)
+            return self._open_and_read(job, from_platter)
         except OSError as error:
             if not is_damage(error, disk_answers=True):
                 raise
-        return self._disk.open_to_read(path)
+        return self._open_and_read(job, from_platter)
+
+    def _open_and_read(self, job: Job, from_platter: bool) -> Outcome:
+        path = job.linked.path if job.linked else segment_path(self._home.segments, job.file)
+        descriptor = self._disk.open_to_read(path)
+        try:
+            if job.linked and self._disk.stamp(descriptor) != job.linked.stamp:
+                return Outcome(changed=[job.linked])
+            return self._read_job(descriptor, job, from_platter)
+        finally:
+            self._disk.close(descriptor)
 
     def _read_job(self, descriptor: int, job: Job, from_platter: bool) -> Outcome:
         pieces = job.pieces

@@ -22,6 +22,7 @@ from chaos.shim import HANG, Scope, Shim
 from chaos.sweep import STEPS, Case
 from chaos.sweep_node import ForkedNode
 from chaos.sweep_workload import REFUSALS, Workload, write_sources
+from ralnode.api import Health
 from ralnode.api.problems import DISK_KINDS
 
 _PATIENCE_SECONDS = float(os.environ.get("SWEEP_PATIENCE_SECONDS", "30"))
@@ -178,10 +179,15 @@ class Runner:
             assert self._node.is_running, f"it exits with {self._node.exit_code}"
             is_waiting = self._request and self._request.is_alive()
             is_harmless = case.scope == "file" and not (self._errors or is_waiting)
-            is_quarantined = _is_damaged_segment(case) and "bad block in file" in self._node.log()
+            is_quarantined = _is_damaged_segment(case) and self._shows_quarantine()
             return case.scope == "once" or is_harmless or is_quarantined or self._disk_problems()
 
         self._until(is_named, "the status does not name the fault", pause_seconds=0.1)
+
+    def _shows_quarantine(self):
+        """A lone node is "checking" for half a minute after its start, and only then calls a file unavailable."""
+        health = (self._node.status() or {}).get("health")
+        return "bad block in file" in self._node.log() and health in (Health.CHECKING, Health.UNAVAILABLE)
 
     def _disk_problems(self):
         nodes = (self._node.status() or {"nodes": ()})["nodes"]
@@ -220,7 +226,10 @@ class Runner:
         assert not (found := _BUG.search(told)), f"it speaks of a bug: {_line_of(found)}"
         may_suspect = (case.call, case.error, case.scope) == ("read", "EIO", "once") or _is_damaged_segment(case)
         wrong_words = _REPAIR if may_suspect else f"{_REPAIR}|{_SUSPICION}"
+        if _is_damaged_segment(case):
+            told = re.sub(r"blocks? here (were|was) lost", "", told)
         assert not (found := re.search(wrong_words, told)), f"it takes the fault for damage: {_line_of(found)}"
+        assert _is_damaged_segment(case) or "bad block in file" not in told, "it has quarantined a good block"
         aside = [file.name for file in self._node.data.iterdir() if "damaged" in file.name]
         assert not aside, f"it has set {aside} aside"
 
@@ -233,7 +242,11 @@ class Runner:
 
 def _is_damaged_segment(case):
     """Tell whether one segment gives EIO on a disk that works otherwise, for which its blocks are quarantined."""
-    return (case.file, case.error, case.scope) == ("segments/N.car", "EIO", "file") and case.call in ("open", "read")
+    return (case.file, case.error, case.scope) == ("segments/N.car", "EIO", "file") and case.call in (
+        "open",
+        "fstat",
+        "read",
+    )
 
 
 def _line_of(found):
