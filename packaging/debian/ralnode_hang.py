@@ -7,11 +7,13 @@ It looks into the store's objects, as no honest plugin would.
 import asyncio
 import gc
 import time
+from functools import partial
 
 from ralnode.api import Provider, hookimpl
 
 FOR_EVER_SECONDS = 3600
-CONNECTIONS = {"hang-lookups": "_lookups", "hang-scans": "_scans"}
+THREADS = {"hang-lookups": "look_up", "hang-scans": "scan", "hang-writes": "sync"}
+"""The method of the store's `Threads` that runs each kind of work."""
 
 
 class Hang:
@@ -26,7 +28,7 @@ class Hang:
     async def wait(self):
         while True:
             await asyncio.sleep(0.2)
-            for name in ("hang-loop", "hang-writes", *CONNECTIONS):
+            for name in ("hang-loop", *THREADS):
                 if (self._dir / name).exists():
                     (self._dir / name).unlink()
                     self._log.warning("%s, as asked", name)
@@ -35,11 +37,9 @@ class Hang:
     def _hang(self, name):
         if name == "hang-loop":
             time.sleep(FOR_EVER_SECONDS)  # on the event loop: this is the fault to be healed
-        elif name == "hang-writes":
-            self._held.append(asyncio.ensure_future(self._index()._threads.sync(time.sleep, FOR_EVER_SECONDS)))
         else:
-            connection = getattr(self._index(), CONNECTIONS[name])
-            self._held.append(asyncio.ensure_future(connection._execute(time.sleep, FOR_EVER_SECONDS)))
+            run = getattr(self._index()._threads, THREADS[name])
+            self._held.append(asyncio.ensure_future(run(partial(time.sleep, FOR_EVER_SECONDS))))
 
     def _index(self):
         (found,) = [each for each in gc.get_objects() if type(each).__module__ == "ralnode_storage_sqlite.index"
