@@ -153,7 +153,9 @@ class NodeProcess:
             code = self.process.wait(60)
         finally:
             self.process.kill()
-        assert -code not in CRASH_SIGNALS, f"the node crashed with {signal.Signals(-code).name}:\n{self.log.read_text()}"
+        assert -code not in CRASH_SIGNALS, (
+            f"the node crashed with {signal.Signals(-code).name}:\n{self.log.read_text()}"
+        )
         return code
 
 
