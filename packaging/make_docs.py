@@ -26,8 +26,8 @@ import typer
 from ralnode import __version__
 from ralnode.cli.arguments import hoist
 from ralnode.cli.main import COMPLETION_VARIABLE, build
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
 
 COMMON = Path(__file__).with_name("ralnode.toml")
 UNITS = Path(__file__).parents[1] / "systemd"

@@ -27,10 +27,10 @@ from ralnode.api.damaged import DamagedPage
 from ralnode.api.tree_answers import FileAnswer, FolderAnswer, LogAnswer, TrashAnswer
 from ralnode.cli.arguments import hoist
 from ralnode.cli.main import COMPLETION_VARIABLE, build
+from ralnode.core.config.schema import NodeOptions, UseOptions
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
 from ralnode.node.metrics import table as metrics
-from ralnode.node.settings.node_options import NodeOptions, UseOptions
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load
 from ralnode_ui_web.actions import ACTIONS
 from ralnode_ui_web.app import Site
 from ralnode_ui_web.guard import needed_scope

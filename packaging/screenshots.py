@@ -21,7 +21,7 @@ import numpy as np
 from playwright.sync_api import sync_playwright
 
 from ralnode.api import RalnodeError
-from ralnode.node.identity.join_code import JoinCode
+from ralnode.identity.join_code import JoinCode
 from ralnode_command_demo.processes import DemoCluster, DemoNode, free_ports
 
 MB = 1_000_000

@@ -14,6 +14,8 @@ import tiers
 from cli_process import Cli
 from hypothesis import HealthCheck, given, settings, strategies
 
+pytest_plugins = ["block_bench", "named_files"]  # fixtures that several folders of tests share
+
 CPU_SECONDS_BEFORE = pytest.StashKey[float]()
 
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])

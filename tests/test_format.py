@@ -13,15 +13,15 @@ from pulled_disks import Disks, Run, code, recover
 
 from ralnode.api import Block, Facts
 from ralnode.api.limits import MIB
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
 from ralnode.dag import cid
 from ralnode.dag.profile import Profile
-from ralnode.names.rows import encode_facts
-from ralnode.names.writing import WriteBatch
-from ralnode.node.add import AddOptions
+from ralnode.files.ingest import AddOptions
+from ralnode.namespace.model.rows import encode_facts
+from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.api import new_node
-from ralnode.node.settings.config import load as load_config
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load
 from ralnode.testing.content import content
 from ralnode_storage_sqlite.carfile import HEADER
 

@@ -21,10 +21,10 @@ from releases import ROOT, Pool, wait_for, write_tree
 from ralnode.cli.arguments import hoist
 from ralnode.cli.main import build, main
 from ralnode.cliapi import CLUSTER
-from ralnode.node.settings.config import load as load_config
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load as load_plugins
-from ralnode.node.settings.roles import DEFAULTS
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load as load_plugins
+from ralnode.core.plugins.roles import DEFAULTS
 
 PAGES = sorted(
     [ROOT / "README.md"]

@@ -1,4 +1,4 @@
-"""What the page, `ralnode status`, `--json` and /api/v1/status all show: one model, made in core/health.py."""
+"""What the page, `ralnode status`, `--json` and /api/v1/status all show: one model, made in engine/health/pool_status.py."""
 
 from __future__ import annotations
 

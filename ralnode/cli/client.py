@@ -21,10 +21,10 @@ from urllib.parse import quote, urlencode
 
 from ralnode.api.errors import PeerError, RalnodeError, RefusedError, UnavailableError
 from ralnode.api.filenames import escape_typed
-from ralnode.cli.lending import FdSender
-from ralnode.node.commands.jsonable import from_jsonable
-from ralnode.node.commands.wire import error_of, is_error
-from ralnode.node.control.frames import Frame, FrameReader, Tag
+from ralnode.cli.fd_passing import FdSender
+from ralnode.control.protocol.frames import Frame, FrameReader, Tag
+from ralnode.control.protocol.jsonable import from_jsonable
+from ralnode.control.protocol.wire import error_of, is_error
 
 T = TypeVar("T")
 

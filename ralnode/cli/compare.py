@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from ralnode.api import PeerError
-from ralnode.cli.packing import pack
-from ralnode.node.control.frames import Entry, Frame, FrameReader, Tag
+from ralnode.cli.upload_frames import pack
+from ralnode.control.protocol.frames import Entry, Frame, FrameReader, Tag
 
 
 class DifferenceError(PeerError):

@@ -12,11 +12,11 @@ import typer
 from ralnode.cli.arguments import Globals
 from ralnode.cli.client import NodeClient
 from ralnode.cli.lazy import load
-from ralnode.node.control.socket_path import VARIABLE, checked, client_sockets
+from ralnode.control.protocol.socket_path import VARIABLE, checked, client_sockets
 
 if TYPE_CHECKING:
-    from ralnode.node.settings.config import Config
-    from ralnode.node.settings.plugins import PluginSet
+    from ralnode.core.config.effective import Config
+    from ralnode.core.plugins.host import PluginSet
 
 
 def global_options(ctx: typer.Context) -> Globals:
@@ -26,14 +26,14 @@ def global_options(ctx: typer.Context) -> Globals:
 
 def load_config(ctx: typer.Context, flags: Mapping[str, Any] | None = None) -> Config:
     """The effective configuration. Raises ConfigError."""
-    config: Config = load("ralnode.node.settings.config", "load")(os.environ, flags, global_options(ctx).config)
+    config: Config = load("ralnode.core.config.effective", "load")(os.environ, flags, global_options(ctx).config)
     return config
 
 
 def load_plugins(extra: Sequence[Path] = ()) -> PluginSet:
     """Those of this machine, and of more folders."""
-    where = load("ralnode.node.settings.plugin_find", "Where")(os.environ, tuple(extra))
-    found: PluginSet = load("ralnode.node.settings.plugins", "load")(where)
+    where = load("ralnode.core.plugins.finder", "Where")(os.environ, tuple(extra))
+    found: PluginSet = load("ralnode.core.plugins.host", "load")(where)
     return found
 
 

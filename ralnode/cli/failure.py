@@ -11,9 +11,9 @@ import typer
 
 from ralnode.api.errors import LocalError, RalnodeError, UsageError
 from ralnode.cli.arguments import Line
+from ralnode.cli.command_table import BY_NAME
 from ralnode.cli.lazy import load
 from ralnode.cli.text import clean
-from ralnode.cli.words import BY_NAME
 
 SOFTWARE_FAULT: Final = 70
 """EX_SOFTWARE: a mistake of ours, not of the user's."""

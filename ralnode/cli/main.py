@@ -20,9 +20,9 @@ import typer
 from typer.core import TyperCommand
 
 from ralnode.cli.arguments import Globals, Line, hoist
+from ralnode.cli.command_table import BY_NAME, CLI_COMMANDS, FORMER_NAMES, RESERVED, CliCommand
 from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_repeated
-from ralnode.cli.words import BY_NAME, CLI_COMMANDS, FORMER_NAMES, RESERVED, CliCommand
 from ralnode.cliapi import CommandPlugin
 
 COMPLETION_VARIABLE: Final = "_RALNODE_COMPLETE"
@@ -218,7 +218,7 @@ def root(
 def entry() -> Any:
     """Run the command line as a process of its own, and end it."""
     if sys.argv[1:2] == [READER_FLAG] and len(sys.argv) == 3:  # it runs as root, so no plugin may take its place
-        sys.exit(load("ralnode.node.watch.reader.server", "main")(Path(sys.argv[2])))
+        sys.exit(load("ralnode_watch.reader.server", "main")(Path(sys.argv[2])))
     gc.set_threshold(YOUNG_OBJECTS_MAX)
     code = main()
     if hoist(sys.argv[1:]).word in RESERVED:  # a plugin's command may leave a file for the collector to close

@@ -15,7 +15,7 @@ from rich.text import Text
 
 from ralnode.cli.context import global_options
 from ralnode.cli.text import clean
-from ralnode.node.commands.jsonable import to_jsonable
+from ralnode.control.protocol.jsonable import to_jsonable
 
 T = TypeVar("T")
 

@@ -15,8 +15,8 @@ from typing import Any, Final
 
 import typer
 
+from ralnode.cli.command_table import BY_NAME, RESERVED
 from ralnode.cli.lazy import load
-from ralnode.cli.words import BY_NAME, RESERVED
 from ralnode.cliapi import COMMAND_GROUP, PLUGINS, CommandPlugin
 
 OPTION_HANDLERS: Final = frozenset({"import.from-kubo"})
@@ -103,8 +103,8 @@ def _third_party(offered: typer.Typer, taken: Collection[str]) -> dict[str, Comm
 
 def _ask_plugins(offered: typer.Typer) -> Any:
     """Let the plugins that are not built in add their commands, each with its name filled in. Return the `PluginSet`."""
-    where = load("ralnode.node.settings.plugin_find", "Where")(os.environ)
-    plugins = load("ralnode.node.settings.plugins", "load")(where, builtin=False)
+    where = load("ralnode.core.plugins.finder", "Where")(os.environ)
+    plugins = load("ralnode.core.plugins.host", "load")(where, builtin=False)
     plugins.register_commands(offered)
     for each in offered.registered_commands:
         each.name = _command_name(each)

@@ -21,8 +21,8 @@ from ralnode.api import UnavailableError
 from ralnode.cli.context import global_options
 from ralnode.cli.output import TextConsole, is_watched
 from ralnode.cli.text import clean
-from ralnode.node.commands.answers import AddedAnswer, AddProgress
-from ralnode.node.commands.jsonable import from_jsonable
+from ralnode.control.protocol.answers import AddedAnswer, AddProgress
+from ralnode.control.protocol.jsonable import from_jsonable
 
 
 def results(lines: Iterable[dict[str, Any]], told: Callable[[AddProgress], None]) -> Iterator[AddedAnswer]:

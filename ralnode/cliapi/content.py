@@ -9,14 +9,14 @@ from typing import Any
 
 import typer
 
+from ralnode.cli.chunk_options import ChunkSize, MaxLinks, ProfileName, RawLeaves
+from ralnode.cli.chunk_options import chosen as choose_profile
 from ralnode.cli.client import NodeClient
 from ralnode.cli.compare import compare
-from ralnode.cli.cutting import ChunkSize, MaxLinks, ProfileName, RawLeaves
-from ralnode.cli.cutting import chosen as choose_profile
-from ralnode.cli.hashing import built_of as hash_path
-from ralnode.cli.pulling import Job, Pulls
-from ralnode.cli.sending import Sender
-from ralnode.node.commands.answers import AddedAnswer
+from ralnode.cli.local_cid import built_of as hash_path
+from ralnode.cli.pull_client import Job, Pulls
+from ralnode.cli.upload import Sender
+from ralnode.control.protocol.answers import AddedAnswer
 
 __all__ = [
     "AddedAnswer",

@@ -10,8 +10,8 @@ import typer
 from ralnode.api import Planner
 from ralnode.cli.context import load_config, load_plugins
 from ralnode.compat.api.planner import ROUNDS_MAX, PlannerAdapter
-from ralnode.node.commands.answers import ViewAnswer
-from ralnode.node.settings.options import parse_request
+from ralnode.control.protocol.answers import ViewAnswer
+from ralnode.core.config.parsing import parse_request
 from ralnode.node.trial_planners import build_planners
 
 __all__ = ["ViewAnswer", "load_planners", "parse_request", "planning_rounds"]

@@ -7,8 +7,8 @@ import secrets
 
 from ralnode.cli.ownership import owned_by_caller
 from ralnode.cli.system import environment, program, run
-from ralnode.node.identity.join_code import JoinCode
-from ralnode.node.process.notify import Notifier
+from ralnode.core.process.sd_notify import Notifier
+from ralnode.identity.join_code import JoinCode
 
 __all__ = ["environment", "new_join_code", "notify_ready", "owned_by_caller", "program", "run"]
 

@@ -8,7 +8,7 @@ from ralnode.cli.output import TextConsole, grid, plain, show, show_json
 from ralnode.cli.progress import Meter
 from ralnode.cli.render.nodes import bar
 from ralnode.cli.text import clean, count, quoted
-from ralnode.node.commands.jsonable import to_jsonable
+from ralnode.control.protocol.jsonable import to_jsonable
 
 __all__ = [
     "Meter",

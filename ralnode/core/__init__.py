@@ -1,0 +1,1 @@
+"""The minimal core: the event loop, plugin loading, configuration and supervision."""

@@ -37,29 +37,29 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api.limits import COPIES_MAX, FORBIDDEN_IN_NAMES
-from ralnode.core.questions import is_question
+from ralnode.blocks.bandwidth import BandwidthLimit
+from ralnode.blocks.derived import DerivedCache
+from ralnode.blocks.finder import Wanted
+from ralnode.blocks.read_groups import find_blocks
+from ralnode.control.commands.links import links_of
+from ralnode.control.commands.registry import COMMANDS, Origin, answer, dispatch
+from ralnode.core.config.effective import Config
+from ralnode.core.limits import CHANGES_SECONDS_MIN
+from ralnode.core.plugins.host import PluginSet
 from ralnode.dag import cid
-from ralnode.names.adding import NewFile, Place, add
-from ralnode.names.looking import ReadTransaction
-from ralnode.names.pool_settings import read_settings, write_settings
-from ralnode.names.rows import Row, split
-from ralnode.names.table import Table
-from ralnode.names.writing import WriteBatch
-from ralnode.node.add import Added, AddOptions, UploadFile
-from ralnode.node.add.ingest import uploaded_totals
-from ralnode.node.add.model import FILE, UploadEntry
-from ralnode.node.add.pull.download import download
-from ralnode.node.blocks.bandwidth import BandwidthLimit
-from ralnode.node.blocks.derived import DerivedCache
-from ralnode.node.blocks.finder import Wanted
-from ralnode.node.blocks.read_groups import find_blocks
-from ralnode.node.commands.links import links_of
-from ralnode.node.commands.registry import COMMANDS, Origin, answer, dispatch
-from ralnode.node.limits import CHANGES_SECONDS_MIN
-from ralnode.node.namespace.sync import is_request
+from ralnode.engine.replication.have import is_question
+from ralnode.files.ingest import Added, AddOptions, UploadFile
+from ralnode.files.ingest.ingest import uploaded_totals
+from ralnode.files.ingest.model import FILE, UploadEntry
+from ralnode.namespace.model.pool_settings import read_settings, write_settings
+from ralnode.namespace.model.rows import Row, split
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.service.peer_sync import is_request
+from ralnode.namespace.write.add_rules import NewFile, Place, add
+from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.node import Node
-from ralnode.node.settings.config import Config
-from ralnode.node.settings.plugins import PluginSet
+from ralnode_import.pull.download import download
 
 _ORDERED_ON_PURPOSE_KEYS: Final = 8
 """So many keys of a file are in order once in 40,320 times."""

@@ -7,14 +7,14 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from ralnode.api import ConfigError, SendDatagram
-from ralnode.core import events as ev
-from ralnode.core.events import Effect
-from ralnode.node.blocks.fetch import Fetches
-from ralnode.node.blocks.inventory import Inventory
-from ralnode.node.loop.exchange import Exchanges
-from ralnode.node.loop.planning import Planning
-from ralnode.node.loop.saving import Saver
-from ralnode.node.namespace.sync import NamespaceSync
+from ralnode.blocks.fetch import Fetches
+from ralnode.blocks.inventory import Inventory
+from ralnode.core.loop.peer_exchange import Exchanges
+from ralnode.core.loop.planner_thread import Planning
+from ralnode.core.loop.state_saver import Saver
+from ralnode.engine import events as ev
+from ralnode.engine.events import Effect
+from ralnode.namespace.service.peer_sync import NamespaceSync
 
 LEVELS: Final = {"info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 

@@ -20,18 +20,18 @@ from urllib.parse import urlsplit
 from ralnode.api import LocalError, RalnodeError
 from ralnode.api.disk_errors import describe, is_damage
 from ralnode.api.limits import STOP_SECONDS
+from ralnode.control.app import control_app
+from ralnode.control.fd_receiver import FdReceiver
+from ralnode.control.server import serve_control
+from ralnode.core.config.effective import Config
+from ralnode.core.plugins.host import PluginSet
+from ralnode.core.process import logs
+from ralnode.core.process.memory import freeze_gc, keep_buffers
+from ralnode.identity.disk.stalls import StartWatch
 from ralnode.node.api import new_node
-from ralnode.node.control.app import control_app
-from ralnode.node.control.fd_receiver import FdReceiver
-from ralnode.node.control.folders import folder_routes
-from ralnode.node.control.server import serve_control
-from ralnode.node.disk.stalls import StartWatch
 from ralnode.node.node import Node
-from ralnode.node.process import logs
-from ralnode.node.process.memory import freeze_gc, keep_buffers
-from ralnode.node.settings.config import Config
-from ralnode.node.settings.plugins import PluginSet
-from ralnode.node.watch.registry import FolderRegistry
+from ralnode_watch.registry import FolderRegistry
+from ralnode_watch.routes import folder_routes
 
 try:
     from uvloop import new_event_loop

@@ -49,10 +49,48 @@ from ralnode.api import (
 from ralnode.api.quantities import format_size
 from ralnode.api.roles.storage import RecoveringStorage
 from ralnode.api.roles.transport import CopyingTransport
+from ralnode.blocks.bandwidth import BandwidthLimit
+from ralnode.blocks.capacity import fitting, room_bytes
+from ralnode.blocks.dag_index import DagIndex
+from ralnode.blocks.fetch import Fetches
+from ralnode.blocks.finder import BlockFinder
+from ralnode.blocks.gc_guard import GcGuard
+from ralnode.blocks.guarded_transport import GuardedTransport
+from ralnode.blocks.inventory import Inventory, LostBlocks
+from ralnode.blocks.list_cache import ListCache
+from ralnode.blocks.recoveries import Recoveries, missed_blocks
+from ralnode.blocks.scrub import VerifyJob
+from ralnode.compat.format1.readd import make_way
+from ralnode.compat.format1.upgrade import Format1Upgrade
 from ralnode.compat.node.memo import Memo
-from ralnode.core.border import Border
-from ralnode.core.engine import Engine
-from ralnode.core.events import (
+from ralnode.core import limits
+from ralnode.core.clock import clock
+from ralnode.core.config.addresses import addresses_of, gateways_of, reachable_port
+from ralnode.core.config.derived import engine_options, info_of, settings_of
+from ralnode.core.config.effective import Config
+from ralnode.core.loop.core_loop import CoreLoop
+from ralnode.core.loop.inbox import Inbox
+from ralnode.core.loop.peer_exchange import Exchanges
+from ralnode.core.loop.planner_thread import Planning
+from ralnode.core.loop.state_saver import Saver
+from ralnode.core.loop.tasks import Tasks
+from ralnode.core.loop.udp import UdpEndpoint
+from ralnode.core.loop.usage import UsageWatch
+from ralnode.core.plugins.construction import Named, build_one, check_certificate, check_options, role_name
+from ralnode.core.plugins.host import Offer, PluginSet
+from ralnode.core.plugins.roles import MISSING_ROLE_EFFECT
+from ralnode.core.plugins.selection import Chosen, check_tables, choose
+from ralnode.core.process.logs import logger
+from ralnode.core.process.memory import HeapTrimmer
+from ralnode.core.process.sd_notify import Notifier, StoreProbe
+from ralnode.core.supervision.background import BackgroundService
+from ralnode.core.supervision.services import OptionalServices
+from ralnode.core.supervision.supervisor import bounded, guarded_start, run_essential
+from ralnode.engine.cluster.fault_boundary import Border
+from ralnode.engine.cluster.features import PATH_POLICY
+from ralnode.engine.encoding.fields import INT_MAX
+from ralnode.engine.engine import Engine
+from ralnode.engine.events import (
     Effect,
     Event,
     FeatureActivated,
@@ -65,87 +103,49 @@ from ralnode.core.events import (
     Stopping,
     TimeConfirmed,
 )
-from ralnode.core.features import PATH_POLICY
-from ralnode.core.fields import INT_MAX
-from ralnode.names.adding import Outcome
-from ralnode.names.contents import START
-from ralnode.names.policy import Policies
-from ralnode.names.salvage import open_table
-from ralnode.names.store import Names
-from ralnode.names.writing import WriteRules
-from ralnode.node import limits
-from ralnode.node.add.earlier import EarlierAdds
-from ralnode.node.add.file_index import FileIndex
-from ralnode.node.add.ingest import Ingest
-from ralnode.node.add.model import Added
-from ralnode.node.add.publishing import publish
-from ralnode.node.add.pull import Puller
-from ralnode.node.add.resume import forget_old
-from ralnode.node.add.staging import Staging
-from ralnode.node.blocks.bandwidth import BandwidthLimit
-from ralnode.node.blocks.border import GuardedTransport
-from ralnode.node.blocks.capacity import fitting, room_bytes
-from ralnode.node.blocks.check import VerifyJob
-from ralnode.node.blocks.fetch import Fetches
-from ralnode.node.blocks.finder import BlockFinder
-from ralnode.node.blocks.gc_guard import GcGuard
-from ralnode.node.blocks.index import DagIndex
-from ralnode.node.blocks.inventory import Inventory, LostBlocks
-from ralnode.node.blocks.list_cache import ListCache
-from ralnode.node.blocks.recovered import Recoveries, missed_blocks
-from ralnode.node.clock import clock
+from ralnode.files.ingest.file_index import FileIndex
+from ralnode.files.ingest.ingest import Ingest
+from ralnode.files.ingest.model import Added
+from ralnode.files.ingest.previous_adds import EarlierAdds
+from ralnode.files.ingest.publish import publish
+from ralnode.files.ingest.resume import forget_old
+from ralnode.files.ingest.staging import Staging
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.tree.browser import Browser
+from ralnode.files.tree.contents import ContentWriter
+from ralnode.files.tree.keys import ProgramKeys
+from ralnode.files.tree.node_tree import NodeTree
+from ralnode.files.tree.policies import PathPolicies
+from ralnode.files.tree.trash import Trash
+from ralnode.files.write.destination import Destinations
+from ralnode.files.write.transaction import WritePath
+from ralnode.identity.data_dir import NODE_FILE, DataDir
+from ralnode.identity.data_dir_record import DataDirRecord
+from ralnode.identity.identity import NodeIdentity, open_identity
+from ralnode.identity.join_source import find_join_code
+from ralnode.identity.last_start import check_data_dir, record_start
+from ralnode.identity.rotation import Rotation
+from ralnode.namespace.integrity.salvage import open_table
+from ralnode.namespace.model.content_refs import START
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.service.change_feed import PART_CONTENTS_MAX
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.service.folder_dags import Folders
+from ralnode.namespace.service.integrity_guard import NamesGuard
+from ralnode.namespace.service.peer_sync import NamespaceSync
+from ralnode.namespace.store import Names
+from ralnode.namespace.write.add_rules import Outcome
+from ralnode.namespace.write.batch import WriteRules
 from ralnode.node.effects import LEVELS, Dispatcher
-from ralnode.node.identity.data_dir import NODE_FILE, DataDir
-from ralnode.node.identity.data_dir_record import DataDirRecord
-from ralnode.node.identity.identity import NodeIdentity, open_identity
-from ralnode.node.identity.joining import find_join_code
-from ralnode.node.identity.last_start import check_data_dir, record_start
-from ralnode.node.identity.rotation import Rotation
-from ralnode.node.loop.core_loop import CoreLoop
-from ralnode.node.loop.exchange import Exchanges
-from ralnode.node.loop.inbox import Inbox
-from ralnode.node.loop.planning import Planning
-from ralnode.node.loop.saving import Saver
-from ralnode.node.loop.tasks import Tasks
-from ralnode.node.loop.udp import UdpEndpoint
-from ralnode.node.loop.usage import UsageWatch
 from ralnode.node.metrics import cluster, process
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
 from ralnode.node.metrics.table import sample
-from ralnode.node.namespace.db import NamespaceDb
-from ralnode.node.namespace.folders import Folders
-from ralnode.node.namespace.guard import NamesGuard
-from ralnode.node.namespace.sync import NamespaceSync
-from ralnode.node.namespace.telling import PART_CONTENTS_MAX
-from ralnode.node.offsite import OffsiteRecord, with_offsite
 from ralnode.node.problems import ProblemReporter
-from ralnode.node.process.background import BackgroundService
-from ralnode.node.process.logs import logger
-from ralnode.node.process.memory import HeapTrimmer
-from ralnode.node.process.notify import Notifier, StoreProbe
-from ralnode.node.process.services import OptionalServices
-from ralnode.node.process.supervise import bounded, guarded_start, run_essential
-from ralnode.node.settings.addresses import addresses_of, gateways_of, reachable_port
-from ralnode.node.settings.building import Named, build_one, check_certificate, check_options, role_name
-from ralnode.node.settings.choose import Chosen, check_tables, choose
-from ralnode.node.settings.config import Config
-from ralnode.node.settings.plugins import Offer, PluginSet
-from ralnode.node.settings.roles import MISSING_ROLE_EFFECT
-from ralnode.node.settings.settings import engine_options, info_of, settings_of
-from ralnode.node.tree.access import NamespaceAccess
-from ralnode.node.tree.browser import Browser
-from ralnode.node.tree.contents import ContentWriter
-from ralnode.node.tree.keys import ProgramKeys
-from ralnode.node.tree.node_tree import NodeTree
-from ralnode.node.tree.policies import PathPolicies
-from ralnode.node.tree.trash import Trash
-from ralnode.node.upgrade.format1 import Format1Upgrade
-from ralnode.node.upgrade.readd import make_way
-from ralnode.node.watch.folder import FolderWatcher
-from ralnode.node.watch.problems import WatchProblems
-from ralnode.node.write.destination import Destinations
-from ralnode.node.write.transaction import WritePath
+from ralnode_import.pull import Puller
+from ralnode_offsite.record import OffsiteRecord, with_offsite
+from ralnode_watch.folder import FolderWatcher
+from ralnode_watch.problems import WatchProblems
 
 T = TypeVar("T")
 

@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from ralnode.api.problems import Problem
-from ralnode.core.engine import Engine
-from ralnode.core.events import ProblemsChanged
-from ralnode.core.problems import Problems, Throttle, merge
-from ralnode.node.clock import clock
-from ralnode.node.loop.inbox import Inbox
+from ralnode.core.clock import clock
+from ralnode.core.loop.inbox import Inbox
+from ralnode.engine.cluster.problem_records import Problems, Throttle, merge
+from ralnode.engine.engine import Engine
+from ralnode.engine.events import ProblemsChanged
 
 _POLL_SECONDS: Final = 1.0
 

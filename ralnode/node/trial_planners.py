@@ -13,13 +13,13 @@ from typing import cast
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ralnode.api import Context, NodeApi, NotFoundError, Planner
-from ralnode.node.identity.identity import SECRET_BYTES, NodeIdentity
-from ralnode.node.process.logs import logger
-from ralnode.node.settings.building import NoNode, build_one
-from ralnode.node.settings.config import Config
-from ralnode.node.settings.options import suggest
-from ralnode.node.settings.plugins import PluginSet
-from ralnode.node.settings.settings import settings_of
+from ralnode.core.config.derived import settings_of
+from ralnode.core.config.effective import Config
+from ralnode.core.config.parsing import suggest
+from ralnode.core.plugins.construction import NoNode, build_one
+from ralnode.core.plugins.host import PluginSet
+from ralnode.core.process.logs import logger
+from ralnode.identity.identity import SECRET_BYTES, NodeIdentity
 
 
 def build_planners(plugins: PluginSet, config: Config, names: Sequence[str], seed: int) -> dict[str, Planner]:

@@ -7,7 +7,7 @@ from itertools import permutations
 from typing import Final
 
 from ralnode.api import Instant, NodeInfo, Source
-from ralnode.core.catalogue import Catalogue, Documents, Merged
+from ralnode.engine.cluster.node_records import Catalogue, Documents, Merged
 from ralnode.testing.clock import START_UNIX_MS
 from ralnode.testing.fake_identity import FakeIdentity
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from ralnode.api import Source
 from ralnode.api.limits import MIB
-from ralnode.names.rows import DAY_MS
+from ralnode.namespace.model.rows import DAY_MS
 from ralnode.testing.datagrams import Conditions
 from ralnode.testing.simulated_node import SimulatedNode
 from ralnode.testing.simulation import Cluster, NodeSpec

@@ -36,10 +36,10 @@ class FakeIdentity:
         return hashlib.shake_256(b"".join(len(part).to_bytes(4, "big") + part for part in parts)).digest(length)
 
     def server_tls(self) -> ssl.SSLContext:
-        raise LocalError("a simulated node has no TLS: use ralnode.node.identity.identity.NodeIdentity")
+        raise LocalError("a simulated node has no TLS: use ralnode.identity.identity.NodeIdentity")
 
     def client_tls(self) -> ssl.SSLContext:
-        raise LocalError("a simulated node has no TLS: use ralnode.node.identity.identity.NodeIdentity")
+        raise LocalError("a simulated node has no TLS: use ralnode.identity.identity.NodeIdentity")
 
     def node_of_certificate(self, der: bytes) -> NodeId:
         raise PeerError("a simulated node has no certificates")

@@ -12,9 +12,9 @@ from typing import Final
 import numpy as np
 
 from ralnode.api import BlockKey, Held, Liveness, Source
-from ralnode.core.reports import DISK_FULL, FULL
-from ralnode.core.room import SWAP_BYTES_MIN
-from ralnode.core.rows import COPY
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.health.replica_reports import DISK_FULL, FULL
+from ralnode.engine.placement.space_offer import SWAP_BYTES_MIN
 from ralnode.testing.simulated_node import Lie, SimulatedNode
 from ralnode.testing.world import World
 

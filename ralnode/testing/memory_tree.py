@@ -31,8 +31,8 @@ from ralnode.api import (
 from ralnode.api.filenames import is_equivalent
 from ralnode.api.limits import MIB
 from ralnode.dag import cid
-from ralnode.names.folders import folder_facts, given_facts
-from ralnode.names.rows import check_path, decode_facts, encode_facts, folders_above, is_within, joined
+from ralnode.namespace.model.folders import folder_facts, given_facts
+from ralnode.namespace.model.rows import check_path, decode_facts, encode_facts, folders_above, is_within, joined
 
 
 class MemoryTree:

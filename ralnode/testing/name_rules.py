@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from ralnode.api import NodeId, Root
-from ralnode.names.rows import NEVER, Id, Kind, Row
+from ralnode.namespace.model.rows import NEVER, Id, Kind, Row
 
 
 class Written(NamedTuple):

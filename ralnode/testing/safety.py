@@ -13,12 +13,12 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from ralnode.api import Address, BlockKey, Health, Held, Instant, Liveness, NodeId, Plan, Root, View
-from ralnode.core import events as ev
-from ralnode.core.catalogue import RECORD
-from ralnode.core.engine import Engine
-from ralnode.core.events import Event
-from ralnode.core.records import trust
-from ralnode.core.rows import COPY
+from ralnode.engine import events as ev
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.cluster.node_records import RECORD
+from ralnode.engine.cluster.signed_records import trust
+from ralnode.engine.engine import Engine
+from ralnode.engine.events import Event
 from ralnode.testing.name_rules import NameRules
 from ralnode.testing.simulated_disk import SimulatedDisk
 from ralnode.testing.world import Machine, World

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from ralnode.api import Block, BlockKey, Held, StorageError, StorageFullError, Usage
 from ralnode.dag import cid
-from ralnode.names.table import MEMORY, Table
+from ralnode.namespace.model.table import MEMORY, Table
 
 DISK_BYTES: Final = 1 << 50
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ralnode.api import Address
-from ralnode.core import events as ev
+from ralnode.engine import events as ev
 from ralnode.testing.world import Machine, Shell
 
 CLIENT_PORT = 50_000

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 import numpy as np
 
 from ralnode.api import Block, BlockKey, Held, StorageError
-from ralnode.core import events as ev
-from ralnode.core.events import Effect
 from ralnode.dag import cid
+from ralnode.engine import events as ev
+from ralnode.engine.events import Effect
 from ralnode.testing.world import Machine, Shell
 
 

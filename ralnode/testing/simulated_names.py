@@ -8,10 +8,10 @@ from random import Random
 from typing import TypeVar
 
 from ralnode.api import PeerError, RefusedError
-from ralnode.core import events as ev
-from ralnode.names.store import Names
-from ralnode.names.trash import TrashExpiry
-from ralnode.names.writing import WriteBatch
+from ralnode.engine import events as ev
+from ralnode.namespace.model.trash_expiry import TrashExpiry
+from ralnode.namespace.store import Names
+from ralnode.namespace.write.batch import WriteBatch
 from ralnode.testing.world import Machine, Shell
 
 T = TypeVar("T")

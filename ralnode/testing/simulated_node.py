@@ -32,19 +32,19 @@ from ralnode.api import (
     StorageFullError,
     View,
 )
-from ralnode.core import events as ev
-from ralnode.core.block_lists import Leaves
-from ralnode.core.engine import Engine
-from ralnode.core.engine_options import EngineOptions
-from ralnode.core.events import Effect, Event
-from ralnode.core.placing import place
-from ralnode.core.rows import ABSENT, CACHED, COPY, LINKED
 from ralnode.dag import cid
-from ralnode.names.adding import NewFile, Place, add
-from ralnode.names.folders import is_implied
-from ralnode.names.rows import Content as Version
-from ralnode.names.rows import Kind
-from ralnode.names.writing import WriteBatch
+from ralnode.engine import events as ev
+from ralnode.engine.blockmap.block_lists import Leaves
+from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY, LINKED
+from ralnode.engine.engine import Engine
+from ralnode.engine.events import Effect, Event
+from ralnode.engine.options import EngineOptions
+from ralnode.engine.placement.plan_computation import place
+from ralnode.namespace.model.folders import is_implied
+from ralnode.namespace.model.rows import Content as Version
+from ralnode.namespace.model.rows import Kind
+from ralnode.namespace.write.add_rules import NewFile, Place, add
+from ralnode.namespace.write.batch import WriteBatch
 from ralnode.testing.contents import Content
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.simulated_disk import SimulatedDisk

@@ -12,7 +12,7 @@ from random import Random
 
 from ralnode.api import Address, Context, Planner, Source
 from ralnode.api.limits import GIB, MIB
-from ralnode.core.engine_options import EngineOptions
+from ralnode.engine.options import EngineOptions
 from ralnode.testing import liveness
 from ralnode.testing.clock import VirtualClock
 from ralnode.testing.contents import Contents

@@ -24,8 +24,8 @@ from ralnode.api import (
     View,
 )
 from ralnode.api.limits import MIB
-from ralnode.core.engine import Engine
-from ralnode.core.events import Event
+from ralnode.engine.engine import Engine
+from ralnode.engine.events import Event
 from ralnode.testing.clock import VirtualClock
 from ralnode.testing.contents import Contents
 from ralnode.testing.datagrams import DatagramNetwork

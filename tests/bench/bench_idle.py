@@ -15,7 +15,7 @@ from pairs import Figure, options, report, sized
 
 from ralnode.api import Instant
 from ralnode.api.limits import GIB
-from ralnode.core.events import Effect, Event
+from ralnode.engine.events import Effect, Event
 from ralnode.testing.simulated_node import SimulatedNode
 from ralnode.testing.simulation import Cluster, NodeSpec
 from ralnode.testing.world import Parts

@@ -25,11 +25,11 @@ from typing import Any
 from pairs import Figure, options, report, seconds, sized
 
 from ralnode.api import Context, Settings
-from ralnode.core.rows import CACHED, LINKED
-from ralnode.node.add import AddOptions
-from ralnode.node.add.ingest import Ingest
-from ralnode.node.blocks.index import DagIndex
-from ralnode.node.process.memory import keep_buffers
+from ralnode.blocks.dag_index import DagIndex
+from ralnode.core.process.memory import keep_buffers
+from ralnode.engine.blockmap.block_rows import CACHED, LINKED
+from ralnode.files.ingest import AddOptions
+from ralnode.files.ingest.ingest import Ingest
 from ralnode.testing.content import key_stream
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode_storage_sqlite.options import SqliteOptions

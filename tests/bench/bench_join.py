@@ -25,18 +25,18 @@ from many_files import FILES_PER_FOLDER, figure
 from pairs import Figure, options, report, sized
 
 from ralnode.api import Facts, Peer
-from ralnode.names.looking import ReadTransaction
-from ralnode.names.patterns import Pattern
-from ralnode.names.rows import Content, Kind, encode_facts
-from ralnode.names.store import Names
-from ralnode.names.table import FILE, Table
-from ralnode.names.views import View
-from ralnode.names.walking import Walk, find_step
-from ralnode.names.writing import WriteBatch
-from ralnode.node.clock import clock
-from ralnode.node.namespace.db import NamespaceDb
-from ralnode.node.namespace.sync import NamespaceSync
-from ralnode.node.process import memory
+from ralnode.core.clock import clock
+from ralnode.core.process import memory
+from ralnode.namespace.model.rows import Content, Kind, encode_facts
+from ralnode.namespace.model.table import FILE, Table
+from ralnode.namespace.query.paged_walk import Walk, find_step
+from ralnode.namespace.query.patterns import Pattern
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.query.views import View
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.service.peer_sync import NamespaceSync
+from ralnode.namespace.store import Names
+from ralnode.namespace.write.batch import WriteBatch
 
 SENDER, JOINER = b"s" * 32, b"j" * 32
 FOLDER = "Camera"

@@ -14,9 +14,9 @@ from pathlib import Path
 from pairs import Figure, options, report, seconds, sized
 
 from ralnode.api import Facts
-from ralnode.names.adding import NewFile, Place, add
-from ralnode.names.rows import Content, Kind, encode_facts
-from ralnode.names.store import Names
+from ralnode.namespace.model.rows import Content, Kind, encode_facts
+from ralnode.namespace.store import Names
+from ralnode.namespace.write.add_rules import NewFile, Place, add
 
 NOW = 1_800_000_000_000
 SOME, MANY, PAGE = sized((11_000, 100_000, 1000), (200, 1000, 50))

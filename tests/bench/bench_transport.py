@@ -32,14 +32,14 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pairs import Figure, has_programs, options, report, seconds, sized, speed_ratio
 
 from ralnode.api import Address, Block, Context, Peer, Settings, Source, limits
+from ralnode.blocks.dag_index import DagIndex
+from ralnode.blocks.peer_streams import store_stream, with_limits
+from ralnode.blocks.writer import GroupWriter
 from ralnode.dag.build import FileBuilder, make_leaf
 from ralnode.dag.profile import V1_2025
+from ralnode.identity import certificate
+from ralnode.identity.identity import open_identity
 from ralnode.node.api import Peers
-from ralnode.node.blocks.index import DagIndex
-from ralnode.node.blocks.streams import store_stream, with_limits
-from ralnode.node.blocks.writer import GroupWriter
-from ralnode.node.identity import certificate
-from ralnode.node.identity.identity import open_identity
 from ralnode.node.metrics.meters import Meters
 from ralnode.testing.content import key_stream
 from ralnode_storage_sqlite.options import SqliteOptions

@@ -11,19 +11,19 @@ from pathlib import Path
 import numpy as np
 
 from ralnode.api import Block, Keys, Storage
-from ralnode.core.block_lists import BlockLists, Leaves
-from ralnode.core.keysets import key_ranges
-from ralnode.core.rows import CACHED
+from ralnode.blocks import list_file
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
 from ralnode.dag.build import FileBuilder, make_leaf
 from ralnode.dag.cid import short_keys
 from ralnode.dag.profile import Profile
-from ralnode.names.rows import Content, Kind
-from ralnode.names.store import Names
-from ralnode.node.blocks import list_file
-from ralnode.node.identity.offline_store import store_alone
-from ralnode.node.settings.config import load as load_config
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load
+from ralnode.engine.blockmap.block_lists import BlockLists, Leaves
+from ralnode.engine.blockmap.block_rows import CACHED
+from ralnode.engine.blockmap.key_sets import key_ranges
+from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.store import Names
+from ralnode.node.offline_store import store_alone
 
 BLOCKS_AT_ONCE = 8192
 

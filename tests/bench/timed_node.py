@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from ralnode.cli.main import entry
-from ralnode.node.add import hash as hashing
+from ralnode.localfs import hashing
 from ralnode_storage_sqlite.committing import Committer
 from ralnode_storage_sqlite.segments import SegmentWriter
 

@@ -7,13 +7,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from ralnode.cli import packing
+from ralnode.cli import upload_frames
 from ralnode.cli.client import NodeClient
 from ralnode.cli.commands import add as add_command
-from ralnode.cli.lending import FdSender
+from ralnode.cli.fd_passing import FdSender
 from ralnode.cli.main import main
-from ralnode.node.add import lineage
-from ralnode.node.control.frames import Entry, Tag
+from ralnode.control.protocol.frames import Entry, Tag
+from ralnode.localfs import file_identity
 
 pytestmark = pytest.mark.slow
 
@@ -90,7 +90,7 @@ def test_a_recreated_single_file_keeps_the_older_one(lab):
 
 
 def test_cards_that_look_alike_replace_nothing(lab, monkeypatch):
-    monkeypatch.setattr(lineage, "birth_ns", lambda _: 315_532_800 * 10**9)
+    monkeypatch.setattr(file_identity, "birth_ns", lambda _: 315_532_800 * 10**9)
     for text in "ab":
         lab.write({"1": text})
         lab.add()
@@ -160,7 +160,7 @@ def test_a_missing_path_or_a_long_one_stops_no_other(lab):
 @pytest.mark.parametrize("is_lent", [True, False])
 def test_files_that_change_or_vanish_meanwhile_are_listed(lab, monkeypatch, is_lent):
     lab.write({"a": "a", "busy": "x" * (6 << 20), "gone": "x", "z": "z"})
-    pieces_of = packing._item
+    pieces_of = upload_frames._item
 
     def disturbed(item, *rest):
         for number, piece in enumerate(pieces_of(item, *rest)):
@@ -169,7 +169,7 @@ def test_files_that_change_or_vanish_meanwhile_are_listed(lab, monkeypatch, is_l
                 (lab.folder / "gone").unlink()
             yield piece
 
-    monkeypatch.setattr(packing, "_item", disturbed)
+    monkeypatch.setattr(upload_frames, "_item", disturbed)
     if not is_lent:
         monkeypatch.setattr(FdSender, "lend", lambda *_: "")
     assert kinds(lab.add(code=74)) == {"busy": "failed", "gone": "failed"}

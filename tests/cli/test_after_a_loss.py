@@ -19,7 +19,7 @@ from page_client import Client, signed_in
 
 from ralnode.api import UnavailableError
 from ralnode.cli.client import NodeClient
-from ralnode.node.control.frames import Tag
+from ralnode.control.protocol.frames import Tag
 
 pytestmark = pytest.mark.slow
 

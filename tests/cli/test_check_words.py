@@ -14,8 +14,8 @@ from ralnode.api.tree_answers import LogAnswer, VersionLine
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.output import console as standard_output
 from ralnode.cli.render import files, status
-from ralnode.node.commands.answers import AddedAnswer
-from ralnode.node.namespace.times import parse_time
+from ralnode.control.protocol.answers import AddedAnswer
+from ralnode.namespace.query.times import parse_time
 
 HOUR_MS = 3_600_000
 STATUS = ClusterStatus("", Health.HEALTHY, "id", "g", "p", "", True, (), (), 0, 0, None, (), 100 * HOUR_MS, "1")

@@ -8,7 +8,7 @@ import pytest
 
 from ralnode.api import UnavailableError
 from ralnode.cli.client import _lines
-from ralnode.node.control.streams import Answer
+from ralnode.control.streams import Answer
 
 
 def chunked(*chunks):

@@ -7,8 +7,8 @@ import pytest
 
 from ralnode.api import ClusterStatus
 from ralnode.cli.client import NodeClient
-from ralnode.cli.doctor import clock as doctor
-from ralnode.cli.doctor.finding import Level, Target
+from ralnode_doctor import clock as doctor
+from ralnode_doctor.finding import Level, Target
 
 FAKETIME = next((str(path) for path in Path("/usr/lib").glob("*/faketime/libfaketime.so.1")), "")
 pytestmark = [

@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 from ralnode.api import Health
 from ralnode.cli.commands import ls
 from ralnode.compat.cli import output
-from ralnode.node.commands.answers import EntriesAnswer
+from ralnode.control.protocol.answers import EntriesAnswer
 
 WAITING = "Waiting for the list of files from attic."
 IN_TRASH = "No files but those in the trash."

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from ralnode.api import UsageError
-from ralnode.cli.excluding import select_paths
+from ralnode.cli.exclude_checks import select_paths
 from ralnode.cli.main import main
 
 

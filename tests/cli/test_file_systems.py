@@ -15,7 +15,7 @@ from file_systems import Disks, fill, used_bytes
 
 from ralnode.api.ballast import BALLAST_FILES
 from ralnode.api.limits import MIB
-from ralnode.node.identity.join_code import JoinCode
+from ralnode.identity.join_code import JoinCode
 
 pytestmark = pytest.mark.slow
 

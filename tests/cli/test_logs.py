@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from ralnode.node.identity.join_code import JoinCode
+from ralnode.identity.join_code import JoinCode
 
 OPTIONS = ["--listen", "127.0.0.1", "--port", "0", "--gossip-port", "0", "--page-port", "0", "--capacity", "50MB"]
 SECONDS = 100

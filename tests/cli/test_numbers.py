@@ -19,11 +19,11 @@ from ralnode.cli.arguments import hoist
 from ralnode.cli.client import NodeClient
 from ralnode.cli.failure import SOFTWARE_FAULT
 from ralnode.cli.main import build, main
-from ralnode.node.commands.registry import COMMANDS
-from ralnode.node.settings.node_options import NodeOptions
-from ralnode.node.settings.options import parse
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load
+from ralnode.control.commands.registry import COMMANDS
+from ralnode.core.config.parsing import parse
+from ralnode.core.config.schema import NodeOptions
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
 
 if TYPE_CHECKING:
     from cli_process import NodeProcess

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from ralnode.cli.commands import backup
+from ralnode.cli.download_writer import unpack
 from ralnode.cli.main import main
-from ralnode.cli.unpacking import unpack
-from ralnode.node.control.frames import Entry, Frame, Tag
+from ralnode.control.protocol.frames import Entry, Frame, Tag
+from ralnode_backup import command
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
@@ -110,12 +110,12 @@ def test_a_file_system_without_owners_gets_the_file_and_a_warning(home, monkeypa
 def test_a_backup_never_goes_to_a_third_user_whose_file_it_replaces(home):
     (home / "backup.tar").touch()
     os.chown(home / "backup.tar", *OTHER)
-    backup._write(home / "backup.tar", b"secret", force=True)
+    command._write(home / "backup.tar", b"secret", force=True)
     assert owners(home / "backup.tar") == {ROOT}
 
 
 def test_the_other_commands_that_write_files_give_them_to_the_caller(home):
-    backup._write(home / "backup.tar", b"secret", force=False)
+    command._write(home / "backup.tar", b"secret", force=False)
     assert main(["plugins", "new", "planner", "mine", "--into", "my/plugins"]) == 0
     assert main(["sources", "generate", "my/plugins"]) == 0
     assert main(["plan", "simulate", "--nodes", "1TB*3", "--blocks", "300", "--out", "plans.svg"]) == 0

@@ -5,7 +5,7 @@ import typer
 
 from ralnode.cli.commands import run
 from ralnode.cli.main import main
-from ralnode.cli.pathargument import file_path, local_path
+from ralnode.cli.path_arguments import file_path, local_path
 
 
 @pytest.mark.parametrize("flag", ["--sources", "--data", "--plugins-dir"])

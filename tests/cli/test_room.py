@@ -9,8 +9,8 @@ from made_dags import file_of
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.main import main
+from ralnode.control.protocol.frames import Entry, Frame, Tag, encode
 from ralnode.dag.profile import V1_2025
-from ralnode.node.control.frames import Entry, Frame, Tag, encode
 
 pytestmark = pytest.mark.slow
 MIB = 1 << 20

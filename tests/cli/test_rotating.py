@@ -12,8 +12,8 @@ import pytest
 
 from ralnode.api import Address, RalnodeError
 from ralnode.cli.client import NodeClient
-from ralnode.node.identity.identity import open_identity
-from ralnode.node.identity.join_code import JoinCode
+from ralnode.identity.identity import open_identity
+from ralnode.identity.join_code import JoinCode
 
 if TYPE_CHECKING:
     from cli_process import NodeProcess

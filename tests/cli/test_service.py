@@ -7,17 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from ralnode.cli import service
+from ralnode.cli import systemd_service
 
 
 def test_another_node_than_the_services_is_left_to_its_owner() -> None:
     for name in ("RALNODE_CONFIG", "RALNODE_DATA_DIR", "RALNODE_SOCKET"):
-        assert not service.start({name: "/somewhere/else"})
+        assert not systemd_service.start({name: "/somewhere/else"})
 
 
 def test_where_no_systemd_runs_nothing_is_started(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(service, "_SYSTEMD_RUNS", tmp_path / "none")
-    assert not service.start({})
+    monkeypatch.setattr(systemd_service, "_SYSTEMD_RUNS", tmp_path / "none")
+    assert not systemd_service.start({})
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
@@ -27,12 +27,12 @@ def test_what_root_writes_belongs_to_the_services_user_afterwards(tmp_path: Path
     outside.touch()
     (tmp_path / "link").symlink_to(outside)
     os.chown(tmp_path, 65534, 65534)
-    service.hand_over(tmp_path)
+    systemd_service.hand_over(tmp_path)
     assert (tmp_path / "cluster.secret").stat().st_uid == 65534
     assert outside.stat().st_uid == 0
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="root may")
 def test_a_plain_user_starts_no_service_and_gives_nothing_away(tmp_path: Path) -> None:
-    assert not service.start({})
-    service.hand_over(tmp_path)
+    assert not systemd_service.start({})
+    systemd_service.hand_over(tmp_path)

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from ralnode.api import LocalError, PeerError, RalnodeError, UnavailableError, UsageError
-from ralnode.cli.unpacking import Tally, unpack
-from ralnode.node.control.frames import Entry, Frame, Tag, Unreadable
+from ralnode.cli.download_writer import Tally, unpack
+from ralnode.control.protocol.frames import Entry, Frame, Tag, Unreadable
 
 
 def file(path: str, data: bytes = b"") -> list[Frame]:

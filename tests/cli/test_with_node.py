@@ -16,8 +16,8 @@ import pytest
 
 from ralnode.api import ClusterStatus
 from ralnode.api.filenames import escape_name
-from ralnode.node.commands.answers import CapacityAnswer, PlanAnswer
-from ralnode.node.commands.jsonable import from_jsonable
+from ralnode.control.protocol.answers import CapacityAnswer, PlanAnswer
+from ralnode.control.protocol.jsonable import from_jsonable
 
 if TYPE_CHECKING:
     from cli_process import Cli, NodeProcess

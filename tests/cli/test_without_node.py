@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from ralnode.cli.command_table import CLI_COMMANDS, CliCommand
 from ralnode.cli.main import main
-from ralnode.cli.words import CLI_COMMANDS, CliCommand
-from ralnode.node.identity.join_code import JoinCode
+from ralnode.identity.join_code import JoinCode
 
 if TYPE_CHECKING:
     from cli_process import Cli

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from ralnode.cli import commands
-from ralnode.cli.words import CLI_COMMANDS, CliCommand
+from ralnode.cli.command_table import CLI_COMMANDS, CliCommand
 
 COMMANDS_FOLDER = Path(inspect.getfile(commands)).parent
 

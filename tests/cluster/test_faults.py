@@ -16,7 +16,7 @@ from lan_nodes import LanNode, LanNodes, live_names
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
-from ralnode.node.control.frames import Tag
+from ralnode.control.protocol.frames import Tag
 
 SETTLE_SECONDS = 90.0
 STALL_SECONDS = 25.0

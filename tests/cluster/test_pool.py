@@ -24,7 +24,7 @@ import pytest
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
-from ralnode.node.control.frames import Tag
+from ralnode.control.protocol.frames import Tag
 
 ROUNDS = int(os.environ.get("RALNODE_POOL_ROUNDS", "10"))
 FILE_BYTES = 5_000_000
@@ -34,7 +34,7 @@ PAIR = ("ann", "bob")
 SECONDS_MAX = 90.0
 RUN = """
 import sys
-from ralnode.core import engine
+from ralnode.engine import engine
 engine._SETTLING_SECONDS = 1.0  # half a minute in real life, before a node that has started lets go of anything
 from ralnode.cli.main import main
 sys.exit(main(sys.argv[1:]))

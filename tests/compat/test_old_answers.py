@@ -10,8 +10,8 @@ from home_nodes import Home, add, know_each_other, until, whole
 
 from ralnode.api import Block, Health, NotFoundError, RefusedError, UsageError
 from ralnode.api.limits import MIB
+from ralnode.control.commands.registry import Origin, run
 from ralnode.dag import cid
-from ralnode.node.commands.registry import Origin, run
 
 pytestmark = pytest.mark.slow
 

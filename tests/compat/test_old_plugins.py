@@ -19,11 +19,11 @@ from ralnode.api.planning import take
 from ralnode.compat.api.node import NodeAdapter
 from ralnode.compat.api.plugins import adapt
 from ralnode.compat.api.usage import PluginCode
-from ralnode.core.totals import add_sums, totals_of
-from ralnode.node.settings.choose import check_tables, choose
-from ralnode.node.settings.config import load as load_config
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
+from ralnode.core.plugins.selection import check_tables, choose
+from ralnode.engine.placement.plan_totals import add_sums, totals_of
 from ralnode.node.trial_planners import build_planners
 from ralnode.testing.planner_contract import PlannerContract
 from ralnode.testing.planner_views import ample_view, make_blocks, make_source, make_view

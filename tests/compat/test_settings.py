@@ -3,10 +3,10 @@
 import pytest
 
 from ralnode.api import ConfigError
-from ralnode.node.settings import plugins
-from ralnode.node.settings.choose import check_tables
-from ralnode.node.settings.config import load
-from ralnode.node.settings.plugin_find import Where
+from ralnode.core.config.effective import load
+from ralnode.core.plugins import host
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.selection import check_tables
 from ralnode_gateway_ipfs.options import IpfsOptions
 from ralnode_ui_web.options import WebOptions
 
@@ -58,7 +58,7 @@ def test_tls_takes_the_certificate_of_the_node(configure, tmp_path, has_self_sig
 
 def test_the_table_of_the_retired_planner_is_accepted(configure, tmp_path):
     config = configure("[planner.rarest]\nbatch_percent = 5")
-    assert check_tables(plugins.load(Where({"HOME": str(tmp_path)}, ())), config) == []
+    assert check_tables(host.load(Where({"HOME": str(tmp_path)}, ())), config) == []
 
 
 def test_sources_shown_becomes_files_shown(configure):

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from lan import Lan
 
-from ralnode.node.identity.join_code import JoinCode
+from ralnode.identity.join_code import JoinCode
 
 PROGRAM = [sys.executable, "-m", "ralnode"]
 RIGHT, WRONG = JoinCode(bytes(32), ()).encode(), JoinCode(bytes(31) + b"x", ()).encode()

@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 
 from ralnode.api import Address, Instant, SendDatagram
-from ralnode.core import events as ev
+from ralnode.core.loop.core_loop import CoreLoop
+from ralnode.core.loop.inbox import Inbox
+from ralnode.core.loop.peer_exchange import Exchanges
+from ralnode.core.loop.planner_thread import Planning
+from ralnode.core.loop.state_saver import Saver
+from ralnode.engine import events as ev
+from ralnode.namespace.service.peer_sync import NamespaceSync
 from ralnode.node.effects import Dispatcher
-from ralnode.node.loop.core_loop import CoreLoop
-from ralnode.node.loop.exchange import Exchanges
-from ralnode.node.loop.inbox import Inbox
-from ralnode.node.loop.planning import Planning
-from ralnode.node.loop.saving import Saver
-from ralnode.node.namespace.sync import NamespaceSync
 
 HERE = Address("192.0.2.1", 1)
 

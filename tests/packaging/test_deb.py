@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from ralnode.cli.words import CLI_COMMANDS
-from ralnode.node.settings.config import load as load_config
-from ralnode.node.settings.node_options import NodeOptions, UseOptions
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load as load_plugins
+from ralnode.cli.command_table import CLI_COMMANDS
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.config.schema import NodeOptions, UseOptions
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load as load_plugins
 
 ROOT = Path(__file__).parents[2]
 BUILT = sorted((ROOT / "dist").glob("ralnode_*.deb"))

@@ -22,7 +22,7 @@ from typing import Any
 import pytest
 import yaml
 
-from ralnode.node.settings.config import load as load_config
+from ralnode.core.config.effective import load as load_config
 
 ROOT = Path(__file__).parents[2]
 BUILT = sorted((ROOT / "dist").glob("ralnode-*.tar"), key=lambda path: path.stat().st_mtime)

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from ralnode.api.limits import STOP_SECONDS
-from ralnode.cli.install.layout import Layout
 from ralnode.cli.main import READER_FLAG
-from ralnode.node.control.socket_path import SYSTEM_SOCKET
-from ralnode.node.identity.joining import CREDENTIAL
-from ralnode.node.watch.reader.client import GRANTS_VARIABLE, SOCKET_VARIABLE
+from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
+from ralnode.identity.join_source import CREDENTIAL
+from ralnode_install.layout import Layout
 from ralnode_service_notify.relay import RELAY_VARIABLE
+from ralnode_watch.reader.client import GRANTS_VARIABLE, SOCKET_VARIABLE
 
 UNITS = Path(__file__).parents[2] / "systemd"
 SERVICES = ("ralnode.service", "ralnode@.service")

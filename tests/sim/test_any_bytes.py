@@ -19,10 +19,10 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from ralnode.api import Address, NodeId, Peer
-from ralnode.core import events as ev
-from ralnode.core.border import UNFORESEEN
-from ralnode.core.events import Event
-from ralnode.core.records import SIGNED_PREFIX
+from ralnode.engine import events as ev
+from ralnode.engine.cluster.fault_boundary import UNFORESEEN
+from ralnode.engine.cluster.signed_records import SIGNED_PREFIX
+from ralnode.engine.events import Event
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.safety import TURN_CALLS_MAX, Safety
 from ralnode.testing.simulated_node import SimulatedNode

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from ralnode.api import Health
-from ralnode.core.events import FeatureActivated
+from ralnode.engine.events import FeatureActivated
 from ralnode.testing import liveness
 from ralnode.testing.simulation import cluster
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ralnode.core.engine_options import EngineOptions
+from ralnode.engine.options import EngineOptions
 from ralnode.testing import liveness
 from ralnode.testing.simulation import Cluster, cluster
 from ralnode.testing.world import Parts

@@ -12,7 +12,7 @@ from ralnode.api import Health, Held, Plan, View
 from ralnode.api.limits import MIB
 from ralnode.api.planning import my_room_bytes
 from ralnode.api.problems import READ_ONLY
-from ralnode.core import events as ev
+from ralnode.engine import events as ev
 from ralnode.testing.simulation import OPTIONS, Cluster, NodeSpec, cluster
 from ralnode.testing.world import Parts
 

@@ -5,7 +5,7 @@ import pytest
 
 from ralnode.api import Plan, Source, View
 from ralnode.api.limits import MIB
-from ralnode.core.engine_options import EngineOptions
+from ralnode.engine.options import EngineOptions
 from ralnode.testing import liveness
 from ralnode.testing.simulation import Cluster, NodeSpec, cluster
 from ralnode.testing.world import Parts

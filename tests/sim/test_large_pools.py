@@ -6,7 +6,7 @@ from random import Random
 import pytest
 from tables import shrink_limits
 
-from ralnode.core.features import PATH_POLICY
+from ralnode.engine.cluster.features import PATH_POLICY
 from ralnode.testing.chaos_schedule import ChaosSchedule
 from ralnode.testing.simulation import cluster
 

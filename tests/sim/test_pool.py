@@ -9,9 +9,9 @@ import pytest
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB
-from ralnode.core import events as ev
-from ralnode.core import questions
-from ralnode.core.rows import COPY
+from ralnode.engine import events as ev
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.replication import have
 from ralnode.testing import liveness
 from ralnode.testing.simulated_node import SimulatedNode
 from ralnode.testing.simulation import Cluster, NodeSpec, cluster
@@ -162,7 +162,7 @@ class Silent(SimulatedNode):
     """Never answers a question about blocks."""
 
     def tell(self, event: ev.Event) -> None:
-        if not isinstance(event, ev.SyncRequested) or not questions.is_question(event.body):
+        if not isinstance(event, ev.SyncRequested) or not have.is_question(event.body):
             super().tell(event)
 
 
@@ -201,7 +201,7 @@ def test_one_that_asks_without_end_is_answered_and_stops_nobody(parts: Parts) ->
     shrinks.resize(60 * MIB)
     keys = shrinks.engine.table.all_rows().keys
     for number in range(2000):
-        body = questions.encode_question(questions.Question(keys, dict(hostile.engine.seen())))
+        body = have.encode_question(have.Question(keys, dict(hostile.engine.seen())))
         shrinks.exchanges.requested((1 << 50) + number, hostile, body)
         c.run(0.05)
     held = shrinks.engine.table.all_rows().held

@@ -24,11 +24,11 @@ from ralnode.api import (
     View,
 )
 from ralnode.api.limits import MIB
-from ralnode.core import events as ev
-from ralnode.core.catalogue import RECORD
-from ralnode.core.records import Record, sign, trust
-from ralnode.core.rows import COPY
-from ralnode.names.rows import NEVER
+from ralnode.engine import events as ev
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.cluster.node_records import RECORD
+from ralnode.engine.cluster.signed_records import Record, sign, trust
+from ralnode.namespace.model.rows import NEVER
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.safety import TURN_CALLS_MAX, InvariantError
 from ralnode.testing.simulated_node import COUNTED_TURNS

@@ -6,7 +6,7 @@ import pytest
 
 from ralnode.api import Health
 from ralnode.api.limits import MIB
-from ralnode.core.features import CUT_OFF_NODES
+from ralnode.engine.cluster.features import CUT_OFF_NODES
 from ralnode.testing.simulation import NodeSpec, cluster
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from ralnode.api import Health
 from ralnode.api.problems import CLOCK_WRONG
-from ralnode.names.rows import DAY_MS, HOUR_MS
+from ralnode.namespace.model.rows import DAY_MS, HOUR_MS
 from ralnode.testing.chaos_schedule import ChaosSchedule
 from ralnode.testing.clock import START_UNIX_MS
 from ralnode.testing.simulation import NodeSpec, cluster

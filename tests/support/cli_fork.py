@@ -65,10 +65,10 @@ def _server():
 
 
 def _import_commands():
-    from ralnode.cli import main, words  # noqa: PLC0415
+    from ralnode.cli import command_table, main  # noqa: PLC0415
 
     os.environ.update([main.ONE_THREAD, main.SMALL_PAGES])
-    for word in words.CLI_COMMANDS:
+    for word in command_table.CLI_COMMANDS:
         importlib.import_module(word.module)
     gc.freeze()
     return main.entry

@@ -6,14 +6,14 @@ from types import SimpleNamespace
 from name_tables import content
 
 from ralnode.api import Instant, Liveness, NodeInfo, PeerError
-from ralnode.core.clock_guard import ClockGuard
-from ralnode.core.files import Files
-from ralnode.core.sync import SyncBody
-from ralnode.names import retention
-from ralnode.names.rows import DAY_MS, HOUR_MS
-from ralnode.names.store import Names
-from ralnode.names.table import Table
-from ralnode.names.trash import TrashExpiry
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.cluster.clock_guard import ClockGuard
+from ralnode.engine.cluster.sync_messages import SyncBody
+from ralnode.namespace.model import retention
+from ralnode.namespace.model.rows import DAY_MS, HOUR_MS
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.model.trash_expiry import TrashExpiry
+from ralnode.namespace.store import Names
 
 START_MS = 1_800_000_000_000
 YEAR_MS = 365 * DAY_MS

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from ralnode.api import Facts, PeerError
-from ralnode.names.checksums import digest_of
-from ralnode.names.keys import keys_in
-from ralnode.names.rows import DAY_MS, Content, Kind, Row, encode_facts
-from ralnode.names.salvage import open_table
-from ralnode.names.store import Names
-from ralnode.names.table import FILE, MEMORY, Table
+from ralnode.namespace.integrity.checksums import digest_of
+from ralnode.namespace.integrity.salvage import open_table
+from ralnode.namespace.model.access_keys import keys_in
+from ralnode.namespace.model.rows import DAY_MS, Content, Kind, Row, encode_facts
+from ralnode.namespace.model.table import FILE, MEMORY, Table
+from ralnode.namespace.store import Names
 
 NOW = 20_040 * DAY_MS
 ME = b"a" * 32

@@ -1,12 +1,12 @@
 """What the table of names says of files and folders, read from their blocks, and what a tool of IPFS says of what was added."""
 
 from ralnode.api import BlockKey, Root, Source, Storage
+from ralnode.blocks.dag_index import DagIndex
 from ralnode.dag.build import make_symlink
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.tree import TreeBuilder
-from ralnode.node.add import Added
-from ralnode.node.add.model import SYMLINK
-from ralnode.node.blocks.index import DagIndex
+from ralnode.files.ingest import Added
+from ralnode.files.ingest.model import SYMLINK
 
 
 async def describe(storage: Storage, root: Root, name: str = "a source") -> Source:

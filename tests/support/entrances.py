@@ -18,7 +18,7 @@ from releases import wait_for
 from webdav_drive import sign_in
 
 from ralnode.api import RalnodeError, StorageFullError, UnavailableError
-from ralnode.cli.packing import pack, survey
+from ralnode.cli.upload_frames import pack, survey
 from ralnode.dag import cid
 from ralnode.dag.profile import V0_2015, V1_2025
 from ralnode_gateway_s3.signature import UNSIGNED, Claim, Signed, Signer, canonical_request

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Any
 
 from ralnode.api import Source
-from ralnode.node.add import AddOptions
+from ralnode.control.commands.mutations import join_code
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
+from ralnode.files.ingest import AddOptions
 from ralnode.node.api import new_node
-from ralnode.node.commands.mutations import join_code
 from ralnode.node.node import Node
-from ralnode.node.settings.config import load as load_config
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load
 
 
 class Home:

@@ -12,7 +12,7 @@ from interop_pool import free_port
 from interop_tools import until
 
 from ralnode.api import RalnodeError
-from ralnode.node.identity.join_code import JoinCode
+from ralnode.identity.join_code import JoinCode
 from ralnode_command_demo.processes import DemoNode, free_ports
 
 CONFIG = """\

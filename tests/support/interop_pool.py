@@ -20,7 +20,7 @@ from interop_tools import run, until
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
-from ralnode.node.identity.join_code import JoinCode
+from ralnode.identity.join_code import JoinCode
 from ralnode_command_demo.processes import DemoNode, free_ports, program
 
 CAPACITY_BYTES = 90_000_000

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ralnode.api import Context, NodeInfo, Settings, UnavailableError
 from ralnode.dag import cid as cids
-from ralnode.node.identity.identity import NodeIdentity
+from ralnode.identity.identity import NodeIdentity
 from ralnode_gateway_libp2p.gateway import Libp2pGateway
 from ralnode_gateway_libp2p.multiaddr import Place
 from ralnode_gateway_libp2p.options import Libp2pOptions

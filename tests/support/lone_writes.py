@@ -2,11 +2,11 @@
 
 from types import SimpleNamespace
 
-from ralnode.core.blocktable import BlockTable
-from ralnode.core.files import Files
-from ralnode.node.blocks.gc_guard import GcGuard
-from ralnode.node.write.destination import Destination
-from ralnode.node.write.transaction import WritePath
+from ralnode.blocks.gc_guard import GcGuard
+from ralnode.engine.blockmap.block_table import BlockTable
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.files.write.destination import Destination
+from ralnode.files.write.transaction import WritePath
 
 
 class NoTrash:

@@ -1,9 +1,9 @@
 """A whole search of a table of names, step by step as a node does it."""
 
-from ralnode.names.looking import ReadTransaction
-from ralnode.names.patterns import Pattern
-from ralnode.names.views import view_of
-from ralnode.names.walking import Walk, find_step
+from ralnode.namespace.query.paged_walk import Walk, find_step
+from ralnode.namespace.query.patterns import Pattern
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.query.views import view_of
 
 
 def find_names(looking: ReadTransaction, folder: str, words: str, limit: int, time_ms: int | None = None) -> list[str]:

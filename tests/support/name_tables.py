@@ -4,10 +4,10 @@ import hashlib
 import itertools
 
 from ralnode.dag import cid
-from ralnode.names.policy import Policies
-from ralnode.names.rows import DAY_MS, Content, Kind
-from ralnode.names.store import Names
-from ralnode.names.writing import WriteBatch, WriteRules
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import DAY_MS, Content, Kind
+from ralnode.namespace.store import Names
+from ralnode.namespace.write.batch import WriteBatch, WriteRules
 
 
 def content(label, size_bytes=100):

@@ -9,12 +9,14 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pytest
+
 from ralnode.api import Instant, NodeId
-from ralnode.core.events import ContentsChanged, Event, NamesChanged
-from ralnode.core.files import Files
-from ralnode.names.rows import Content, Kind
-from ralnode.names.store import Names
-from ralnode.node.namespace.db import NamespaceDb
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.events import ContentsChanged, Event, NamesChanged
+from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.store import Names
 
 START = Instant(1000.0, 1_800_000_000_000)
 
@@ -72,3 +74,15 @@ async def machines(folder: Path) -> AsyncIterator[MakeMachine]:
         task.cancel()
         await asyncio.wait([task])
         await machine.keeper.close()
+
+
+@pytest.fixture
+async def make_machine(tmp_path: Path) -> AsyncIterator[MakeMachine]:
+    """Tables of names without the rest of their nodes."""
+    async with machines(tmp_path) as make:
+        yield make
+
+
+@pytest.fixture
+async def attic(make_machine: MakeMachine) -> Machine:
+    return make_machine("attic")

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from page_client import Client, signed_in
 
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
 from ralnode.node.api import new_node
 from ralnode.node.node import Node
-from ralnode.node.settings.config import load as load_config
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load
 
 SECONDS_MAX = 100
 """For one step on a machine that is busy with everything else; 1 s is usual."""

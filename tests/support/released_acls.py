@@ -3,7 +3,7 @@
 import os
 import stat
 
-from ralnode.node.add.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, read_acl, write_acl
+from ralnode.localfs.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, read_acl, write_acl
 
 
 def grant_tree(folder, uid):

@@ -16,7 +16,7 @@ from private_network import machine_network
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
-from ralnode.node.identity.join_code import JoinCode
+from ralnode.identity.join_code import JoinCode
 from ralnode_command_demo.processes import free_ports
 
 ROOT = Path(__file__).parents[2]

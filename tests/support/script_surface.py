@@ -301,10 +301,18 @@ ralnode move-data restored relocated
 MAPPINGS = {"stored", "wanted", "labels", "params"}
 """JSON objects whose keys are data."""
 SECONDS_MAX = 120
+MOVED = {
+    "settings.plugins": "ralnode.core.plugins.host",
+    "settings.plugin_find": "ralnode.core.plugins.finder",
+    "settings.config": "ralnode.core.config.effective",
+    "commands.registry": "ralnode.control.commands.registry",
+}
 
 
 def internal(module):
-    """Import a module of the node, which 5bd0c8b had in another package."""
+    """Import an internal module by its name in release 0.2.0, from wherever the installed version has it."""
+    if module in MOVED and importlib.util.find_spec("ralnode.engine"):
+        return importlib.import_module(MOVED[module])
     if importlib.util.find_spec("ralnode.node"):
         return importlib.import_module(f"ralnode.node.{module}")
     return importlib.import_module(f"ralnode.host.{module.removeprefix('settings.')}")

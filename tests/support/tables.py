@@ -2,10 +2,11 @@
 
 import numpy as np
 
-from ralnode.core import blocktable, listing, planning, shards
-from ralnode.core.events import PlanComputed
-from ralnode.core.placing import outcome_of
-from ralnode.core.totals import NO_TOTALS
+from ralnode.engine.blockmap import block_table, dag_indexer, shards
+from ralnode.engine.events import PlanComputed
+from ralnode.engine.placement import plan_scheduler
+from ralnode.engine.placement.plan_computation import outcome_of
+from ralnode.engine.placement.plan_totals import NO_TOTALS
 
 
 def take_plan(table, plan, totals=NO_TOTALS):
@@ -37,8 +38,8 @@ def shrink_limits(monkeypatch, rows=8):
     monkeypatch.setattr(shards, "SHARD_ROWS_MAX", rows)
     monkeypatch.setattr(shards, "RECENT_ROWS_MAX", rows // 4)
     monkeypatch.setattr(shards, "_BULK_ROWS_MAX", rows // 2)
-    monkeypatch.setattr(blocktable, "SWEPT_MAX", 2)
-    monkeypatch.setattr(blocktable, "SCANNED_ROWS_MAX", rows)
-    monkeypatch.setattr(blocktable, "RELEASED_MAX", 2)
-    monkeypatch.setattr(listing, "ASKED_FILES_MAX", 2)
-    monkeypatch.setattr(planning, "SMALL_POOL_BLOCKS_MAX", rows // 2)
+    monkeypatch.setattr(block_table, "SWEPT_MAX", 2)
+    monkeypatch.setattr(block_table, "SCANNED_ROWS_MAX", rows)
+    monkeypatch.setattr(block_table, "RELEASED_MAX", 2)
+    monkeypatch.setattr(dag_indexer, "ASKED_FILES_MAX", 2)
+    monkeypatch.setattr(plan_scheduler, "SMALL_POOL_BLOCKS_MAX", rows // 2)

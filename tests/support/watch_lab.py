@@ -6,11 +6,11 @@ from dataclasses import replace
 
 from home_nodes import Home, whole
 
-from ralnode.names.rows import Kind
-from ralnode.node.add import AddOptions
-from ralnode.node.watch.folder import FolderWatcher
-from ralnode.node.watch.model import WatchedFolder
-from ralnode.node.watch.session import Clock
+from ralnode.files.ingest import AddOptions
+from ralnode.namespace.model.rows import Kind
+from ralnode_watch.folder import FolderWatcher
+from ralnode_watch.model import WatchedFolder
+from ralnode_watch.session import Clock
 
 
 class Lab:

@@ -7,7 +7,7 @@ import sqlite3
 import sys
 
 from ralnode.cli.main import main
-from ralnode.node.process.notify import Notifier
+from ralnode.core.process.sd_notify import Notifier
 
 last, steps = int(sys.argv.pop(1)), itertools.count(1)
 connect, fsync = sqlite3.connect, os.fsync

@@ -6,14 +6,14 @@ from hashlib import blake2b, sha256
 import pytest
 
 from ralnode.api import NodeInfo
-from ralnode.core import dagcbor
-from ralnode.core.clock import unix_ms_of
-from ralnode.core.records import SIGNED_PREFIX
-from ralnode.names.rows import DAY_MS, NEVER, check_path
-from ralnode.names.store import Names
-from ralnode.names.table import MEMORY
-from ralnode.node.upgrade.catalogue import read_catalogue
-from ralnode.node.upgrade.rows import as_news, path_for
+from ralnode.compat.format1.catalogue import read_catalogue
+from ralnode.compat.format1.rows import as_news, path_for
+from ralnode.engine.cluster.hybrid_clock import unix_ms_of
+from ralnode.engine.cluster.signed_records import SIGNED_PREFIX
+from ralnode.engine.encoding import dagcbor
+from ralnode.namespace.model.rows import DAY_MS, NEVER, check_path
+from ralnode.namespace.model.table import MEMORY
+from ralnode.namespace.store import Names
 from ralnode.testing.fake_identity import FakeIdentity
 
 AUTHOR = FakeIdentity("attic")

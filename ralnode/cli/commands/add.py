@@ -23,21 +23,21 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api.quantities import format_size
+from ralnode.cli.chunk_options import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves
-from ralnode.cli.excluding import select_paths
-from ralnode.cli.moving import Originals, check_movable
-from ralnode.cli.pathargument import file_path
-from ralnode.cli.placing import Copies, Name, Priority, Replace, To, placed
+from ralnode.cli.destination_options import Copies, Name, Priority, Replace, To, placed
+from ralnode.cli.exclude_checks import select_paths
+from ralnode.cli.move_originals import Originals, check_movable
+from ralnode.cli.path_arguments import file_path
 from ralnode.cli.progress import Meter
-from ralnode.cli.pulling import pull, refuse_with_from
-from ralnode.cli.sending import Sender
+from ralnode.cli.pull_client import pull, refuse_with_from
 from ralnode.cli.text import argument, clean, count
+from ralnode.cli.upload import Sender
 from ralnode.compat.cli.output import show_added
+from ralnode.control.protocol.answers import AddedAnswer, CopiesAnswer, SkippedFile
 from ralnode.dag.profile import V1_2025
-from ralnode.node.add.excludes import Excludes
-from ralnode.node.commands.answers import AddedAnswer, CopiesAnswer, SkippedFile
+from ralnode.localfs.excludes import Excludes
 
 _LOOK_SECONDS: Final = 0.5
 _EXAMPLES_MAX: Final = 5

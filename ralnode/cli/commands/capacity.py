@@ -14,7 +14,7 @@ from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.render.nodes import bar
 from ralnode.cli.text import clean, count
-from ralnode.node.commands.answers import CapacityAnswer
+from ralnode.control.protocol.answers import CapacityAnswer
 
 
 def command(

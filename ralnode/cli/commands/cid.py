@@ -10,18 +10,18 @@ import typer
 from rich.text import Text
 
 from ralnode.api import LocalError
-from ralnode.cli.cutting import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves, chosen
-from ralnode.cli.excluding import select_paths
-from ralnode.cli.hashing import built_of
+from ralnode.cli.chunk_options import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves, chosen
+from ralnode.cli.exclude_checks import select_paths
+from ralnode.cli.local_cid import built_of
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
-from ralnode.cli.pathargument import file_path
+from ralnode.cli.path_arguments import file_path
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean
 from ralnode.dag import cid
 from ralnode.dag.profile import V1_2025
-from ralnode.node.add.excludes import Excludes
-from ralnode.node.add.tree import Selection
+from ralnode.localfs.excludes import Excludes
+from ralnode.localfs.walk import Selection
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,11 +10,11 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from ralnode.api import UsageError
-from ralnode.cli import asking
+from ralnode.cli import confirmation
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean, count
-from ralnode.node.commands.clock_answers import ClockAnswer
+from ralnode.control.protocol.clock_answers import ClockAnswer
 
 _STATES: Final = {
     "confirmed": "The time is confirmed.",
@@ -46,7 +46,7 @@ def command(
     if confirm:
         if answer.can_confirm:  # otherwise the node refuses, and says why
             deed = f"confirm that it is {_date(answer)} on {clean(answer.node)}"
-            asking.confirm(", and ".join([deed, *_consequences(answer)]), yes=yes)
+            confirmation.confirm(", and ".join([deed, *_consequences(answer)]), yes=yes)
         answer = client.ask(ClockAnswer, "clock", {"confirm": True, "unix_ms": answer.unix_ms})
     show(ctx, answer, _format)
 

@@ -8,12 +8,12 @@ import typer
 from rich.text import Text
 
 from ralnode.api.quantities import format_size
-from ralnode.cli.asking import confirm_change
+from ralnode.cli.confirmation import confirm_change
 from ralnode.cli.context import node_client
 from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
-from ralnode.node.commands.answers import DrainAnswer
+from ralnode.control.protocol.answers import DrainAnswer
 
 
 def command(

@@ -6,10 +6,10 @@ from typing import Annotated
 
 import typer
 
-from ralnode.cli.asking import confirm_change
+from ralnode.cli.confirmation import confirm_change
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
-from ralnode.node.commands.answers import ForgottenAnswer
+from ralnode.control.protocol.answers import ForgottenAnswer
 
 
 def command(

@@ -18,13 +18,13 @@ from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import ListingLine
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
+from ralnode.cli.download_writer import Tally, check_target, unpack
 from ralnode.cli.output import console, show, show_json
-from ralnode.cli.pathargument import file_path
+from ralnode.cli.path_arguments import file_path
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean, count, files
-from ralnode.cli.unpacking import Tally, check_target, unpack
-from ralnode.node.commands.jsonable import from_jsonable
-from ralnode.node.control.frames import Frame, Unreadable
+from ralnode.control.protocol.frames import Frame, Unreadable
+from ralnode.control.protocol.jsonable import from_jsonable
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
 from ralnode.compat.cli.qr import draw_qr
-from ralnode.node.commands.answers import InviteAnswer
+from ralnode.control.protocol.answers import InviteAnswer
 
 
 def command(

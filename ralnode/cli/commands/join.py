@@ -21,12 +21,12 @@ from ralnode.cli.context import data_dir, global_options, node_client
 from ralnode.cli.lazy import load
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show
-from ralnode.cli.secretargument import taken
+from ralnode.cli.secret_arguments import taken
 from ralnode.cli.text import clean, count, files
-from ralnode.node.commands.answers import NodesAnswer
+from ralnode.control.protocol.answers import NodesAnswer
 
 if TYPE_CHECKING:
-    from ralnode.node.identity.join_code import JoinCode
+    from ralnode.identity.join_code import JoinCode
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,18 +79,18 @@ def command(
     """
     refuse_given(ctx, "--node", because="run this on the machine that is to join")
     pasted = " ".join(taken(word) for word in code if word not in ("sudo", "ralnode", "join"))
-    found: JoinCode = load("ralnode.node.identity.join_code", "JoinCode").decode(pasted)
+    found: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(pasted)
     folder = data_dir(ctx)
     capacity_bytes = parsed(capacity) if capacity else 0
     state = _join(ctx, found, folder, again=again)
     if capacity_bytes and state == "told":
         node_client(ctx).command("capacity", {"capacity_bytes": capacity_bytes})
     elif capacity_bytes:
-        with load("ralnode.node.identity.data_dir", "DataDir")(folder) as opened:
+        with load("ralnode.identity.data_dir", "DataDir")(folder) as opened:
             opened.declare_capacity(capacity_bytes)
-        load("ralnode.cli.service", "hand_over")(folder)
+        load("ralnode.cli.systemd_service", "hand_over")(folder)
     is_usual = global_options(ctx).config is None and global_options(ctx).socket is None
-    if state == "stored" and run is not True and is_usual and load("ralnode.cli.service", "start")(os.environ):
+    if state == "stored" and run is not True and is_usual and load("ralnode.cli.systemd_service", "start")(os.environ):
         state = "started"
     at_terminal = sys.stdout.isatty() and not global_options(ctx).json
     runs = state == "stored" and (at_terminal if run is None else run)
@@ -103,7 +103,7 @@ def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool) -> 
     """Raises RalnodeError; then nothing was changed."""
     client = node_client(ctx)
     try:
-        mine: JoinCode = load("ralnode.node.identity.join_code", "JoinCode").decode(client.command("invite")["code"])
+        mine: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(client.command("invite")["code"])
     except UnavailableError:
         store(folder, found, again=again)
         return "stored"
@@ -123,7 +123,7 @@ def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool) -> 
 def _check_outlives_the_node(folder: Path, *, again: bool) -> None:
     """A container ends with its first process, and this command with it: after the node has stopped, before anything is saved.
     Raises RefusedError."""
-    lock: Path = folder / load("ralnode.node.identity.data_dir", "LOCK_FILE")
+    lock: Path = folder / load("ralnode.identity.data_dir", "LOCK_FILE")
     if not lock.exists() or lock.read_text(encoding="utf-8").strip() != "1":
         return
     if again:
@@ -147,16 +147,16 @@ def _leave_empty_cluster(client: NodeClient, folder: Path) -> None:
             "use another data folder for the new pool ([node] data_dir)"
         )
     wait_until_gone(int(client.command("stop")["pid"]))
-    (folder / load("ralnode.node.identity.identity", "SECRET_FILE")).unlink(missing_ok=True)
+    (folder / load("ralnode.identity.identity", "SECRET_FILE")).unlink(missing_ok=True)
 
 
 def store(folder: Path, code: JoinCode, *, again: bool = False) -> None:
     """Keeps the secret in the data folder, whose lock keeps a node from starting meanwhile."""
-    load("ralnode.node.identity.data_dir_record", "DataDirRecord").of(folder, os.environ).check()
-    with load("ralnode.node.identity.data_dir", "DataDir")(folder) as opened:
-        load("ralnode.node.identity.identity", "replace_secret" if again else "store_secret")(folder, code.secret)
+    load("ralnode.identity.data_dir_record", "DataDirRecord").of(folder, os.environ).check()
+    with load("ralnode.identity.data_dir", "DataDir")(folder) as opened:
+        load("ralnode.identity.identity", "replace_secret" if again else "store_secret")(folder, code.secret)
         opened.remember_hints(code.addresses)
-    load("ralnode.cli.service", "hand_over")(folder)
+    load("ralnode.cli.systemd_service", "hand_over")(folder)
 
 
 def _format(joined: Joined, *, runs: bool) -> Text:

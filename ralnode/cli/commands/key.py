@@ -17,7 +17,7 @@ from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import grid, plain
 from ralnode.cli.text import clean
 from ralnode.compat.cli.output import ask_and_show
-from ralnode.node.commands.answers import SignInLines, TokenLine, TokensAnswer
+from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
 
 _ONE_ADDRESS: Final = "Locks and conditional writes need one address. Give programs that share files the same one."
 _NO_EXPIRY: Final = (

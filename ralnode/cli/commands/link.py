@@ -13,7 +13,7 @@ from ralnode.api.quantities import parse_duration
 from ralnode.cli.output import grid, plain
 from ralnode.cli.text import clean
 from ralnode.compat.cli.output import ask_and_show
-from ralnode.node.commands.link_answers import LinksAnswer, NewLinkAnswer, RemovedLinkAnswer
+from ralnode.control.protocol.link_answers import LinksAnswer, NewLinkAnswer, RemovedLinkAnswer
 
 
 def command(

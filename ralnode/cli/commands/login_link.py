@@ -9,7 +9,7 @@ from rich.text import Text
 
 from ralnode.cli.text import clean
 from ralnode.compat.cli.output import ask_and_show
-from ralnode.node.commands.answers import PageAnswer
+from ralnode.control.protocol.answers import PageAnswer
 
 
 def command(

@@ -17,12 +17,12 @@ from ralnode.api.tree_answers import ListingLine, TrashAnswer
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show, show_json
+from ralnode.cli.paged_results import long_line, show_found
 from ralnode.cli.render import files
 from ralnode.cli.text import clean
-from ralnode.cli.walking import long_line, show_found
 from ralnode.compat.cli.output import ask_and_show
-from ralnode.node.commands.answers import CidAnswer, EntriesAnswer, ListingAnswer
-from ralnode.node.commands.jsonable import from_jsonable
+from ralnode.control.protocol.answers import CidAnswer, EntriesAnswer, ListingAnswer
+from ralnode.control.protocol.jsonable import from_jsonable
 
 
 def command(

@@ -6,7 +6,7 @@ import typer
 
 from ralnode.cli.render import nodes as render
 from ralnode.compat.cli.output import ask_and_show
-from ralnode.node.commands.answers import NodesAnswer
+from ralnode.control.protocol.answers import NodesAnswer
 
 
 def command(ctx: typer.Context) -> None:

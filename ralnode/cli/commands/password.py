@@ -13,7 +13,7 @@ from ralnode.api import UsageError
 from ralnode.cli.context import node_client
 from ralnode.cli.text import clean
 from ralnode.compat.cli.output import ask_and_show
-from ralnode.node.commands.answers import PageAnswer
+from ralnode.control.protocol.answers import PageAnswer
 
 _CHARS_MAX: Final = 4096
 _OLDER_VERSIONS: Final = "0.1."

@@ -10,7 +10,7 @@ import typer
 from ralnode.api import UsageError
 from ralnode.cli.render import plan as render
 from ralnode.compat.cli.output import ask_and_show
-from ralnode.node.commands.answers import PlanAnswer, WhyAnswer
+from ralnode.control.protocol.answers import PlanAnswer, WhyAnswer
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 

@@ -12,14 +12,14 @@ from ralnode.api import PluginError, UnavailableError
 from ralnode.cli.context import global_options, load_config, node_client
 from ralnode.cli.option_checks import refuse_given, refuse_together
 from ralnode.cli.output import show
-from ralnode.cli.pathargument import file_path, local_path
+from ralnode.cli.path_arguments import file_path, local_path
 from ralnode.cli.render import plugins as render
 from ralnode.compat.cli.skeleton import write_planner
-from ralnode.node.settings.choose import choose
-from ralnode.node.settings.config import Config
-from ralnode.node.settings.plugin_find import Refused, Where
-from ralnode.node.settings.plugins import PluginsAnswer
-from ralnode.node.settings.plugins import load as load_plugins
+from ralnode.core.config.effective import Config
+from ralnode.core.plugins.finder import Refused, Where
+from ralnode.core.plugins.host import PluginsAnswer
+from ralnode.core.plugins.host import load as load_plugins
+from ralnode.core.plugins.selection import choose
 
 
 def command(

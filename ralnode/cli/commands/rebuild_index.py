@@ -18,7 +18,7 @@ from ralnode.cli.progress import Meter
 from ralnode.cli.text import count
 
 if TYPE_CHECKING:
-    from ralnode.node.identity.offline_store import Rebuilt
+    from ralnode.node.offline_store import Rebuilt
 
 
 def _sentence(done: Rebuilt) -> Text:
@@ -40,7 +40,7 @@ def command(ctx: typer.Context) -> None:
     if folder is None or not folder.is_dir():
         raise NotFoundError(f"there is no node in {folder}; point [node] data_dir (or --config) to the right place")
     plugins = load_plugins()
-    rebuild = load("ralnode.node.identity.offline_store", "rebuild_index")
+    rebuild = load("ralnode.node.offline_store", "rebuild_index")
     with Meter(ctx, "rebuilding the index", None) as meter:
         found: Rebuilt = asyncio.run(rebuild(config, plugins, os.environ, meter.at))
     show(ctx, found, _sentence)

@@ -10,8 +10,8 @@ from rich.text import Text
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
-from ralnode.node.commands.answers import ReplacedAnswer
-from ralnode.node.commands.jsonable import from_jsonable
+from ralnode.control.protocol.answers import ReplacedAnswer
+from ralnode.control.protocol.jsonable import from_jsonable
 
 
 def command(

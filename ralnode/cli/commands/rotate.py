@@ -15,7 +15,7 @@ from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
-from ralnode.node.commands.answers import NodesAnswer, RotatedAnswer
+from ralnode.control.protocol.answers import NodesAnswer, RotatedAnswer
 
 _TOGETHER_SECONDS_MAX: Final = 60.0
 """All nodes open again within seconds; a large store takes longer."""

@@ -16,16 +16,16 @@ from ralnode.api import READERS_SHORT, RalnodeError, RefusedError, UsageError
 from ralnode.api.quantities import format_size
 from ralnode.cli.context import global_options, load_config, load_plugins
 from ralnode.cli.lazy import load
-from ralnode.cli.pathargument import local_path
-from ralnode.cli.secretargument import taken
+from ralnode.cli.path_arguments import local_path
+from ralnode.cli.secret_arguments import taken
 from ralnode.cli.text import clean
-from ralnode.node.control.socket_path import node_socket
+from ralnode.control.protocol.socket_path import node_socket
 
 if TYPE_CHECKING:
     from ralnode.api import NodeInfo
-    from ralnode.node.identity.join_code import JoinCode
+    from ralnode.core.config.effective import Config
+    from ralnode.identity.join_code import JoinCode
     from ralnode.node.node import Node
-    from ralnode.node.settings.config import Config
 
 Text = str | None
 
@@ -96,9 +96,9 @@ def command(
     config = load_config(ctx, {**{f"node.{key}": value for key, value in flags.items()}, "use.planner": planner})
     assert config.node.data_dir is not None, "config.load fills it in"
     if join:  # kept, so that the next `ralnode run` needs no code
-        code: JoinCode = load("ralnode.node.identity.join_code", "JoinCode").decode(taken(join))
-        load("ralnode.node.identity.last_start", "check_data_dir")(config, os.environ)
-        current = load("ralnode.node.identity.identity", "successor")(config.node.data_dir, code.secret)
+        code: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(taken(join))
+        load("ralnode.identity.last_start", "check_data_dir")(config, os.environ)
+        current = load("ralnode.identity.identity", "successor")(config.node.data_dir, code.secret)
         load("ralnode.cli.commands.join", "store")(config.node.data_dir, replace(code, secret=current))
     raise typer.Exit(_run(ctx, config, tuple(plugins_dir or ()), folders, no_sources=no_sources))
 
@@ -113,8 +113,8 @@ def _run(
     assert config.node.data_dir is not None, "config.load fills it in"
     socket_path = node_socket(global_options(ctx).socket, os.environ, config.node.data_dir)
     plugins = load_plugins(plugins_dirs)
-    was_told = load("ralnode.node.identity.joining", "find_join_code")(config.node, os.environ) is not None
-    is_first = not (config.node.data_dir / load("ralnode.node.identity.identity", "SECRET_FILE")).exists()
+    was_told = load("ralnode.identity.join_source", "find_join_code")(config.node, os.environ) is not None
+    is_first = not (config.node.data_dir / load("ralnode.identity.identity", "SECRET_FILE")).exists()
 
     async def ready(node: Node) -> None:
         await _greet(ctx, node, socket_path, founded=is_first and not was_told)
@@ -129,7 +129,7 @@ def _run(
 async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: bool) -> None:
     """The join code and the one-time link are passwords: shown to a person at a terminal, never written into a log."""
     me, is_watched = node.engine.me, sys.stdout.isatty()
-    code = load("ralnode.node.commands.mutations", "join_code")(node) if founded and is_watched else ""
+    code = load("ralnode.control.commands.mutations", "join_code")(node) if founded and is_watched else ""
     link = await _login_link(node) if is_watched else ""
     if global_options(ctx).json:
         table: dict[str, Any] = {
@@ -161,7 +161,10 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
 
 async def _login_link(node: Node) -> str:
     """Until a password is set; empty without a page that people sign in to."""
-    ask, params = load("ralnode.node.commands.mutations", "page"), load("ralnode.node.commands.params", "PageParams")
+    ask, params = (
+        load("ralnode.control.commands.mutations", "page"),
+        load("ralnode.control.protocol.params", "PageParams"),
+    )
     try:
         known = await ask(node, params("show"))
         return "" if known.accounts else str((await ask(node, params("link"))).link)

@@ -11,7 +11,7 @@ from ralnode.api import NotFoundError, RefusedError, UsageError
 from ralnode.api.policy import PolicyChange
 from ralnode.api.policy_text import SETTINGS, format_loss, parse_setting
 from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview
-from ralnode.cli.asking import confirm
+from ralnode.cli.confirmation import confirm
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.render.policy import settings

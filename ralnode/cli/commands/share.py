@@ -12,7 +12,7 @@ from ralnode.api import READERS_SENTENCES, READERS_SHORT, UsageError
 from ralnode.cli.context import node_client
 from ralnode.cli.output import show
 from ralnode.cli.text import clean
-from ralnode.node.commands.answers import ShareAnswer
+from ralnode.control.protocol.answers import ShareAnswer
 
 
 def command(

@@ -13,7 +13,7 @@ from ralnode.cli.lazy import load
 from ralnode.cli.output import console, show_json
 from ralnode.cli.render import status as render
 from ralnode.compat.cli.output import ask_and_show, watch_status
-from ralnode.node.commands.jsonable import from_jsonable
+from ralnode.control.protocol.jsonable import from_jsonable
 
 
 def command(

@@ -16,7 +16,7 @@ from ralnode.cli.context import global_options, node_client
 from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show_json
 from ralnode.cli.text import clean
-from ralnode.node.commands.answers import StopAnswer
+from ralnode.control.protocol.answers import StopAnswer
 
 GONE_SECONDS_MAX: Final = 12.0
 """The node closes within 8 s; a little more for a busy machine."""

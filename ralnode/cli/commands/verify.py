@@ -16,7 +16,7 @@ from ralnode.cli.option_checks import refuse_together
 from ralnode.cli.output import show
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean, count
-from ralnode.node.commands.answers import VerifyAnswer
+from ralnode.control.protocol.answers import VerifyAnswer
 
 _LOOK_SECONDS: Final = 0.2
 """Between two looks at the progress."""

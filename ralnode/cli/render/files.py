@@ -17,7 +17,7 @@ from ralnode.api.tree_answers import FileAnswer, LogAnswer, TrashAnswer, Version
 from ralnode.cli.output import grid, plain
 from ralnode.cli.render import health, policy
 from ralnode.cli.text import argument, clean, count
-from ralnode.node.commands.answers import ListingAnswer
+from ralnode.control.protocol.answers import ListingAnswer
 
 _SHADES: Final = " ▁▂▃▄▅▅▆▇█"
 """A digit of the map: tenths of a stretch that a node has."""

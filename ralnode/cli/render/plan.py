@@ -8,7 +8,7 @@ from rich.text import Text
 from ralnode.api.quantities import format_size
 from ralnode.cli.output import grid
 from ralnode.cli.text import clean, count
-from ralnode.node.commands.answers import PlanAnswer, WhyAnswer
+from ralnode.control.protocol.answers import PlanAnswer, WhyAnswer
 
 
 def whole(answer: PlanAnswer) -> RenderableType:

@@ -7,7 +7,7 @@ from rich.text import Text
 
 from ralnode.cli.output import grid
 from ralnode.cli.text import clean, count
-from ralnode.node.settings.plugins import PluginsAnswer
+from ralnode.core.plugins.host import PluginsAnswer
 
 
 def whole(answer: PluginsAnswer) -> RenderableType:

@@ -7,10 +7,10 @@ import time
 import typer
 
 from ralnode.cli.context import global_options
-from ralnode.core.files import HIDDEN
-from ralnode.names.merging import read_news
-from ralnode.names.rows import NEVER, Kind, entry_of
-from ralnode.node.identity.backup.archive import Contents
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.rows import NEVER, Kind, entry_of
+from ralnode.namespace.sync.merge import read_news
+from ralnode_backup.archive import Contents
 
 
 def backup_keys(ctx: typer.Context, contents: Contents) -> dict[str, int]:

@@ -16,7 +16,7 @@ from ralnode.cli.output import show
 from ralnode.cli.text import clean
 
 if TYPE_CHECKING:
-    from ralnode.node.commands.answers import AddedAnswer
+    from ralnode.control.protocol.answers import AddedAnswer
 
 T = TypeVar("T")
 

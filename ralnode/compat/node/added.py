@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from ralnode.node.commands.answers import AddedAnswer
-from ralnode.node.commands.jsonable import to_jsonable
+from ralnode.control.protocol.answers import AddedAnswer
+from ralnode.control.protocol.jsonable import to_jsonable
 
 
 def describe_added(added: AddedAnswer) -> dict[str, Any]:

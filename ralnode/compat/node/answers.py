@@ -9,11 +9,11 @@ from ralnode.api import ClusterStatus, Held
 from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
 from ralnode.compat.node.sources import Json, describe_sources
 from ralnode.compat.node.status import describe_nodes, status_keys
+from ralnode.control.commands.mutations import page_of
+from ralnode.control.protocol import answers
+from ralnode.control.protocol.jsonable import to_jsonable
+from ralnode.control.protocol.params import HintParams, RemoveParams
 from ralnode.dag import cid
-from ralnode.node.commands import answers
-from ralnode.node.commands.jsonable import to_jsonable
-from ralnode.node.commands.mutations import page_of
-from ralnode.node.commands.params import HintParams, RemoveParams
 from ralnode.node.node import Node
 
 

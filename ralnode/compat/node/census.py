@@ -15,11 +15,11 @@ import numpy.typing as npt
 
 from ralnode.api import Keys, NodeId
 from ralnode.api.limits import KEYS_MAX
-from ralnode.core.engine import Engine
-from ralnode.core.questions import Flags
-from ralnode.core.rows import ABSENT, COPY, LINKED, Rows
-from ralnode.node.blocks.finder import BlockFinder
-from ralnode.node.blocks.sample import CELLS
+from ralnode.blocks.finder import BlockFinder
+from ralnode.blocks.location_sample import CELLS
+from ralnode.engine.blockmap.block_rows import ABSENT, COPY, LINKED, Rows
+from ralnode.engine.engine import Engine
+from ralnode.engine.replication.have import Flags
 
 LEVELS: Final = ("0", "1", "2", "3+")
 """The columns of a histogram of copies."""

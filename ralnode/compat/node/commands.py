@@ -12,15 +12,15 @@ from ralnode.api.limits import EVENT_LOG_MAX
 from ralnode.compat.node.memo import Leftovers
 from ralnode.compat.node.roots import resolve_source
 from ralnode.compat.node.sources import Json
-from ralnode.node.clock import clock
-from ralnode.node.commands.answers import ChangePreview
-from ralnode.node.commands.jsonable import to_jsonable
-from ralnode.node.commands.params import PreviewParams
-from ralnode.node.commands.preview import preview
+from ralnode.control.commands.preview import preview
+from ralnode.control.protocol.answers import ChangePreview
+from ralnode.control.protocol.jsonable import to_jsonable
+from ralnode.control.protocol.params import PreviewParams
+from ralnode.core.clock import clock
 from ralnode.node.node import Node
 
 if TYPE_CHECKING:
-    from ralnode.node.commands.registry import Command
+    from ralnode.control.commands.registry import Command
 
 _DANGEROUS: Final = frozenset({"rm", "capacity", "stop", "leftovers", "empty_trash", "forget", "replace", "rotate"})
 """Commands that can lose data or service when sent by mistake."""

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from ralnode.api import Health, Metric
 from ralnode.compat.node.census import LEVELS, Census
 from ralnode.compat.node.sources import OLD_HEALTHS, Json, old_health
+from ralnode.control.protocol.params import Nothing
 from ralnode.dag import cid
-from ralnode.node.commands.params import Nothing
 from ralnode.node.metrics.table import sample
 from ralnode.node.node import Node
 

@@ -8,8 +8,8 @@ from typing import Any, NoReturn
 
 from ralnode.api import RefusedError, UsageError
 from ralnode.compat.node.roots import resolve_source
-from ralnode.names.looking import ReadTransaction
-from ralnode.names.rows import Kind
+from ralnode.namespace.model.rows import Kind
+from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.node.node import Node
 
 

@@ -10,10 +10,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from ralnode.api import ConfigError, Readers
-from ralnode.node.settings.options import convert
+from ralnode.core.config.parsing import convert
 
 if TYPE_CHECKING:
-    from ralnode.node.settings.config import Config
+    from ralnode.core.config.effective import Config
 
 _SELF_SIGNED_FILE: Final = "gateway-ipfs.pem"
 """The certificate and key that 5bd0c8b made in the data folder."""

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from ralnode.api import EntryStatus, Health, NotFoundError
 from ralnode.compat.node.roots import find_roots, resolve_source
+from ralnode.control.protocol.params import Nothing
 from ralnode.dag import cid
-from ralnode.node.commands.params import Nothing
 from ralnode.node.node import Node
 
 Json = dict[str, Any]

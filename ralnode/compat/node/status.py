@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from ralnode.api import ClusterStatus, EntryStatus, NodeStatus
 from ralnode.compat.node.roots import LISTING_FILES_MAX, find_roots
 from ralnode.compat.node.sources import Json, describe_sources, old_health
+from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.dag import cid
-from ralnode.node.commands.jsonable import to_jsonable
 from ralnode.node.node import Node
 
 

@@ -11,9 +11,9 @@ from typing import Final
 from ralnode.api import ClusterStatus, Health, Liveness, Metric, NodeStatus, Usage
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.api.problems import KINDS
-from ralnode.node.blocks.check import VerifyState
+from ralnode.blocks.scrub import VerifyState
+from ralnode.core.supervision.supervisor import ServiceState
 from ralnode.node.metrics.table import NODES_MAX, sample
-from ralnode.node.process.supervise import ServiceState
 
 KINDS_MAX: Final = 64
 """Kinds of counts taken from any gossip plugin."""

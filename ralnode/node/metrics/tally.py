@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from ralnode.api import Metric
-from ralnode.core import events as ev
-from ralnode.core.events import Effect, Event
+from ralnode.engine import events as ev
+from ralnode.engine.events import Effect, Event
 from ralnode.node.metrics.histogram import Histogram
 from ralnode.node.metrics.table import sample
 

@@ -15,7 +15,7 @@ from certificates import make_certificate
 from home_nodes import Home, until
 
 from ralnode.api import ConfigError
-from ralnode.node.commands.registry import Origin, dispatch, run
+from ralnode.control.commands.registry import Origin, dispatch, run
 
 TABLES = {"ipfs": "tls_port = 0", "s3": "tls_port = 0", "webdav": "tls_port = 0", "pinning": ""}
 

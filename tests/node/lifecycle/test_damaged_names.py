@@ -11,11 +11,11 @@ from home_nodes import Home, add, know_each_other, until, whole
 
 from ralnode.api import Health, LocalError, RefusedError
 from ralnode.api.problems import NAMES_DIFFERED, NAMES_MISSING
-from ralnode.core import engine
-from ralnode.names.rows import DAY_MS
-from ralnode.names.table import FILE
-from ralnode.node.clock import clock
-from ralnode.node.namespace import guard
+from ralnode.core.clock import clock
+from ralnode.engine import engine
+from ralnode.namespace.model.rows import DAY_MS
+from ralnode.namespace.model.table import FILE
+from ralnode.namespace.service import integrity_guard
 from ralnode.node.node import Node
 
 pytestmark = pytest.mark.slow
@@ -27,8 +27,8 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     monkeypatch.setattr(engine, "_SETTLING_SECONDS", 0.5)
     monkeypatch.setattr(engine, "_LOOK_SECONDS", 0.3)  # for copies that no file has
     monkeypatch.setattr(engine, "_RETRY_SECONDS", 0.3)
-    monkeypatch.setattr(guard, "_LOOK_SECONDS", 0.3)
-    monkeypatch.setattr(guard, "_RETRY_SECONDS", 0.3)
+    monkeypatch.setattr(integrity_guard, "_LOOK_SECONDS", 0.3)
+    monkeypatch.setattr(integrity_guard, "_RETRY_SECONDS", 0.3)
     return Home(tmp_path / "home")
 
 

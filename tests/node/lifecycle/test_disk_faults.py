@@ -8,8 +8,8 @@ from ailing_disk import AilingDisk, zero_root_page
 from home_nodes import Home, add, know_each_other, until, whole
 
 from ralnode.api import Health, UnavailableError
-from ralnode.node.commands.mutations import verify
-from ralnode.node.commands.params import VerifyParams
+from ralnode.control.commands.mutations import verify
+from ralnode.control.protocol.params import VerifyParams
 from ralnode_storage_sqlite import store
 
 pytestmark = pytest.mark.slow

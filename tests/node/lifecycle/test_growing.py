@@ -9,10 +9,10 @@ import pytest
 from home_nodes import Home, until, whole
 
 from ralnode.api import RefusedError, StorageFullError
-from ralnode.core.files import HIDDEN
-from ralnode.node.add import AddOptions
-from ralnode.node.add.ingest import uploaded_totals
-from ralnode.node.add.model import FILE, UploadEntry
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.files.ingest import AddOptions
+from ralnode.files.ingest.ingest import uploaded_totals
+from ralnode.files.ingest.model import FILE, UploadEntry
 from ralnode.node.node import Node
 
 FILM_BYTES = 70_000_000
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(autouse=True)
 def settled_soon(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "ralnode.core.engine._SETTLING_SECONDS", 1.0
+        "ralnode.engine.engine._SETTLING_SECONDS", 1.0
     )  # before a node that has started lets go of anything
 
 

@@ -32,9 +32,9 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api.limits import MIB
-from ralnode.names.writing import WriteBatch
-from ralnode.node.add import AddOptions
-from ralnode.node.add.publishing import added_by_root
+from ralnode.files.ingest import AddOptions
+from ralnode.files.ingest.publish import added_by_root
+from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.node import Node
 from ralnode.testing.tree_contract import VersionedTreeContract, names, pieces, read, write
 
@@ -42,7 +42,7 @@ from ralnode.testing.tree_contract import VersionedTreeContract, names, pieces, 
 @pytest.fixture(autouse=True)
 def settled_soon(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "ralnode.core.engine._SETTLING_SECONDS", 1.0
+        "ralnode.engine.engine._SETTLING_SECONDS", 1.0
     )  # before a node that has started lets go of anything
 
 

@@ -12,9 +12,9 @@ from ralnode.api import RefusedError, Usage, limits
 from ralnode.api.problems import NAMES_TOO_LARGE
 from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import Profile
-from ralnode.names import room, table
-from ralnode.names.rows import Content, Kind
-from ralnode.names.store import Names
+from ralnode.namespace.model import quota, table
+from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.store import Names
 from ralnode.node.node import Node
 
 pytestmark = pytest.mark.slow
@@ -70,7 +70,7 @@ async def test_past_the_limit_of_rows_only_own_writes_are_refused(home: Home, tm
 
 
 async def test_a_node_too_small_for_the_names_says_so_until_it_is_larger(home: Home, monkeypatch) -> None:
-    monkeypatch.setattr(room, "_STORE_BYTES", 19_500_000)
+    monkeypatch.setattr(quota, "_STORE_BYTES", 19_500_000)
     async with home.node("a") as a:
         await fill(a, "many", 2000)
         async with home.node("b", "20 MB", **beside(a)) as b:

@@ -8,16 +8,16 @@ from home_nodes import Home, add, know_each_other, until, whole
 from tables import shrink_limits
 
 from ralnode.api import Health, RefusedError, limits
-from ralnode.core import engine
-from ralnode.core.files import Files
-from ralnode.core.rows import COPY
+from ralnode.blocks import dag_index, list_cache, list_file
 from ralnode.dag import cid
 from ralnode.dag.profile import Profile
-from ralnode.names.checksums import DamagedError
-from ralnode.names.store import Names
+from ralnode.engine import engine
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.namespace.integrity.checksums import DamagedError
+from ralnode.namespace.service import change_feed
+from ralnode.namespace.store import Names
 from ralnode.node import node as node_module
-from ralnode.node.blocks import index, list_cache, list_file
-from ralnode.node.namespace import telling
 
 pytestmark = pytest.mark.slow
 COUNT, BLOCKS = 40, 4
@@ -27,7 +27,7 @@ PROFILE = Profile(chunk_bytes=64)
 @pytest.fixture
 def home(tmp_path, monkeypatch):
     shrink_limits(monkeypatch, 32)
-    for module in (telling, node_module):
+    for module in (change_feed, node_module):
         monkeypatch.setattr(module, "PART_CONTENTS_MAX", 7)
     monkeypatch.setattr(list_cache, "FRAME_FILES", 10)
     monkeypatch.setattr(list_cache, "RANGE_BLOCKS", 50)
@@ -39,13 +39,13 @@ def home(tmp_path, monkeypatch):
 @pytest.fixture
 def walked(monkeypatch):
     """The roots of the files that have been listed from the store."""
-    roots, list_blocks = [], index.DagIndex.list_blocks
+    roots, list_blocks = [], dag_index.DagIndex.list_blocks
 
     async def counting(self, sources):
         roots.extend(source.root for source in sources)
         return await list_blocks(self, sources)
 
-    monkeypatch.setattr(index.DagIndex, "list_blocks", counting)
+    monkeypatch.setattr(dag_index.DagIndex, "list_blocks", counting)
     return roots
 
 

@@ -16,11 +16,11 @@ from typing import Any
 import pytest
 
 from ralnode.api import migrations
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
+from ralnode.core.process import sd_notify
 from ralnode.node.api import new_node
-from ralnode.node.process import notify
-from ralnode.node.settings.config import load as load_config
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load
 from ralnode_storage_sqlite import schema
 
 START_SECONDS = 1.0
@@ -102,8 +102,8 @@ async def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
 async def test_progress_keeps_systemd_waiting_beyond_the_hour(
     manager: Manager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(notify, "START_SECONDS_MAX", 0)
-    monkeypatch.setattr(notify, "PROGRESS_SECONDS_MAX", START_SECONDS)
+    monkeypatch.setattr(sd_notify, "START_SECONDS_MAX", 0)
+    monkeypatch.setattr(sd_notify, "PROGRESS_SECONDS_MAX", START_SECONDS)
     monkeypatch.setattr(migrations, "_REPORT_SECONDS", START_SECONDS / 10)
     monkeypatch.setattr(migrations, "_INSTRUCTIONS", 10_000)
     await start(tmp_path, manager)
@@ -115,8 +115,8 @@ async def test_without_progress_it_waits_as_long_as_the_node_asks_for_patience(
     manager: Manager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The event loop must be free for it while the store is upgraded."""
-    monkeypatch.setattr(notify, "PROGRESS_SECONDS_MAX", 0)
-    monkeypatch.setattr(notify.Notifier.ask_for_patience, "__defaults__", (START_SECONDS / 3,))
+    monkeypatch.setattr(sd_notify, "PROGRESS_SECONDS_MAX", 0)
+    monkeypatch.setattr(sd_notify.Notifier.ask_for_patience, "__defaults__", (START_SECONDS / 3,))
     await start(tmp_path, manager)
     assert not manager.killed
 
@@ -125,7 +125,7 @@ async def test_a_start_that_says_nothing_is_given_up(
     manager: Manager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """These tests can fail."""
-    monkeypatch.setattr(notify, "START_SECONDS_MAX", 0)
-    monkeypatch.setattr(notify, "PROGRESS_SECONDS_MAX", 0)
+    monkeypatch.setattr(sd_notify, "START_SECONDS_MAX", 0)
+    monkeypatch.setattr(sd_notify, "PROGRESS_SECONDS_MAX", 0)
     await start(tmp_path, manager)
     assert manager.killed

@@ -11,8 +11,8 @@ import pytest
 from home_nodes import Home, add, know_each_other, until, whole
 
 from ralnode.api import LocalError
-from ralnode.core import engine
-from ralnode.names.table import FILE
+from ralnode.engine import engine
+from ralnode.namespace.model.table import FILE
 
 SIZE_BYTES = 3_000_000
 

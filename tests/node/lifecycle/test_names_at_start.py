@@ -12,9 +12,9 @@ from home_nodes import Home, add, know_each_other, until, whole
 
 from ralnode.api import Health
 from ralnode.api.problems import NAMES_MISSING
-from ralnode.names import salvage
-from ralnode.names.table import FILE
-from ralnode.node.namespace import db
+from ralnode.namespace.integrity import salvage
+from ralnode.namespace.model.table import FILE
+from ralnode.namespace.service import database
 
 pytestmark = pytest.mark.slow
 
@@ -34,8 +34,8 @@ async def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
 
 @pytest.fixture
 def may_check(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
-    event, check_all = threading.Event(), db.check_all
-    monkeypatch.setattr(db, "check_all", lambda connection: event.wait(100) and check_all(connection))
+    event, check_all = threading.Event(), database.check_all
+    monkeypatch.setattr(database, "check_all", lambda connection: event.wait(100) and check_all(connection))
     yield event
     event.set()
 

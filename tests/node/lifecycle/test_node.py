@@ -21,15 +21,15 @@ from ralnode.api import (
     StorageError,
     UnavailableError,
 )
-from ralnode.core.events import Ticked
+from ralnode.control.commands.mutations import join_code
+from ralnode.control.commands.registry import run
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import PluginSet, load
+from ralnode.engine.events import Ticked
 from ralnode.node.api import new_node
-from ralnode.node.commands.mutations import join_code
-from ralnode.node.commands.registry import run
 from ralnode.node.metrics.table import SPECS
 from ralnode.node.node import Node
-from ralnode.node.settings.config import load as load_config
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import PluginSet, load
 from ralnode.testing.memory_storage import MemoryStorage
 
 FAKES = Path(__file__).with_name("ralnode_t_fakes.py")

@@ -8,9 +8,9 @@ import pytest
 from home_nodes import Home, add, know_each_other, states, until, whole
 
 from ralnode.api import Health, Liveness, RefusedError, Source
-from ralnode.core import engine
-from ralnode.core.rows import ABSENT, CACHED, COPY, LINKED
-from ralnode.node.commands.registry import dispatch
+from ralnode.control.commands.registry import dispatch
+from ralnode.engine import engine
+from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY, LINKED
 from ralnode.node.node import Node
 
 SIZE_BYTES = 12_000_000

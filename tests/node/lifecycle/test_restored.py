@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 from home_nodes import Home, add, know_each_other, states, until, whole
 
-from ralnode.core import engine
-from ralnode.core.rows import COPY
-from ralnode.node.identity.backup.collecting import Origin, collect
-from ralnode.node.identity.backup.restoring import restore
+from ralnode.engine import engine
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode_backup.collector import Origin, collect
+from ralnode_backup.restore import restore
 
 
 async def test_nothing_deleted_comes_back_and_nothing_added_since_is_lost(

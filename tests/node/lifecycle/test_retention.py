@@ -7,9 +7,9 @@ from home_nodes import Home, add, know_each_other, until
 from name_tables import content
 
 from ralnode.api import Health
-from ralnode.names import retention
-from ralnode.names.rows import Content, Kind
-from ralnode.node.tree import trash
+from ralnode.files.tree import trash
+from ralnode.namespace.model import retention
+from ralnode.namespace.model.rows import Content, Kind
 
 pytestmark = pytest.mark.slow
 QUICK = {"node.repair_grace": "2s", "node.repair_grace_last_copy": "1s"}

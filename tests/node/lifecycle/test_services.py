@@ -6,8 +6,8 @@ import pytest
 from home_nodes import Home, add, until, whole
 
 from ralnode.api import NotFoundError, PluginError, RalnodeError, RefusedError, UnavailableError, UsageError
-from ralnode.node.commands.registry import Origin, run
-from ralnode.node.process import services
+from ralnode.control.commands.registry import Origin, run
+from ralnode.core.supervision import services
 
 PLUGIN = """
 import asyncio, sys

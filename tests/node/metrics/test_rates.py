@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from ralnode.core.events import UsageMeasured
-from ralnode.node.loop.usage import UsageWatch
+from ralnode.core.loop.usage import UsageWatch
+from ralnode.engine.events import UsageMeasured
 from ralnode.node.metrics.rates import Rates
 
 ME, PEER, OTHER = b"me", b"peer", b"other"

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ralnode.cli.compare import DifferenceError, compare
-from ralnode.node.control.frames import Entry, Frame, Tag
+from ralnode.control.protocol.frames import Entry, Frame, Tag
 from ralnode_command_demo.files import make_files
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from ralnode.node.identity.data_dir_record import DataDirRecord
+from ralnode.identity.data_dir_record import DataDirRecord
 from ralnode_command_demo.processes import COPIES, OWN_BYTES, SPARE, _environment, capacities
 
 

@@ -14,17 +14,17 @@ from typing import Any
 import pytest
 
 from ralnode.api import NotFoundError
+from ralnode.control.commands.mutations import join_code
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
 from ralnode.dag import cid as cids
 from ralnode.dag import pb
 from ralnode.dag.car import CarReader
-from ralnode.names.rows import Row
-from ralnode.node.add import AddOptions
+from ralnode.files.ingest import AddOptions
+from ralnode.namespace.model.rows import Row
 from ralnode.node.api import new_node
-from ralnode.node.commands.mutations import join_code
 from ralnode.node.node import Node
-from ralnode.node.settings.config import load as load_config
-from ralnode.node.settings.plugin_find import Where
-from ralnode.node.settings.plugins import load
 
 SIZE_BYTES = 25_000_000
 CONFIG = """\

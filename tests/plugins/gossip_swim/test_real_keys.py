@@ -9,7 +9,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ralnode.api import Address, Liveness, Member
-from ralnode.node.identity.identity import NodeIdentity
+from ralnode.identity.identity import NodeIdentity
 from ralnode.testing.gossip_lab import GossipLab
 from ralnode_gossip_swim import Swim, SwimOptions, exchange
 from ralnode_gossip_swim.records import RecordSigner

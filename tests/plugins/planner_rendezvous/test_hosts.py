@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from ralnode.api.measures import host_numbers, host_rooms
-from ralnode.core.room import storable_bytes
+from ralnode.engine.placement.space_offer import storable_bytes
 from ralnode.testing.planner_views import make_blocks, make_view
 from ralnode_planner_rendezvous import scheme
 from ralnode_planner_rendezvous.planner import RendezvousPlanner

@@ -6,9 +6,9 @@ import numpy as np
 import pytest
 
 from ralnode.api import Demand, PlanNode, View
-from ralnode.core.placing import Task, place, rounded
-from ralnode.core.rows import NO_ROWS, Rows
-from ralnode.core.snapshot import Snapshot
+from ralnode.engine.blockmap.block_rows import NO_ROWS, Rows
+from ralnode.engine.blockmap.snapshot import Snapshot
+from ralnode.engine.placement.plan_computation import Task, place, rounded
 from ralnode.testing.planner_views import data_bytes, joined, make_blocks, node_id
 from ralnode_planner_rendezvous.planner import RendezvousPlanner
 

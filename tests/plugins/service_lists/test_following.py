@@ -12,10 +12,10 @@ from home_nodes import Home, add, until, whole
 from made_dags import Made, MemorySource, file_of, folder_of
 
 from ralnode.api import NotFoundError, UsageError
+from ralnode.control.commands.registry import run
 from ralnode.dag import cid as cids
-from ralnode.node.add.pull import Puller, puller
-from ralnode.node.commands.registry import run
 from ralnode.node.node import Node
+from ralnode_import.pull import Puller, puller
 from ralnode_service_lists import follower
 from ralnode_service_lists.listfile import Listed, encode
 from ralnode_service_lists.model import ListStatus

@@ -8,7 +8,7 @@ from home_nodes import Home, know_each_other, until
 from inboxes import Inbox, Smtp
 
 from ralnode.api import Facts, LocalError, RalnodeError, UsageError
-from ralnode.node.commands.registry import run
+from ralnode.control.commands.registry import run
 from ralnode_service_notify import courier
 
 pytestmark = pytest.mark.slow

@@ -29,8 +29,8 @@ from home_nodes import until
 
 from ralnode.api import Block, Context, Held, RalnodeError, Settings, StorageError, StorageFullError
 from ralnode.dag import cid
-from ralnode.node.identity.data_dir import DataDir
-from ralnode.node.identity.identity import open_identity
+from ralnode.identity.data_dir import DataDir
+from ralnode.identity.identity import open_identity
 from ralnode.testing.store_under_test import keys_of, make_blocks, write_file
 from ralnode_storage_sqlite import recovery, writer
 from ralnode_storage_sqlite.disk import Disk

@@ -3,7 +3,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from ralnode.api import Context, Identity, Transport
-from ralnode.node.identity.identity import open_identity
+from ralnode.identity.identity import open_identity
 from ralnode.testing.transport_contract import TransportContract
 from ralnode_transport_http import HttpOptions, HttpTransport
 

@@ -12,7 +12,7 @@ import pytest
 from ralnode.api import Context, Identity, Transport
 from ralnode.dag import cid as cids
 from ralnode.dag.car import CarReader
-from ralnode.node.identity.identity import open_identity
+from ralnode.identity.identity import open_identity
 from ralnode.testing.content import content
 from ralnode.testing.store_under_test import make_block
 from ralnode.testing.transport_under_test import Node, TransportUnderTest

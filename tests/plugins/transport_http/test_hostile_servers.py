@@ -13,7 +13,7 @@ import pytest
 from ralnode.api import Address, Context, Identity, Peer, PeerError, RalnodeError, Transport, UnavailableError, limits
 from ralnode.dag import car
 from ralnode.dag import cid as cids
-from ralnode.node.identity.identity import open_identity
+from ralnode.identity.identity import open_identity
 from ralnode.testing.store_under_test import make_block
 from ralnode.testing.transport_under_test import Node, TransportUnderTest, collect, until
 from ralnode_transport_http import HttpOptions, HttpTransport, bounds

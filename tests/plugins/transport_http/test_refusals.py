@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from ralnode.api import Context, Identity, Transport, UnavailableError, limits
 from ralnode.api.buckets import Buckets
 from ralnode.dag.profile import V1_2025
-from ralnode.node.identity import certificate
-from ralnode.node.identity.identity import open_identity
+from ralnode.identity import certificate
+from ralnode.identity.identity import open_identity
 from ralnode.testing.content import content
 from ralnode.testing.store_under_test import make_block
 from ralnode.testing.transport_under_test import MakeNode, Node, TransportUnderTest, until

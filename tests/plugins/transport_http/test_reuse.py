@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from ralnode.api import Address, Context, Identity, Peer, Transport, UnavailableError
-from ralnode.node.identity.identity import open_identity
+from ralnode.identity.identity import open_identity
 from ralnode.testing.content import content
 from ralnode.testing.transport_under_test import Node, TransportUnderTest, collect, until
 from ralnode_transport_http import HttpOptions, HttpTransport, bounds

@@ -7,7 +7,7 @@ from home_nodes import whole
 from page_client import Client
 from page_nodes import running
 
-from ralnode.node.commands.registry import run
+from ralnode.control.commands.registry import run
 
 
 async def new_key(node, scope):

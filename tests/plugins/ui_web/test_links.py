@@ -20,15 +20,15 @@ from page_nodes import SECONDS_MAX, page_of, running
 from starlette.requests import Request
 
 from ralnode.api import Facts, NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
+from ralnode.blocks.reader import DagReading
+from ralnode.control.commands import links
+from ralnode.control.commands.mutations import join_code
+from ralnode.control.commands.registry import run
+from ralnode.core.clock import clock
 from ralnode.dag import cid
-from ralnode.names.rows import Content, Kind, encode_facts
-from ralnode.node.blocks.reading import DagReading
-from ralnode.node.clock import clock
-from ralnode.node.commands import links
-from ralnode.node.commands.mutations import join_code
-from ralnode.node.commands.registry import run
+from ralnode.files.tree.shared_links import SharedLinks
+from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.node.node import Node
-from ralnode.node.tree.shared_links import SharedLinks
 from ralnode_ui_web import linking, visiting
 
 FILES = {

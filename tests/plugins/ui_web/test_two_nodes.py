@@ -18,7 +18,7 @@ from page_client import Client
 from page_nodes import SECONDS_MAX, page_of, running
 
 from ralnode.api import Content, Facts
-from ralnode.node.commands.mutations import join_code
+from ralnode.control.commands.mutations import join_code
 from ralnode.node.node import Node
 from ralnode_ui_web.repairs import repairs
 from ralnode_ui_web.words import address, day
@@ -301,7 +301,7 @@ async def test_a_long_upload_that_broke_off_goes_on_where_it_was_noted_last(tmp_
 async def test_an_upload_may_be_larger_than_the_machine_of_the_page(
     pair: tuple[Node, Node, Client], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ralnode.core.engine._SETTLING_SECONDS", 0.5)  # so long a new node deletes no copy
+    monkeypatch.setattr("ralnode.engine.engine._SETTLING_SECONDS", 0.5)  # so long a new node deletes no copy
     data = random.Random(9).randbytes(24_000_000)
     async with running(tmp_path, "desk", join_code(pair[0]), "20 MB") as desk:
         await until(

@@ -15,7 +15,7 @@ from contextlib import closing, suppress
 from http.client import HTTPException
 
 from ralnode.api import lanserver
-from ralnode.node import limits
+from ralnode.core import limits
 
 lanserver.LOOK_SECONDS = 0.05
 limits.USAGE_SECONDS_MIN = 0.05
@@ -24,8 +24,8 @@ limits.PROBE_SECONDS = limits.FAULT_SECONDS = 0.25
 
 from ralnode.cli.client import NodeClient, UnixConnection  # noqa: E402
 from ralnode.cli.context import load_plugins  # noqa: E402
+from ralnode.core.config import effective  # noqa: E402
 from ralnode.node.main import run_process  # noqa: E402
-from ralnode.node.settings import config  # noqa: E402
 from ralnode_command_demo.processes import free_ports  # noqa: E402
 
 _ANSWER_SECONDS = 5
@@ -87,7 +87,7 @@ class ForkedNode:
         for descriptor in (1, 2):
             os.dup2(log, descriptor)
         environ, known = {"HOME": str(self.folder)}, set(sys.modules)
-        settings = config.load(environ, None, self.folder / "ralnode.toml")
+        settings = effective.load(environ, None, self.folder / "ralnode.toml")
         code = run_process(settings, self._plugins, environ, socket_path=self.folder / "sock")
         (self.folder / "modules").write_text(" ".join(name for name in sys.modules if name not in known))
         return code

@@ -11,8 +11,8 @@ from releases import wait_for, write_tree
 from webdav_drive import sign_in
 
 from ralnode.api import NotFoundError, RalnodeError, UnavailableError
-from ralnode.cli.packing import pack, survey
-from ralnode.node.control.frames import Tag
+from ralnode.cli.upload_frames import pack, survey
+from ralnode.control.protocol.frames import Tag
 
 REFUSALS = (RalnodeError, OSError, HTTPException)
 

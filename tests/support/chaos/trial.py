@@ -28,7 +28,7 @@ from chaos.ledger import ABSENT, Ledger
 from chaos.nodes import LAYOUTS, Node
 from chaos.shim import Shim
 from chaos.workload import REFUSALS, Workload
-from ralnode.node.identity.join_code import JoinCode
+from ralnode.identity.join_code import JoinCode
 
 _LOOK_SECONDS = 0.7
 _RECOVERY_SECONDS = 240

@@ -1,0 +1,103 @@
+"""Gathers what a backup holds, from a running node or, offline, from its data folder."""
+
+from __future__ import annotations
+
+import stat
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from ralnode import __version__
+from ralnode.api import LocalError, NotFoundError, RefusedError
+from ralnode.compat.format1.catalogue import read_catalogue
+from ralnode.core.config.effective import Config
+from ralnode.core.plugins.host import PluginSet
+from ralnode.dag import cid
+from ralnode.engine.cluster.node_records import PREFIX, Catalogue
+from ralnode.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity
+from ralnode.namespace.integrity.repair_state import has_holes
+from ralnode.namespace.model.table import FILE, MEMORY
+from ralnode.namespace.store import Names
+from ralnode.namespace.sync.merge import file_count
+from ralnode.node.offline_store import store_alone
+from ralnode_backup.archive import FILE_BYTES_MAX, FILES_MAX, NAME, About, Contents
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The node that is backed up."""
+
+    identity: NodeIdentity
+    data_dir: Path
+    config: Config
+
+
+def collect(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> Contents:
+    """`state`: the documents of the catalogue; `names`: all that another node would lack. Raises LocalError."""
+    files = {**_documents(origin.data_dir), SECRET_FILE: origin.identity.cluster_secret}
+    if KEY_FILE not in files:
+        raise LocalError(f"cannot back up {origin.data_dir}: there is no {KEY_FILE} in it. Nothing was written")
+    path = origin.config.path
+    return Contents(_about(origin, state, names), files, state, _content(path) if path else b"", names)
+
+
+async def collect_offline(config: Config, plugins: PluginSet, environ: Mapping[str, str]) -> Contents:
+    """Of a node that does not run. Raises NotFoundError when there is none, UnavailableError when it runs."""
+    folder = config.node.data_dir
+    assert folder is not None, "config.load fills it in"
+    if not (folder / KEY_FILE).exists():
+        raise NotFoundError(f"there is no node in {folder}. Point to it with --data or [node] data_dir")
+    async with store_alone(config, plugins, environ) as (identity, storage):
+        state = await storage.load_state(PREFIX)
+        place = folder / FILE
+        names = Names(place if place.exists() else MEMORY, identity.id, config.node.name, bytes(4))  # none is made here
+        try:
+            if has_holes(names.table) and names.everything().is_lost:
+                raise incomplete_names()
+            return collect(Origin(identity, folder, config), state, names.news_for({}))
+        finally:
+            names.close()
+
+
+def incomplete_names() -> RefusedError:
+    """Return the refusal to back up a table that lacks rows: it could replace a good backup, which is one of the cures."""
+    return RefusedError(
+        "this machine's list of files is incomplete, and so would a backup be. Let it meet another machine, or give up "
+        "the missing names with `ralnode verify --accept-loss`. Nothing was written"
+    )
+
+
+def _about(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> About:
+    catalogue = Catalogue(origin.identity.id, origin.identity)
+    catalogue.load(state)
+    old = read_catalogue(state, origin.identity)
+    return About(
+        node=cid.peer_id(origin.identity.id),
+        name=origin.config.node.name,
+        group=origin.config.node.group,
+        made_unix_ms=time.time_ns() // 1_000_000,
+        version=__version__,
+        file_count=file_count(names, time.time_ns() // 1_000_000) + len(old.live()),
+        node_count=len({origin.identity.id, *old.nodes, *(info.id for info in catalogue.node_infos())}),
+        config_path=str(origin.config.path or ""),
+    )
+
+
+def _documents(folder: Path) -> dict[str, bytes]:
+    found = [path for path in sorted(folder.iterdir()) if NAME.fullmatch(path.name)]
+    regular = [path for path in found if stat.S_ISREG(path.lstat().st_mode)]
+    if len(regular) > FILES_MAX - 4:
+        raise LocalError(f"cannot back up {folder}: {len(regular)} small files lie in it. Nothing was written")
+    return {path.name: _content(path) for path in regular}
+
+
+def _content(path: Path) -> bytes:
+    try:
+        with path.open("rb") as file:
+            data = file.read(FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise LocalError(f"cannot back up {path}: {error.strerror}. Nothing was written") from error
+    if len(data) > FILE_BYTES_MAX:
+        raise LocalError(f"cannot back up {path}: it is larger than {FILE_BYTES_MAX:,} bytes. Nothing was written")
+    return data

@@ -1,0 +1,145 @@
+"""`ralnode backup`."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from dataclasses import asdict, dataclass
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+from rich.text import Text
+
+from ralnode.api import LocalError, UnavailableError, UsageError
+from ralnode.api.files import atomic_write
+from ralnode.api.quantities import format_size
+from ralnode.cli.client import NodeClient
+from ralnode.cli.context import global_options, load_config, load_plugins, node_client
+from ralnode.cli.lazy import load
+from ralnode.cli.option_checks import refuse_together
+from ralnode.cli.output import show
+from ralnode.cli.ownership import owned_by_caller
+from ralnode.cli.path_arguments import file_path, local_path
+from ralnode.cli.text import clean, files
+from ralnode.compat.cli.backup import backup_keys
+from ralnode.control.protocol.frames import Tag
+from ralnode_backup.passphrase import read_passphrase
+
+if TYPE_CHECKING:
+    from ralnode_backup.archive import Contents
+
+
+@dataclass(frozen=True, slots=True)
+class BackedUp:
+    path: str
+    size_bytes: int
+    node: str
+    name: str
+    file_count: int
+    is_sealed: bool
+    was_running: bool
+
+
+def command(
+    ctx: typer.Context,
+    output: Annotated[
+        Path | None,
+        typer.Option(
+            "--output", "-o", metavar="FILE", parser=file_path, help="File or folder to write to; - is standard output."
+        ),
+    ] = None,
+    encrypt: Annotated[bool, typer.Option("--encrypt", help="Ask for a passphrase and encrypt the file.")] = False,
+    passphrase_file: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE", parser=file_path, help="Encrypt with the passphrase on the first line of this file."
+        ),
+    ] = None,
+    force: Annotated[bool, typer.Option("--force", "-f", help="Overwrite an existing file.")] = False,
+    data: Annotated[
+        Path | None,
+        typer.Option(metavar="FOLDER", parser=local_path, help="Data folder of a node that is not running."),
+    ] = None,
+) -> None:
+    """Back up this node's identity and settings.
+
+    One small file with its identity, the pool's secret, the list of files and the configuration. Your files themselves are not
+    in it: the other machines have copies. Keep it as safe as a password, or encrypt it: with it anyone can pose as this node.
+
+    \b
+    Examples:
+      ralnode backup
+      ralnode backup --encrypt -o /mnt/usb/
+    """
+    refuse_together(ctx, "--data", "--node")
+    passphrase = read_passphrase(passphrase_file, ask=encrypt, twice=True)
+    archive, was_running = _archive(ctx, data)
+    contents: Contents = load("ralnode_backup.archive", "unpack")(archive)
+    payload: bytes = load("ralnode_backup.encryption", "seal")(archive, passphrase) if passphrase else archive
+    if output == Path("-"):
+        sys.stdout.buffer.write(payload)
+        sys.stdout.buffer.flush()
+        return
+    target = _target(output, contents.about.name, is_sealed=bool(passphrase))
+    _write(target, payload, force=force)
+    about = contents.about
+    done = BackedUp(str(target), len(payload), about.node, about.name, about.file_count, bool(passphrase), was_running)
+    show(ctx, asdict(done) | backup_keys(ctx, contents), lambda _: _format(done))
+
+
+def _archive(ctx: typer.Context, data: Path | None) -> tuple[bytes, bool]:
+    """(the archive, whether a running node made it)."""
+    if data is None:
+        try:
+            return _of_running(node_client(ctx)), True
+        except UnavailableError:
+            if global_options(ctx).socket or global_options(ctx).node:
+                raise
+    config = load_config(ctx, {"node.data_dir": str(data.absolute()) if data else None})
+    plugins = load_plugins()
+    collect = load("ralnode_backup.collector", "collect_offline")
+    contents: Contents = asyncio.run(collect(config, plugins, os.environ))
+    archive: bytes = load("ralnode_backup.archive", "pack")(contents)
+    return archive, False
+
+
+def _of_running(client: NodeClient) -> bytes:
+    return b"".join(frame.payload for frame in client.frames("/v1/backup") if frame.tag == Tag.DATA)
+
+
+def _target(output: Path | None, name: str, *, is_sealed: bool) -> Path:
+    if output is not None and not output.is_dir():
+        return output
+    word = "".join(letter if letter.isalnum() or letter in "-_" else "-" for letter in name)[:64]
+    ending = "tar.sealed" if is_sealed else "tar"
+    return (output or Path()) / f"ralnode-{word}-{datetime.now().astimezone():%Y%m%d-%H%M%S}.{ending}"
+
+
+def _write(target: Path, payload: bytes, *, force: bool) -> None:
+    """Readable by its owner alone, whole or not at all."""
+    if target.exists() and not force:
+        raise UsageError(
+            f"{target} already exists. Nothing was written. Choose another name, or overwrite it with --force"
+        )
+    try:
+        with owned_by_caller(target):
+            atomic_write(target, payload)
+    except OSError as error:
+        raise LocalError(f"cannot write {target}: {error.strerror}. Nothing was written") from error
+
+
+def _format(done: BackedUp) -> Text:
+    text = Text(
+        f"{clean(done.path)}  {format_size(done.size_bytes)}  node {clean(done.name)}, {files(done.file_count)}\n"
+    )
+    if done.is_sealed:
+        text.append("encrypted: it cannot be restored without the passphrase\n", "dim")
+    else:
+        text.append(
+            "keep it as safe as a password: with it anyone can join your pool and pose as this node\n", "yellow"
+        )
+    text.append("your files are not in it: the other machines have copies. To use it: ralnode restore FILE", "dim")
+    return text

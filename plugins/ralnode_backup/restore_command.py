@@ -1,0 +1,121 @@
+"""`ralnode restore`."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from dataclasses import asdict
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+from rich.text import Text
+
+from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
+from ralnode.api.limits import GIB
+from ralnode.cli.context import global_options, load_config, load_plugins
+from ralnode.cli.lazy import load
+from ralnode.cli.output import show
+from ralnode.cli.path_arguments import file_path, local_path
+from ralnode.cli.text import clean, count, files
+from ralnode.compat.cli.backup import backup_keys
+from ralnode_backup.passphrase import read_passphrase
+
+if TYPE_CHECKING:
+    from ralnode_backup.archive import About, Contents
+    from ralnode_backup.restore import Restored
+
+_FILE_BYTES_MAX: Final = GIB + 65_536
+
+
+def command(
+    ctx: typer.Context,
+    file: Annotated[
+        Path,
+        typer.Argument(metavar="FILE", parser=file_path, help="A backup from `ralnode backup`; - is standard input."),
+    ],
+    data: Annotated[
+        Path | None, typer.Option(metavar="FOLDER", parser=local_path, help="Data folder for the node.")
+    ] = None,
+    force: Annotated[
+        bool, typer.Option("--force", "-f", help="Replace a node that is already there; its folder is renamed.")
+    ] = False,
+    passphrase_file: Annotated[
+        Path | None, typer.Option(metavar="FILE", parser=file_path, help="File with the passphrase on its first line.")
+    ] = None,
+) -> None:
+    """Restore a node from its backup.
+
+    The new machine takes the old one's place in the pool, and fetches its blocks from the others once it runs. Never
+    start the old machine's node again: two nodes with the same identity confuse the pool.
+
+    \b
+    Examples:
+      ralnode restore ralnode-attic-20261122-201500.tar && ralnode run
+      sudo ralnode restore /mnt/usb/attic.tar && sudo systemctl start ralnode
+    """
+    if global_options(ctx).node:
+        raise RefusedError("a node is restored on its own machine; leave --node out")
+    contents = _contents(file, passphrase_file)
+    config = load_config(ctx, {"node.data_dir": str(data.absolute()) if data else None})
+    plugins = load_plugins()
+    restore = load("ralnode_backup.restore", "restore")
+    done: Restored = asyncio.run(restore(contents, config, plugins, os.environ, force=force))
+    show(
+        ctx,
+        {**asdict(contents.about), **asdict(done), **backup_keys(ctx, contents)},
+        lambda _: _shown(contents.about, done),
+    )
+
+
+def _contents(file: Path, passphrase_file: Path | None) -> Contents:
+    raw = _read(file)
+    sealing = load("ralnode_backup.encryption")
+    if sealing.is_sealed(raw):
+        raw = sealing.unseal(raw, read_passphrase(passphrase_file, ask=True, twice=False))
+    elif passphrase_file is not None:
+        raise UsageError(f"{file} is not encrypted; if it is the right file, leave --passphrase-file out")
+    contents: Contents = load("ralnode_backup.archive", "unpack")(raw)
+    return contents
+
+
+def _read(file: Path) -> bytes:
+    try:
+        if file == Path("-"):
+            raw = sys.stdin.buffer.read(_FILE_BYTES_MAX + 1)
+        else:
+            with file.open("rb") as opened:
+                raw = opened.read(_FILE_BYTES_MAX + 1)
+    except FileNotFoundError:
+        raise NotFoundError(f"there is no file {file}. Nothing was changed") from None
+    except OSError as error:
+        raise LocalError(f"cannot read {file}: {error.strerror}. Nothing was changed") from error
+    if len(raw) > _FILE_BYTES_MAX:
+        raise UsageError(f"{file} is too large for a backup. Nothing was changed")
+    return raw
+
+
+def _shown(about: About, done: Restored) -> Text:
+    made = datetime.fromtimestamp(about.made_unix_ms / 1000).astimezone()
+    text = Text(
+        f"restored {clean(about.name)} ({about.node}) to {clean(done.data_dir)}, as of {made:%Y-%m-%d %H:%M}: "
+        f"{files(about.file_count)}, {count(about.node_count, 'machine')}\n"
+    )
+    if done.moved_to:
+        text.append(
+            f"the old node was moved to {clean(done.moved_to)}; delete it when you no longer need it. To keep its blocks, move "
+            f"the .car files from its folder segments to {clean(done.data_dir)}/segments before you start the node\n"
+        )
+    if done.config_copy:
+        text.append(f"its configuration file was saved as {clean(done.config_copy)}; move it to where you want it\n")
+    for warning in done.warnings:
+        text.append(f"! {clean(warning)}\n", "yellow")
+    text.append(
+        "next: start it (ralnode run, or systemctl start ralnode). It fetches its blocks from the other machines; `ralnode "
+        "status` shows the progress. Files that only this machine had are lost, unless you had added them with --link and they "
+        "are still here.\n"
+    )
+    text.append("never start the old machine's node again: two nodes must not share one identity", "bold")
+    return text

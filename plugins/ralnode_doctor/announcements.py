@@ -1,0 +1,80 @@
+"""Listens for two seconds to what nodes announce by mDNS on this LAN, also those that our own discovery ignores because they
+belong to another cluster: that is how a mistaken secret shows. The names are those of the plugin discovery_mdns; a test compares.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from zeroconf import ServiceBrowser, ServiceStateChange, Zeroconf
+
+from ralnode.cli.text import clean, count
+from ralnode.identity.identity import NodeIdentity
+from ralnode_doctor.finding import Finding, Target, ok, warning
+from ralnode_doctor.peers import identity_of
+
+SERVICE_TYPE: Final = "_ralnode._tcp.local."
+LABEL: Final = "mdns-v1"
+TAG_KEY: Final = b"g"
+TAG_BYTES: Final = 8
+SECONDS: Final = 2.0
+LOOKED_UP_MAX: Final = 32
+_LOOKUP_MILLISECONDS: Final = 500
+_REMEDY: Final = "allow UDP 5353 in its firewall; in a container use the host's network; or set [node] known_peers"
+
+
+def look(target: Target) -> Iterator[Finding]:
+    chosen = target.config.use.discovery
+    if chosen is not None and "mdns" not in chosen:
+        return
+    try:
+        heard = listen()
+    except OSError as error:
+        yield warning("mDNS", f"does not work on this machine: {error.strerror or error}", _REMEDY)
+        return
+    yield from judged(heard, identity_of(target), is_running=target.status is not None)
+
+
+def tag_of(identity: NodeIdentity) -> bytes:
+    return identity.derive(LABEL, length=TAG_BYTES).hex().encode()
+
+
+def instance_of(identity: NodeIdentity) -> str:
+    return identity.derive(LABEL, identity.id, TAG_BYTES).hex()
+
+
+def judged(
+    heard: Mapping[str, tuple[bytes, str]], identity: NodeIdentity | None, *, is_running: bool
+) -> Iterator[Finding]:
+    """`heard`: (tag, where) of each instance. An announcement does not name its host, so this counts nodes."""
+    mine, tag = (instance_of(identity), tag_of(identity)) if identity else ("", b"")
+    others = [each for instance, each in heard.items() if instance != mine]
+    strangers = [clean(where) for theirs, where in others if theirs != tag]
+    if strangers:
+        remedy = "to join them: ralnode invite there, then ralnode join CODE here (with a new data folder)"
+        yield warning("mDNS", f"{count(len(strangers), 'node')} of another pool: {', '.join(strangers[:8])}", remedy)
+    if is_running and mine not in heard:
+        yield warning("mDNS", "this machine does not receive its own announcements", _REMEDY)
+    yield ok("mDNS", f"{count(len(others) - len(strangers), 'other node')} of this pool on this network")
+
+
+def listen(seconds: float = SECONDS) -> dict[str, tuple[bytes, str]]:
+    """Raises OSError where multicast cannot be used at all."""
+    names: dict[str, None] = {}
+
+    def changed(name: str, state_change: ServiceStateChange, **_more: object) -> None:
+        if state_change is not ServiceStateChange.Removed and len(names) < LOOKED_UP_MAX:
+            names[name] = None
+
+    found = {}
+    with Zeroconf() as zeroconf:
+        browser = ServiceBrowser(zeroconf, SERVICE_TYPE, handlers=[changed])
+        time.sleep(seconds)
+        browser.cancel()
+        for name in list(names):
+            if info := zeroconf.get_service_info(SERVICE_TYPE, name, timeout=_LOOKUP_MILLISECONDS):
+                where = f"{next(iter(info.parsed_scoped_addresses()), info.server)}:{info.port}"
+                found[name.removesuffix("." + SERVICE_TYPE)] = (info.properties.get(TAG_KEY) or b"", where)
+    return found

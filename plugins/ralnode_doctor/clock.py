@@ -1,0 +1,66 @@
+"""Whether this machine's clock can be right: records that are dated ahead are refused by the others."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from contextlib import suppress
+from time import strftime, time
+from typing import Final
+
+from ralnode.api import Liveness, NotFoundError, RalnodeError
+from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
+from ralnode.api.quantities import format_duration
+from ralnode.cli import system
+from ralnode.cli.text import clean
+from ralnode.control.protocol.clock_answers import ClockAnswer
+from ralnode.engine.cluster.peer_clocks import EARLIEST_MS
+from ralnode_doctor.finding import Finding, Target, bad, ok, warning
+
+SKEW_SECONDS_WARN: Final = 30.0
+PEERS_ASKED_MAX: Final = 4
+_REMEDY: Final = "set the clock, best with a time server: timedatectl set-ntp true"
+
+
+def look(target: Target) -> Iterator[Finding]:
+    if shutil.which("timedatectl"):
+        asked = ["timedatectl", "show", "--property=NTPSynchronized", "--value"]
+        if system.run(asked).stdout.strip() == "no":
+            yield warning("clock", "not synchronised with a time server", _REMEDY)
+    yield from _own_clock(target)
+    nodes = target.status.nodes if target.status else ()
+    others = [node for node in nodes if not node.is_me and node.liveness is Liveness.ALIVE]
+    for node in others[:PEERS_ASKED_MAX]:
+        try:
+            began = time()
+            theirs = target.client.on(node.id).command("status")["unix_ms"] / 1000
+            yield skew(clean(node.name), theirs - (began + time()) / 2)
+        except RalnodeError as error:
+            yield warning("clock", f"cannot ask {clean(node.name)} for its time: {error}", "try again")
+
+
+def _own_clock(target: Target) -> Iterator[Finding]:
+    """Yield what the node says of its clock. Without a node, or with an older one, only an impossible date shows."""
+    answer = None
+    if target.status:
+        with suppress(NotFoundError):
+            answer = target.client.ask(ClockAnswer, "clock", {})
+    if answer is None:
+        if time() * 1000 < EARLIEST_MS:
+            yield bad("clock", f"this machine's clock says {strftime('%Y-%m-%d')}", _REMEDY)
+    elif answer.sentence:
+        remedy = f"{_REMEDY}; if it is right: ralnode clock --confirm" if answer.can_confirm else _REMEDY
+        yield (bad if answer.state == "wrong" else warning)("clock", clean(answer.sentence), remedy)
+
+
+def skew(name: str, seconds: float) -> Finding:
+    """How far another node's clock is ahead (+) of ours."""
+    text = f"{name}'s clock is {format_duration(abs(seconds))} {'ahead' if seconds > 0 else 'behind'}"
+    if abs(seconds) * 1000 > CLOCK_AHEAD_MS_MAX / 2:
+        limit = format_duration(CLOCK_AHEAD_MS_MAX / 1000)
+        return bad(
+            "clock", f"{text}; changes dated more than {limit} ahead are refused", f"on both machines: {_REMEDY}"
+        )
+    if abs(seconds) > SKEW_SECONDS_WARN:
+        return warning("clock", text, f"on both machines: {_REMEDY}")
+    return ok("clock", f"the same time as on {name}")

@@ -1,0 +1,147 @@
+"""`ralnode doctor`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Annotated, Final
+
+import typer
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from ralnode.api import ClusterStatus, ConfigError, PluginError, RalnodeError, UnavailableError
+from ralnode.api.problems import FILE_FAILING, READ_ONLY, UNREADABLE
+from ralnode.cli.client import NodeClient
+from ralnode.cli.context import load_config, node_client
+from ralnode.cli.output import grid, show
+from ralnode.cli.text import clean, count
+from ralnode.control.protocol.answers import ConfigAnswer, ConfigRow, format_value
+from ralnode.core.config.effective import Config
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load as load_plugins
+from ralnode.core.plugins.selection import choose, effective
+from ralnode_doctor import announcements, clock, disk, peers, ports, problems, service, software, wording
+from ralnode_doctor.finding import Diagnosis, Finding, Level, Target, bad, ok, warning
+
+PARTS: Final = (software, disk, service, ports, peers, announcements, clock, problems)
+"""In the order of the report. Each has `look(target)`."""
+_USING_DATA_FOLDER: Final = (disk, peers, announcements)
+
+_LOOKS = {Level.OK: ("✓", "green"), Level.WARNING: ("!", "yellow"), Level.BAD: ("✗", "bold red")}
+
+
+def command(
+    ctx: typer.Context,
+    strict: Annotated[bool, typer.Option("--strict", help="Exit with code 2 if there are warnings.")] = False,
+) -> None:
+    """Check this machine for problems and suggest fixes.
+
+    Checks plugins, disk, ports, clock and the connection to the other machines, with or without a running node. Also lists
+    every setting and where it comes from. Exits with code 1 if it finds an error.
+
+    \b
+    Examples:
+      ralnode doctor
+      ralnode doctor --json | jq '.findings[] | select(.level == "bad")'
+    """
+    diagnosis = _examine(ctx)
+    show(ctx, diagnosis, _format)
+    if diagnosis.worst is Level.BAD:
+        raise typer.Exit(1)
+    if strict and diagnosis.worst is Level.WARNING:
+        raise typer.Exit(2)
+
+
+def _examine(ctx: typer.Context) -> Diagnosis:
+    try:
+        config = load_config(ctx)
+    except ConfigError as error:
+        return Diagnosis((bad("configuration", str(error), "fix it; no node starts until then"),), (), is_running=False)
+    client = node_client(ctx)
+    status, running = _running(client)
+    target = Target(config, client, status)
+    findings = [*_configuration(config, is_running=status is not None)]
+    parts = list(PARTS)
+    if _may_disk_hang(status):
+        parts = [part for part in parts if part not in _USING_DATA_FOLDER]
+        skipped = "its disk fails, so the folder and the connections to other machines were not checked"
+        findings.append(warning("data folder", skipped, "run ralnode doctor again when the disk works"))
+    with ThreadPoolExecutor(len(parts)) as pool:  # several of them wait for the network
+        for found in pool.map(lambda part: _looked(part.look, target), parts):
+            findings += found
+    rows = running.rows if running else _local_rows(config)
+    return Diagnosis(tuple(findings), rows, is_running=status is not None)
+
+
+def _may_disk_hang(status: ClusterStatus | None) -> bool:
+    nodes = status.nodes if status else ()
+    kinds = {problem.kind for node in nodes if node.is_me for problem in node.problems}
+    return not kinds.isdisjoint((UNREADABLE, READ_ONLY, FILE_FAILING))
+
+
+def _looked(look: Callable[[Target], Iterable[Finding]], target: Target) -> list[Finding]:
+    try:
+        return list(look(target))
+    except OSError as error:
+        remedy = "run doctor as the user that the node runs as (sudo -u ralnode ralnode doctor)"
+        return [bad("rights", f"cannot check {error.filename or 'this'}: {error.strerror or error}", remedy)]
+    except RalnodeError as error:  # the node has ended meanwhile, or the configuration is not for this part
+        return [warning("node", str(error), "fix it, then run ralnode doctor again")]
+
+
+def _local_rows(config: Config) -> tuple[ConfigRow, ...]:
+    """What a node with this configuration would use."""
+    found = load_plugins(Where(os.environ))
+    try:
+        chosen = choose(found, config)
+    except PluginError:  # software.py tells it
+        chosen = None
+    return tuple(ConfigRow(key, format_value(value), origin) for key, value, origin in effective(config, chosen))
+
+
+def _running(client: NodeClient) -> tuple[ClusterStatus | None, ConfigAnswer | None]:
+    try:
+        status = client.ask(ClusterStatus, "status")
+        return status, client.ask(ConfigAnswer, "config")
+    except UnavailableError:
+        return None, None
+
+
+def _configuration(config: Config, *, is_running: bool) -> list[Finding]:
+    read = f"read from {config.path}" if config.path else "no configuration file; only defaults, environment and flags"
+    findings = [ok("configuration", read)]
+    findings += [warning("configuration", text, "fix it") for text in config.warnings]
+    if is_running:
+        findings.append(ok("node", "running; the configuration above is the one it uses"))
+    else:
+        remedy = "start it: ralnode run. To see why a service stopped: journalctl -u ralnode"
+        findings.append(warning("node", "no node runs on this machine", remedy))
+    return findings
+
+
+def _format(diagnosis: Diagnosis) -> RenderableType:
+    parts: list[RenderableType] = []
+    if diagnosis.config:
+        made = grid("SETTING", "VALUE", "FROM")
+        for row in diagnosis.config:
+            name, value = wording.setting(row)
+            made.add_row(name, clean(value), clean(row.origin), style="dim" if row.origin.startswith("default") else "")
+        parts += [made, Text()]
+    for each in diagnosis.findings:
+        sign, style = _LOOKS[each.level]
+        parts.append(Text.assemble((sign, style), f" {wording.topic(each.about)}: {clean(each.found)}"))
+        if each.remedy:
+            parts.append(Text(f"  → {clean(each.remedy)}", style="dim"))
+    return Group(*parts, Text(), _summary(diagnosis))
+
+
+def _summary(diagnosis: Diagnosis) -> Text:
+    counts = {level: sum(each.level is level for each in diagnosis.findings) for level in Level}
+    if counts[Level.BAD]:
+        return Text(f"{count(counts[Level.BAD], 'error')}, {count(counts[Level.WARNING], 'warning')}", style="bold red")
+    state = "this node works" if diagnosis.is_running else "no node is running here, but it could start"
+    if counts[Level.WARNING]:
+        return Text(f"{state}, with {count(counts[Level.WARNING], 'warning')}", style="yellow")
+    return Text(state, style="green")

@@ -1,0 +1,96 @@
+"""The data folder: its rights, its room, what kind of disk it is on, the secrets in it; and the folder of sources."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from ralnode.api import RalnodeError
+from ralnode.api.quantities import format_size
+from ralnode.identity import secret_file
+from ralnode.identity.data_dir import NODE_FILE
+from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
+from ralnode.identity.last_start import check_data_dir
+from ralnode.identity.suitability import find_flaw
+from ralnode_doctor.finding import Finding, Target, bad, ok, warning
+
+
+def look(target: Target) -> Iterator[Finding]:
+    node = target.config.node
+    assert node.data_dir is not None, "config.load fills it in"
+    try:
+        check_data_dir(target.config, os.environ)
+    except RalnodeError as error:
+        yield bad("data folder", str(error), "fix this first; no node starts until then")
+    yield writable(node.data_dir)
+    yield from kind(_existing(node.data_dir))
+    yield _room(target, _existing(node.data_dir))
+    yield from _secrets(node.data_dir)
+    if node.sources_dir is not None and not os.access(node.sources_dir, os.R_OK | os.X_OK):
+        yield bad(
+            "sources",
+            f"{node.sources_dir} cannot be read",
+            "set [node] sources_dir to a folder that this user may read",
+        )
+
+
+def writable(folder: Path) -> Finding:
+    """Writes a small file and takes it away again; makes no folder."""
+    place = _existing(folder)
+    what = f"{folder}" if place == folder else f"{folder} (to be created in {place})"
+    try:
+        with tempfile.NamedTemporaryFile(dir=place, prefix=".ralnode-doctor-"):
+            return ok("data folder", f"{what} is writable")
+    except OSError as error:
+        remedy = f"give this user (uid {os.geteuid()}) permission to write there, or set [node] data_dir"
+        return bad("data folder", f"{what} is not writable: {error.strerror}", remedy)
+
+
+def kind(place: Path) -> Iterator[Finding]:
+    """Report an unsuitable file system."""
+    try:
+        flaw = find_flaw(place)
+    except OSError:  # `writable` and `_room` say why
+        return
+    if flaw is not None:
+        yield bad("data folder", f"{place} is {flaw.found}", flaw.remedy)
+
+
+def _existing(folder: Path) -> Path:
+    return next(each for each in (folder, *folder.absolute().parents) if each.is_dir())
+
+
+def _room(target: Target, place: Path) -> Finding:
+    node, disk = target.config.node, shutil.disk_usage(place)
+    text = f"{format_size(disk.free)} free of {format_size(disk.total)}"
+    if disk.free < node.disk_floor_bytes:
+        return bad(
+            "room", f"{text}, less than the {format_size(node.disk_floor_bytes)} that must stay free: nothing can be stored",
+            "free some space, set [node] data_dir to a larger disk, or lower [node] disk_floor",
+        )  # fmt: skip
+    left = node.capacity_bytes or 0
+    if target.status is not None:
+        me = next(each for each in target.status.nodes if each.is_me)
+        left = me.capacity_bytes - me.used_bytes
+    if left > disk.free - node.disk_floor_bytes:
+        remedy = "lower the capacity to what the disk has: ralnode capacity SIZE"
+        text += f", of which {format_size(node.disk_floor_bytes)} must stay free"
+        return warning("room", f"{text}, but the capacity allows {format_size(left)} more", remedy)
+    return ok("room", text)
+
+
+def _secrets(data_dir: Path) -> Iterator[Finding]:
+    if not (data_dir / NODE_FILE).exists() and not (data_dir / SECRET_FILE).exists():
+        yield ok(
+            "membership",
+            "this node has never run, and will start a new pool. To join one instead: ralnode join CODE",
+        )
+        return
+    for name in (SECRET_FILE, KEY_FILE):
+        try:
+            secret_file.read_secret(data_dir / name, SECRET_BYTES)
+        except RalnodeError as error:
+            yield bad("membership", str(error), "fix this; until then the node cannot join its pool")

@@ -1,0 +1,119 @@
+"""Who of the others is heard; and dials where they may listen, with this node's certificate, which tells a wrong secret from a
+firewall from a machine that is off. Nothing but a handshake is sent.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+import ssl
+from collections.abc import Iterator, Set
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from ralnode.api import Address, ClusterStatus, Liveness, RalnodeError
+from ralnode.api.machines import listed, unit_of_copies
+from ralnode.cli.text import clean, count
+from ralnode.dag import cid
+from ralnode.identity import secret_file
+from ralnode.identity.data_dir import NODE_FILE
+from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE, NodeIdentity
+from ralnode.identity.join_code import JoinCode
+from ralnode.identity.join_source import find_join_code
+from ralnode_doctor.finding import Finding, Target, bad, ok, warning
+
+DIALLED_MAX: Final = 12
+SECONDS: Final = 2.0
+
+
+def look(target: Target) -> Iterator[Finding]:
+    heard = None
+    if target.status is not None:
+        live = (Liveness.ALIVE, Liveness.SUSPECT)
+        heard = {node.id for node in target.status.nodes if node.is_me or node.liveness in live}
+        yield _heard(target.status, heard)
+    identity = identity_of(target)
+    addresses = list(dict.fromkeys(_addresses(target)))[:DIALLED_MAX]
+    if identity is not None and addresses:
+        with ThreadPoolExecutor(len(addresses)) as pool:
+            yield from pool.map(lambda address: dial(address, identity, heard), addresses)
+
+
+def _heard(status: ClusterStatus, heard: Set[str]) -> Finding:
+    unit = "node" if unit_of_copies(status.nodes) == "node" else "machine"
+    others = [machine for machine in listed(status.nodes) if not machine.is_me]
+    if heard_count := sum(any(node.id in heard for node in machine.nodes) for machine in others):
+        return ok("peers", f"{count(heard_count, f'other {unit}')} online")
+    if others:
+        remedy = (
+            "are they running? does a firewall drop UDP (gossip_port) or TCP (transport_port) between the machines?"
+        )
+        if len(others) == 1:
+            return warning("peers", f"the other {unit} does not answer", remedy)
+        return warning("peers", f"none of the {len(others)} other {unit}s answers", remedy)
+    remedy = "to add a machine: `ralnode invite` here, `ralnode join CODE` there"
+    return warning("peers", "this is the only machine in the pool", remedy)
+
+
+def identity_of(target: Target) -> NodeIdentity | None:
+    """As the node would have it, without making anything; None when it is no member of a cluster yet."""
+    folder = target.config.node.data_dir
+    assert folder is not None, "config.load fills it in"
+    try:
+        code = find_join_code(target.config.node, os.environ)
+        secret = code.secret if code else secret_file.read_secret(folder / SECRET_FILE, SECRET_BYTES)
+        if target.status is not None and secret is None:  # it was told on the command line, and is not written down
+            secret = JoinCode.decode(target.client.command("invite")["code"]).secret
+        raw = secret_file.read_secret(folder / KEY_FILE, SECRET_BYTES)
+    except RalnodeError:
+        return None  # disk.py tells why
+    if secret is None:
+        return None
+    key = Ed25519PrivateKey.from_private_bytes(raw) if raw else Ed25519PrivateKey.generate()
+    return NodeIdentity(key, secret, folder)
+
+
+def _addresses(target: Target) -> Iterator[Address]:
+    node = target.config.node
+    yield from (Address(*peer) for peer in node.known_peers)
+    code = find_join_code(node, os.environ)
+    yield from code.addresses if code else ()
+    if target.status is not None:
+        yield from (Address.parse(each.address) for each in target.status.nodes if not each.is_me and each.address)
+    elif node.data_dir is not None:
+        try:
+            hints = json.loads((node.data_dir / NODE_FILE).read_text()).get("hints", ())
+            yield from [Address(str(host), int(port)) for host, port in hints]
+        except (OSError, ValueError, TypeError, AttributeError):
+            return  # never run, or damaged: the node says so when it starts
+
+
+def dial(address: Address, identity: NodeIdentity, heard: Set[str] | None, seconds: float = SECONDS) -> Finding:
+    """`heard`: peer ids of those that the running node hears; None when no node runs."""
+    at = clean(str(address))
+    try:
+        with (
+            socket.create_connection(address, seconds) as connected,
+            identity.client_tls().wrap_socket(connected) as secured,
+        ):
+            node = cid.peer_id(identity.node_of_certificate(secured.getpeercert(True) or b""))
+    except ssl.SSLCertVerificationError:
+        remedy = (
+            "on a node of the right pool: ralnode invite; on the wrong one, with a new data folder: ralnode join CODE"
+        )
+        return bad("peers", f"{at} belongs to another pool: it has another secret", remedy)
+    except TimeoutError:
+        remedy = "is that machine on? does its firewall let this TCP port through?"
+        return warning("peers", f"no answer from {at}", remedy)
+    except (ssl.SSLError, RalnodeError, ConnectionResetError) as error:
+        return warning("peers", f"{at} is not a ralnode node ({clean(str(error))})", "correct the address or port")
+    except (OSError, ValueError) as error:  # ValueError: what is written there is no host name
+        reason = clean(getattr(error, "strerror", None) or str(error))
+        return warning("peers", f"{at} cannot be reached: {reason}", "start that node, or correct the address")
+    if heard is not None and node not in heard:
+        remedy = "let UDP through between the two machines, both ways: the [node] gossip_port of each (9090)"
+        return bad("peers", f"{at} is in this pool and answers on TCP, but not on UDP", remedy)
+    return ok("peers", f"{at} is in this pool")

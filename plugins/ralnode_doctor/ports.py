@@ -1,0 +1,44 @@
+"""Whether the node can have the ports that it is told to use."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+
+from ralnode_doctor.finding import Finding, Target, bad, ok, warning
+
+
+def look(target: Target) -> Iterator[Finding]:
+    if target.status is not None:  # it has them; what its gateways lack is in its warning
+        for me in target.status.nodes:
+            if me.is_me and me.other_warning:
+                remedy = "mend the cause"
+                if "already in use" in me.other_warning:
+                    remedy += "; `ss -lntup` shows which program uses the port"
+                yield warning("this machine", me.other_warning, remedy)
+        return
+    node = target.config.node
+    wanted = (
+        (socket.SOCK_STREAM, node.listen_host, node.transport_port, "transport_port", "TCP, for the other nodes"),
+        (socket.SOCK_DGRAM, node.listen_host, node.gossip_port, "gossip_port", "UDP, for membership"),
+        (socket.SOCK_STREAM, "127.0.0.1", node.page_port, "page_port", "TCP, for the status page"),
+    )
+    for kind, host, port, option, use in wanted:
+        if error := bind_error(kind, host, port):
+            remedy = f"stop the program that uses it (ss -lntup shows which), or set [node] {option}"
+            yield bad("ports", f"{port} ({use}) cannot be used: {error}", remedy)
+        else:
+            yield ok("ports", f"{port} ({use}) is free")
+
+
+def bind_error(kind: socket.SocketKind, host: str, port: int) -> str:
+    """Why a port cannot be bound; empty when it can."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    try:
+        with socket.socket(family, kind) as probe:
+            if kind == socket.SOCK_STREAM:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # as servers do, for TIME_WAIT
+            probe.bind((host, port))
+    except OSError as error:
+        return error.strerror or str(error)
+    return ""

@@ -1,0 +1,35 @@
+"""The problems that the machines of the pool report of themselves, and files that lack copies."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ralnode.api import Health, Liveness
+from ralnode.api.problems import DISK_KINDS
+from ralnode_doctor.finding import Finding, Target, bad, ok, warning
+
+_REMEDIES: Final = {
+    Health.TOO_FEW_MACHINES: "switch on or add a machine, or ask for fewer copies: ralnode set PATH --copies N",
+    Health.NO_ROOM: "add a machine or a disk, raise `ralnode capacity`, or remove files",
+    Health.REPAIRING: "wait, or switch on the machines that are offline",
+    Health.UNAVAILABLE: "switch on the machines that are offline; `ralnode get FOLDER` saves what can be read",
+}
+
+
+def look(target: Target) -> Iterator[Finding]:
+    for node in target.status.nodes if target.status else ():
+        for problem in node.problems:
+            found = f"on {node.name}, {problem.summary}" + (problem.text and f": {problem.text}")
+            if node.liveness is Liveness.DEAD:
+                yield warning(
+                    problem.kind, found, f"switch on {node.name}, or `ralnode forget` it if it is gone for good"
+                )
+            elif problem.is_transient:
+                yield ok(problem.kind, found)
+            elif node.is_me and problem.kind in DISK_KINDS:
+                yield bad(problem.kind, found, problem.advice)
+            else:
+                yield warning(problem.kind, found, problem.advice)
+    if target.status and target.status.health in _REMEDIES:
+        yield warning("files", target.status.sentence, _REMEDIES[target.status.health])

@@ -1,0 +1,38 @@
+"""Checks whether the address filter of the systemd service blocks something that the node needs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from ipaddress import ip_network
+
+from ralnode.api.lan import Ip, own_addresses
+from ralnode.core.process.address_filter import lift_command
+from ralnode_doctor.finding import Finding, Target, ok, warning
+from ralnode_install import units
+from ralnode_install.layout import Layout
+
+
+def look(target: Target) -> Iterator[Finding]:
+    layout, config = Layout(), target.config
+    if not layout.is_running_system or config.path is None or config.path.parent != layout.config_dir:
+        return
+    unit = layout.unit_of(config.path)
+    if units.show(unit, "IPAddressDeny"):
+        is_public = any(table.get("dht") == "public" for table in config.tables.get("gateway", {}).values())
+        addresses = own_addresses(with_v6=":" in config.node.listen_host, with_inner=False)
+        yield judge_filter(unit, units.show(unit, "IPAddressAllow").split(), addresses, has_public_dht=is_public)
+
+
+def judge_filter(unit: str, allowed: Sequence[str], addresses: Sequence[Ip], *, has_public_dht: bool) -> Finding:
+    """Report what a unit cannot reach from `addresses` if it denies all but the `allowed` networks."""
+    networks = [ip_network(each, strict=False) for each in allowed]
+    is_open = ip_network("0.0.0.0/0") in networks
+    blocked = [f"the network of {ip}" for ip in addresses if not any(ip in network for network in networks)]
+    if has_public_dht and not is_open:
+        blocked.append("the public DHT")
+    remedy = f"to allow all addresses: {lift_command(unit)}"
+    if blocked:
+        return warning("service", f"its address filter blocks {', '.join(blocked)}", remedy)
+    if is_open:
+        return ok("service", "may reach the internet")
+    return ok("service", f"its address filter blocks lists, gateways and peers on the internet; {remedy}")

@@ -1,0 +1,118 @@
+"""The blocks of a CAR file into the store, each verified, and a file or folder for every root of it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from ralnode.api import Block, UsageError
+from ralnode.api.limits import KIB, MIB
+from ralnode.dag import cid
+from ralnode.dag.car import CarReader
+from ralnode.dag.errors import DagError
+from ralnode.files.ingest import Added, AddOptions, Progress
+from ralnode.files.ingest.model import Report
+from ralnode.files.ingest.publish import added_by_root
+from ralnode.files.write.sizes import Measurement, WriteSize, given
+from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
+
+READ_BYTES: Final = 4 * MIB
+"""Hashed at once in a thread: 3 ms, which is worth the hop."""
+
+BLOCK_OVERHEAD_BYTES: Final = 256
+"""Reserved beside the file's own bytes, for each block's row in the index."""
+
+MEAN_BLOCK_BYTES: Final = 16 * 1024
+"""Smaller than what any tool cuts; only to reckon how many rows there may be."""
+
+ROOTS_MAX: Final = 1000
+"""Each gets a name."""
+
+
+class CarImport:
+    """One import. `size_bytes` is the size of the file, 0 if unknown: then nothing is reserved beforehand."""
+
+    def __init__(
+        self,
+        writes: WritePath,
+        options: AddOptions,
+        size_bytes: int,
+        report: Report,
+        measurement: Measurement | None = None,
+    ) -> None:
+        self._measurement = measurement
+        self._writes = writes
+        self._options = options
+        self._size_bytes = size_bytes
+        self._report = report
+        self._reader = CarReader()
+        self._read_bytes = 0
+
+    async def run(self, body: AsyncIterator[bytes]) -> list[Added]:
+        """Store the blocks in one transaction, and return an add for each root.
+
+        Raises UsageError for a file that is malformed, cut off, or whose DAG is not whole; and StorageFullError.
+        """
+        try:
+            return await self._import(_gathered(body))
+        except DagError as error:
+            raise UsageError(f"the CAR file cannot be imported: {error}. Nothing was added") from error
+
+    async def _import(self, pieces: AsyncIterator[bytes]) -> list[Added]:
+        blocks, head_bytes = list[Block](), 0
+        while self._reader.roots is None and (piece := await anext(pieces, b"")):  # the header names the destination
+            blocks, head_bytes = await asyncio.to_thread(self._blocks, piece), head_bytes + len(piece)
+        if self._reader.roots is None:
+            self._reader.finish()
+        roots = self._reader.roots or ()
+        if not 0 < len(roots) <= ROOTS_MAX:
+            raise UsageError(f"the CAR file names {len(roots)} roots; 1 to {ROOTS_MAX} can be added. Nothing was added")
+        name = self._options.name if len(roots) == 1 else ""
+        named = {root: replace(self._options, name=name or cid.to_text(root)) for root in roots}
+        size = replace(car_bound(self._size_bytes), measure=given(self._measurement)) if self._size_bytes else None
+        async with await self._writes.begin(named[roots[0]].place, size, WriteOptions(reserves=True)) as transaction:
+            await transaction.put(blocks, partial(self._count, head_bytes))
+            async for piece in pieces:
+                await transaction.put(await asyncio.to_thread(self._blocks, piece), partial(self._count, len(piece)))
+            self._reader.finish()
+            await transaction.flush()
+            return [await _checked(transaction, root, options) for root, options in named.items()]
+
+    def _blocks(self, piece: bytes) -> list[Block]:
+        return list(self._reader.feed(piece))
+
+    def _count(self, size_bytes: int) -> None:
+        self._read_bytes += size_bytes
+        self._report(Progress(self._read_bytes, self._size_bytes))
+
+
+def car_bound(size_bytes: int) -> WriteSize:
+    """Return the most that importing a CAR file of this size can take."""
+    return WriteSize(size_bytes, size_bytes + size_bytes // MEAN_BLOCK_BYTES * BLOCK_OVERHEAD_BYTES + 64 * KIB)
+
+
+async def _checked(transaction: WriteTransaction, root: bytes, options: AddOptions) -> Added:
+    """Return the add for a root. Raises UsageError if its DAG is not whole."""
+    text = cid.to_text(root)
+    try:
+        dag = await transaction.walk_untrusted(root)
+    except DagError as error:
+        raise UsageError(f"the CAR file does not hold all of {text}: {error}. Nothing was published") from error
+    if not (await transaction.has(dag.leaves.keys)).all():
+        raise UsageError(f"the CAR file does not hold all of {text}. Nothing was published")
+    return replace(added_by_root(root, dag, options), transaction=transaction)
+
+
+async def _gathered(body: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    """In pieces of at least READ_BYTES, but for the last."""
+    gathered = bytearray()
+    async for piece in body:
+        gathered += piece
+        if len(gathered) >= READ_BYTES:
+            yield bytes(gathered)
+            gathered.clear()
+    if gathered:
+        yield bytes(gathered)

@@ -1,0 +1,105 @@
+"""`ralnode export`."""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import typer
+from rich.text import Text
+
+from ralnode.api import RalnodeError, UsageError
+from ralnode.api.quantities import format_size
+from ralnode.api.tree_answers import ListingLine
+from ralnode.cli.client import NodeClient
+from ralnode.cli.context import node_client
+from ralnode.cli.download_writer import check_target, unpack
+from ralnode.cli.output import show
+from ralnode.cli.path_arguments import file_path
+from ralnode.cli.progress import Meter
+from ralnode.cli.text import clean
+from ralnode.control.protocol.answers import EntriesAnswer
+from ralnode.control.protocol.frames import Tag
+from ralnode.control.protocol.jsonable import from_jsonable
+
+_TORN_SECTION: Final = b"\x7f\x01"
+"""Announces 127 bytes and has one. CAR has no end mark, so a file that stops between two sections is a valid one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Exported:
+    path: str
+    root: str
+    size_bytes: int
+    """Of the CAR file."""
+
+
+def command(
+    ctx: typer.Context,
+    reference: Annotated[str, typer.Argument(metavar="NAME|CID[/PATH]", help="The file or folder to export.")] = "",
+    output: Annotated[
+        Path | None,
+        typer.Option(
+            "--output",
+            "-o",
+            metavar="FILE",
+            parser=file_path,
+            help="File or folder to write to; - is standard output.",
+            show_default="NAME.car",
+        ),
+    ] = None,
+    force: Annotated[bool, typer.Option("--force", "-f", help="Overwrite an existing file.")] = False,
+    everything: Annotated[bool, typer.Option("--all", help="Export everything into one CAR file.")] = False,
+) -> None:
+    """Export a file or folder, or everything, as a CAR file.
+
+    IPFS tools can read it (`ipfs dag import`), and so can `ralnode import`. Each block is checked against its hash. CAR files
+    have no dates and no older versions. The export fails if any file cannot be read; `ralnode get` saves the others.
+
+    \b
+    Examples:
+      ralnode export holiday
+      ralnode export holiday -o - | ssh elsewhere ralnode import -
+      ralnode export --all -o /mnt/usb/everything.car
+    """
+    if bool(reference) is everything:
+        raise UsageError("say what to export: one NAME or CID, or --all")
+    client, params = node_client(ctx), {"ref": reference} if reference else {}
+    if output == Path("-"):
+        _to_stdout(client, params)
+        return
+    top = _everything(client) if everything else _one(client, reference)
+    name = (top.path or reference).rpartition("/")[2] + ".car"
+    target = (output or Path()) / name if output is None or output.is_dir() else output
+    check_target(target, force=force)
+    with Meter(ctx, target.name, top.size_bytes or None) as meter:
+        entry = unpack(client.frames("/v1/export", params), target, meter.advance, force=force)
+    answer = Exported(str(target), entry.cid, target.stat().st_size)
+    show(ctx, answer, lambda done: Text(f"{clean(done.path)}  {format_size(done.size_bytes)}  {done.root}"))
+
+
+def _one(client: NodeClient, reference: str) -> ListingLine:
+    return from_jsonable(ListingLine, next(iter(client.lines("GET", "/v1/list", {"ref": reference}))))
+
+
+def _everything(client: NodeClient) -> ListingLine:
+    found = client.ask(EntriesAnswer, "entries").entries
+    return ListingLine("everything", "", sum(entry.size_bytes for entry in found))
+
+
+def _to_stdout(client: NodeClient, params: dict[str, Any]) -> None:
+    """Write the CAR. One that fails ends inside a section, since a pipe does not pass on our exit code."""
+    has_begun = False
+    try:
+        for frame in client.frames("/v1/export", params):
+            if frame.tag == Tag.DATA:
+                has_begun = True
+                sys.stdout.buffer.write(frame.payload)
+    except RalnodeError:
+        if has_begun:
+            sys.stdout.buffer.write(_TORN_SECTION)
+        raise
+    finally:
+        sys.stdout.buffer.flush()

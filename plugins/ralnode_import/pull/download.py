@@ -1,0 +1,19 @@
+"""Fetches a small document over HTTP for a plugin, with the client that pulls use."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+
+from ralnode.api import Document
+from ralnode.api.httpaddress import GatewayAddress
+from ralnode_import.pull.client import DOCUMENTS, BlockingClient
+
+
+async def download(url: str, headers: Mapping[str, str], bytes_max: int) -> Document | None:
+    """GET `url`; return None for 304 Not Modified. Raises RalnodeError."""
+    client = BlockingClient(GatewayAddress.of_document(url), dialect=DOCUMENTS)
+    try:
+        return await asyncio.to_thread(client.document, headers, bytes_max)
+    finally:
+        client.close()  # a thread that still waits ends with its connection

@@ -1,0 +1,84 @@
+"""`GatewayClient`: blocks and CARs of a trustless gateway, for the event loop. The blocking work is in client.py."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Generator, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from typing import Final, TypeVar
+
+from ralnode.api import BlockKey, PeerError
+from ralnode.api.limits import MIB
+from ralnode_import.pull.client import BlockingClient, NoCarError
+
+THREADS: Final = 8
+"""Requests at one time, each for one block: 16 MiB in memory at most."""
+PIECES_BYTES: Final = 4 * MIB
+"""Of a CAR, handed out at once."""
+T = TypeVar("T")
+
+
+class GatewayClient:
+    """Implements `ralnode.api.BlockClient`."""
+
+    at_once = THREADS
+
+    def __init__(self, client: BlockingClient, *, makes_cars: bool = True) -> None:
+        self._client = client
+        self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="pull")
+        self._makes_cars = makes_cars
+
+    async def block(self, key: BlockKey) -> bytes:
+        return await self._in_thread(partial(self._client.block, key))
+
+    def car(self, root: BlockKey) -> AsyncGenerator[bytes, None] | None:
+        return self._car(root) if self._makes_cars else None
+
+    async def _car(self, root: BlockKey) -> AsyncGenerator[bytes, None]:
+        pieces = self._client.car(root)
+        gatherer = _Gatherer(pieces)
+        try:
+            while gathered := await self._in_thread(gatherer.take):
+                yield gathered
+        except NoCarError:
+            self._makes_cars = False
+        finally:
+            await asyncio.shield(self._in_thread(partial(_close, pieces)))
+
+    async def close(self) -> None:
+        self._client.close()
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+    async def _in_thread(self, work: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._threads, work)
+
+
+class _Gatherer:
+    """Small pieces into large ones. What came before a failure is handed out before it is raised."""
+
+    def __init__(self, pieces: Iterator[bytes]) -> None:
+        self._pieces = pieces
+        self._failure: PeerError | None = None
+
+    def take(self) -> bytes:
+        """Empty at the end."""
+        if self._failure is not None:
+            raise self._failure
+        gathered = bytearray()
+        try:
+            for piece in self._pieces:
+                gathered += piece
+                if len(gathered) >= PIECES_BYTES:
+                    break
+        except PeerError as error:
+            if not gathered:
+                raise
+            self._failure = error
+        return bytes(gathered)
+
+
+def _close(pieces: Generator[bytes, None, None]) -> None:
+    with suppress(ValueError):  # another thread is at it still; it ends with its connection
+        pieces.close()

@@ -1,0 +1,334 @@
+"""`Pull`: a DAG from elsewhere into the store, and then it is a file or folder like any other.
+
+Its nodes are fetched from the root down, several at once. One that is missing is asked for with all that is below it, as a CAR, if the
+client makes such. Then the DAG is walked in the store, and the leaves that are missing are fetched. What is here is not asked for again, so
+the same command goes on where an earlier one stopped. What a pull that failed has left is cache: it goes when room is needed.
+
+If the size that the root states does not fit, no CAR is read. The interior nodes then show which leaves are new, before
+any leaf is fetched.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import aclosing
+from dataclasses import replace
+from functools import partial
+from typing import Final, NamedTuple, TypeVar
+
+from ralnode.api import (
+    Block,
+    BlockClient,
+    BlockKey,
+    NotFoundError,
+    PeerError,
+    RefusedError,
+    UnavailableError,
+    UsageError,
+)
+from ralnode.api.limits import DAG_DEPTH_MAX
+from ralnode.core.limits import SILENT_SECONDS
+from ralnode.dag import cid as cids
+from ralnode.dag.errors import DagError, MissingBlockError
+from ralnode.dag.keys import LeafKeys
+from ralnode.dag.node import FsNode, open_node
+from ralnode.dag.walk import Dag
+from ralnode.files.ingest import Added, AddOptions, Progress
+from ralnode.files.ingest.model import Report
+from ralnode.files.ingest.publish import added_by_root
+from ralnode.files.write.sizes import Measurement, WriteSize
+from ralnode.files.write.transaction import WritePath, WriteTransaction
+from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Tally
+from ralnode_import.pull.carstream import CarStream
+
+LOOK_KEYS: Final = 16_384
+"""Leaves looked up in the index at once: more than may be on their way into the store."""
+NODES_READ: Final = 16
+"""Nodes read from the store at once: 32 MiB at most."""
+NODES_WAITING_MAX: Final = 500_000
+"""Links to nodes that were not gone into yet: 60 MB. From a tenth of it on, depth first, one by one."""
+CARS_BROKEN_MAX: Final = 3
+"""So many broke off, or were nonsense: from then on block by block."""
+_INLINE_BYTES: Final = 4096
+"""Blocks that are decoded on the event loop."""
+T = TypeVar("T")
+
+
+class Pull:
+    """One pull. `client` is the caller's, who closes it."""
+
+    def __init__(
+        self,
+        writes: WritePath,
+        client: BlockClient,
+        options: AddOptions,
+        report: Report,
+        silent_seconds: float | None = SILENT_SECONDS,
+    ) -> None:
+        """`silent_seconds`: the pull ends when no block has come for so long; None for a client that sees to that itself."""
+        self._writes = writes
+        self._client = client
+        self._options = options
+        self._report = report
+        self._silent_seconds = silent_seconds
+        self._transaction: WriteTransaction
+        self._writing = asyncio.Lock()
+        self._cars_left = CARS_BROKEN_MAX
+        self._root = b""
+        self._size_bytes: int | None = None
+        self._top: FsNode | None = None
+        self._came_count = 0
+        self._done_bytes = 0
+        self._total_bytes = 0
+        self._is_short_of_room = False
+
+    async def run(self, root: bytes, size_bytes: int | None = None) -> Added:
+        """`size_bytes`: of the content; anything else is refused, before its leaves are fetched where that can be told. Raises UsageError for
+        what is no file or folder; StorageFullError; NotFoundError, UnavailableError, PeerError, RefusedError: what
+        came by then stays until room is needed, and the same pull goes on from there."""
+        self._root, self._size_bytes = cids.to_key(root), size_bytes
+        options = replace(self._options, name=self._options.name or cids.to_text(root))
+        codec = cids.codec_of(root)
+        if codec not in (cids.RAW, cids.DAG_PB):
+            raise UsageError(f"{cids.to_text(root)} has codec {codec:#x}; only files and folders (UnixFS) can be added")
+        async with await self._writes.begin(options.place) as self._transaction:
+            try:
+                dag = await self._fetch(root)
+            except DagError as error:
+                raise RefusedError(
+                    f"what {cids.to_text(root)} leads to cannot be added: {error}. Nothing was added"
+                ) from error
+            for keys in (dag.interior, dag.leaves.keys):
+                if not (await self._transaction.has(keys)).all():
+                    raise _gone(root)
+        return replace(added_by_root(root, dag, options, self._top), transaction=self._transaction)
+
+    async def _fetch(self, root: bytes) -> Dag:
+        try:
+            await self._nodes(self._root)
+            await self._transaction.flush()
+            dag = await self._walk(root)
+            self._check_content(dag.content_bytes)
+            self._at(dag.interior_bytes, dag.interior_bytes + dag.leaves.total_bytes)
+            if self._is_short_of_room:
+                size = WriteSize(dag.content_bytes, dag.leaves.total_bytes, partial(self._measure, dag))
+                await self._transaction.admit(size)
+            await self._leaves(dag.leaves)
+        finally:
+            await self._transaction.flush(waits=False)  # what came stays as cache, whatever has failed
+        await self._transaction.flush()
+        return dag
+
+    async def _walk(self, root: bytes) -> Dag:
+        try:
+            return await self._transaction.walk_untrusted(root)
+        except (MissingBlockError, NotFoundError) as error:
+            raise _gone(root) from error
+
+    # --- nodes ------------------------------------------------------------------------------------------------------
+
+    async def _nodes(self, root: BlockKey) -> None:
+        """All dag-pb blocks into the store, the root whatever it is."""
+        waiting, gone_into = [_Node(root, 0)], set[BlockKey]()
+        under_way = set[asyncio.Task[tuple[_Node, list[_Node]]]]()
+        count_max = self._writes.untrusted_bounds().interior_count
+        try:
+            while waiting or under_way:
+                at_once = self._client.at_once if len(waiting) < NODES_WAITING_MAX // 10 else 1
+                found: list[tuple[_Node, list[_Node]]] = []
+                if waiting and len(under_way) < at_once:
+                    next_ones = [waiting.pop() for _ in range(min(len(waiting), at_once - len(under_way), NODES_READ))]
+                    nodes = [node for node in dict.fromkeys(next_ones) if node.key not in gone_into]
+                    gone_into.update(node.key for node in nodes)
+                    for node, block in zip(nodes, await self._here(nodes), strict=True):
+                        if block is None:
+                            under_way.add(asyncio.create_task(self._node(node)))
+                        else:
+                            await self._expect(node.key, block)
+                            found.append((node, await _below(node, block)))
+                else:
+                    found = await self._next(under_way)
+                for node, below in found:
+                    waiting += below
+                    if not below:
+                        gone_into.discard(node.key)  # a large file may have millions of such leaves
+                if len(waiting) > NODES_WAITING_MAX or len(gone_into) > count_max:
+                    raise DagError("it has too many nodes")
+        finally:
+            await _cancel(under_way)
+
+    async def _here(self, nodes: Sequence[_Node]) -> Sequence[bytes | None]:
+        inline = [cids.identity_data(node.key) for node in nodes]
+        stored = iter(
+            await self._transaction.get_many([n.key for n, data in zip(nodes, inline, strict=True) if data is None])
+        )
+        return [next(stored) if data is None else data for data in inline]
+
+    async def _node(self, node: _Node) -> tuple[_Node, list[_Node]]:
+        """Into the store, with as much of what is below it as a CAR brings."""
+        block = await self._by_car(node.key)
+        if block is None:
+            block = await self._client.block(node.key)
+            await self._expect(node.key, block)
+            await self._store([Block(node.key, block)])
+        return node, await _below(node, block)
+
+    async def _by_car(self, root: BlockKey) -> bytes | None:
+        """The root's block. What is wrong with the rest shows when it is asked for by itself."""
+        pieces = self._client.car(root) if self._cars_left > 0 and cids.codec_of(root) == cids.DAG_PB else None
+        if pieces is None:
+            return None
+        stream, block = CarStream(root), None
+        try:
+            async with aclosing(pieces):
+                async for piece in pieces:
+                    blocks = await asyncio.to_thread(stream.feed, piece)
+                    block = stream.root_block  # of a piece that raised nothing
+                    if block is not None:
+                        await self._expect(root, block)
+                        if self._is_short_of_room:
+                            await self._store([Block(root, block)])
+                            break
+                    await self._store(blocks)
+                else:
+                    stream.finish()
+        except (PeerError, DagError):
+            self._cars_left -= 1
+        async with self._writing:
+            await self._transaction.flush()  # or what is below would be asked for again
+        return block
+
+    async def _expect(self, key: BlockKey, block: bytes) -> None:
+        """How much there is to come, by the word of the root. Raises QuotaError if a quota cannot take it."""
+        if key == self._root and not self._total_bytes:
+            node = self._top = open_node(key, block)
+            if node.is_file:
+                self._check_content(node.size_bytes)
+            self._at(self._done_bytes, node.size_bytes or sum(link.tsize for link in node.links()))
+            size = WriteSize(self._total_bytes, self._total_bytes)
+            if not await self._writes.fits_unmeasured(self._transaction.destination, size):
+                self._is_short_of_room, self._cars_left = True, 0
+            await self._transaction.admit(size)
+
+    async def _measure(self, dag: Dag) -> Measurement:
+        """Add up the leaves that the pool lacks. For a quota, all of the DAG is one file."""
+        tally, copies = Tally(), self._transaction.destination.policy.copies
+        keys, sizes = await asyncio.to_thread(lambda: (dag.leaves.keys.short_keys(), dag.leaves.sizes()))
+        for start in range(0, len(keys), BLOCKS_ASKED_MAX):
+            some_keys, some_sizes = (each[start : start + BLOCKS_ASKED_MAX].tolist() for each in (keys, sizes))
+            blocks = [HashedBlock(*each, 0, dag.content_bytes) for each in zip(some_keys, some_sizes, strict=True)]
+            tally.add(blocks, await self._writes.admission.measure_blocks(some_keys, some_sizes, copies))
+            await asyncio.sleep(0)
+        return tally.measurement
+
+    def _check_content(self, size_bytes: int) -> None:
+        if self._size_bytes is not None and size_bytes != self._size_bytes:
+            raise RefusedError(f"it has {size_bytes:,} bytes, and should have {self._size_bytes:,}. It was not added")
+
+    # --- leaves -----------------------------------------------------------------------------------------------------
+
+    async def _leaves(self, leaves: LeafKeys) -> None:
+        """Those that are not here, in their order."""
+        under_way = set[asyncio.Task[None]]()
+        try:
+            async for key, promised in self._missing(leaves):
+                under_way.add(asyncio.create_task(self._leaf(key, promised)))
+                if len(under_way) >= self._client.at_once:
+                    await self._next(under_way)
+            while under_way:
+                await self._next(under_way)
+        finally:
+            await _cancel(under_way)
+
+    async def _missing(self, leaves: LeafKeys) -> AsyncIterator[tuple[BlockKey, int | None]]:
+        """Each once, with its size as what links to it has it."""
+        asked: set[BlockKey] = set()
+        for start in range(0, len(leaves), LOOK_KEYS):
+            part = leaves[start : start + LOOK_KEYS]
+            here_bytes, wanted = 0, list[tuple[BlockKey, int | None]]()
+            for at, (key, found) in enumerate(zip(part, await self._transaction.has(part), strict=True), start):
+                if not found and key not in asked:
+                    asked.add(key)
+                    wanted.append((key, leaves.size(at)))
+                else:
+                    here_bytes += leaves.size(at) or 0
+            self._at(self._done_bytes + here_bytes, self._total_bytes)
+            for each in wanted:
+                yield each
+            asked = set(part)  # those of the part before may be on their way; of older ones the store knows
+
+    async def _leaf(self, key: BlockKey, promised: int | None) -> None:
+        """`promised`: 0 is what some tools write for the size of a file in a folder."""
+        block = await self._client.block(key)
+        if promised and cids.codec_of(key) == cids.RAW and len(block) != promised:
+            raise DagError(f"{cids.to_text(key)} has {len(block)} bytes, what links to it says {promised}")
+        await self._store([Block(key, block)])
+
+    # --- both -------------------------------------------------------------------------------------------------------
+
+    async def _next(self, under_way: set[asyncio.Task[T]]) -> list[T]:
+        """Waits for one at least, and takes out what is done. Raises what it raised."""
+        done = set[asyncio.Task[T]]()
+        while not done:
+            count = self._came_count
+            done, _ = await asyncio.wait(under_way, timeout=self._silent_seconds, return_when=asyncio.FIRST_COMPLETED)
+            if not done and count == self._came_count:
+                raise UnavailableError(self._nobody())
+        under_way -= done
+        for failure in [task.exception() for task in done]:
+            if failure is not None:
+                raise failure
+        return [task.result() for task in done]
+
+    def _nobody(self) -> str:
+        if self._came_count:
+            return (
+                f"nobody has sent any more of it for {self._silent_seconds:.0f} s. What came stays: run the same command again when "
+                "the machines that have it are online"
+            )
+        return (
+            f"nobody who can be reached has it (looked for {self._silent_seconds:.0f} s). Nothing was added. Is the IPFS node that has it running, "
+            "and in this network? If so, name it: --from /ip4/ADDRESS/tcp/4001/p2p/PEER-ID"
+        )
+
+    async def _store(self, blocks: Sequence[Block]) -> None:
+        self._came_count += len(blocks)
+        async with self._writing:
+            await self._transaction.put(blocks, partial(self._stored, sum(len(block.data) for block in blocks)))
+
+    def _stored(self, size_bytes: int) -> None:
+        self._at(self._done_bytes + size_bytes, self._total_bytes)
+
+    def _at(self, done_bytes: int, total_bytes: int) -> None:
+        self._done_bytes, self._total_bytes = done_bytes, total_bytes
+        self._report(Progress(done_bytes, max(done_bytes, total_bytes) if total_bytes else 0))
+
+
+class _Node(NamedTuple):
+    key: BlockKey
+    depth: int
+
+
+async def _below(node: _Node, block: bytes) -> list[_Node]:
+    """The dag-pb blocks that it links to, the last first. Raises DagError."""
+    if node.depth > DAG_DEPTH_MAX:
+        raise DagError(f"it has nodes more than {DAG_DEPTH_MAX} deep")
+    work = partial(_linked, node.key, block)
+    keys = work() if len(block) <= _INLINE_BYTES else await asyncio.to_thread(work)
+    return [_Node(key, node.depth + 1) for key in reversed(keys)]
+
+
+def _linked(key: BlockKey, block: bytes) -> list[BlockKey]:
+    links = open_node(key, block).links()
+    return list(dict.fromkeys(cids.to_key(link.cid) for link in links if cids.codec_of(link.cid) == cids.DAG_PB))
+
+
+async def _cancel(tasks: set[asyncio.Task[T]]) -> None:
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+
+
+def _gone(root: bytes) -> UnavailableError:
+    return UnavailableError(f"blocks of {cids.to_text(root)} have gone while it was fetched. Try again")

@@ -1,0 +1,89 @@
+"""Reads the users of the tree that is installed into, and creates the system user `ralnode`."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import shutil
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from ralnode.api import LocalError
+from ralnode.cli import system
+from ralnode_install.layout import USER, Layout
+from ralnode_install.relocation import Owner
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    name: str
+    uid: int
+    gid: int
+    home: Path
+
+    def expand(self, path: str) -> Path:
+        """Make a path from this user's configuration absolute."""
+        return self.home / path.removeprefix("~/")
+
+
+def users(layout: Layout) -> list[User]:
+    """List the users in /etc/passwd, and the one who called sudo, who may come from a directory service."""
+    rows = [line.split(":") for line in _lines(layout.at("/etc/passwd"))]
+    if layout == Layout():
+        with suppress(KeyError):
+            rows.append([str(each) for each in pwd.getpwnam(invoker())])
+    return [
+        User(row[0], int(row[2]), int(row[3]), layout.at(row[5]))
+        for row in rows
+        if len(row) == 7 and row[2].isdigit() and row[3].isdigit()
+    ]
+
+
+def invoker() -> str:
+    """Name the user on whose behalf this command runs."""
+    return os.environ.get("SUDO_USER") or os.environ.get("DOAS_USER") or os.environ.get("USER") or "root"
+
+
+def owner(layout: Layout) -> Owner:
+    """Return the ids of the user ralnode, who must exist."""
+    return next(Owner(user.uid, user.gid) for user in users(layout) if user.name == USER)
+
+
+def exists(layout: Layout) -> bool:
+    return group_id(layout) is not None
+
+
+def group_id(layout: Layout) -> int | None:
+    """The number of the group ralnode; a user of that name has one."""
+    for line in _lines(layout.at("/etc/group")):
+        name, _password, number, *_ = [*line.split(":"), "", "", ""]
+        if name == USER and number.isdigit() and _has_user(layout):
+            return int(number)
+    return None
+
+
+def _has_user(layout: Layout) -> bool:
+    return any(user.name == USER for user in users(layout))
+
+
+def _lines(file: Path) -> list[str]:
+    return file.read_text(errors="replace").splitlines() if file.is_file() else []
+
+
+def make(layout: Layout, sysusers: Path) -> None:
+    """By systemd-sysusers from its file, or by useradd where that is not. Raises LocalError."""
+    if shutil.which("systemd-sysusers"):
+        line = ["systemd-sysusers", f"--root={layout.root}", str(sysusers.resolve())]
+    elif shutil.which("useradd"):
+        line = ["useradd", "--root", str(layout.root), "--system", "--user-group", "--no-create-home",
+                "--home-dir", "/var/lib/ralnode", "--shell", "/usr/sbin/nologin", USER]  # fmt: skip
+    else:
+        raise LocalError(
+            f"cannot make the user {USER}: neither systemd-sysusers nor useradd is here. Make it, run this again"
+        )
+    done = system.run(line)
+    if not exists(layout):
+        raise LocalError(
+            f"cannot make the user {USER}: {' '.join(line)} said: {done.stderr.strip() or done.returncode}"
+        )

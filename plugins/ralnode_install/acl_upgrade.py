@@ -1,0 +1,112 @@
+"""Hands the folders that release 0.2.0 opened with ACLs over to the reader, and then removes those ACLs. For root.
+
+ralnode-watch-upgrade.service runs this while a unit has such folders. Each folder goes through three stages:
+
+    1. It is granted to the reader, which is tested. If the test fails, the node goes on reading it through the ACLs.
+    2. The node has scanned it through the reader, and no content depends on blocks that are linked into local files.
+    3. The links into it are dropped. Its ACLs are removed, and so is its bind mount, which ends with the node's next start.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+from ralnode.api import LocalError, RalnodeError, UnavailableError
+from ralnode.cli.client import NodeClient
+from ralnode.control.protocol.jsonable import from_jsonable
+from ralnode_install import access, account, acl, data_folder_dropin, units
+from ralnode_install.layout import USER
+from ralnode_watch.granting import Service
+from ralnode_watch.messages import FolderLine, FoldersAnswer, LinkedAnswer
+
+
+def upgrade_folder(service: Service, folder: Path) -> list[str]:
+    """Move a folder through the stages that are possible now, and return notes. Raises RalnodeError if it still needs its ACLs."""
+    known = from_jsonable(FoldersAnswer, _ask(service, "list"))
+    if line := next((each for each in known.folders if each.path == str(folder)), None):
+        if line.follows_top_links and access.has_links(folder):
+            access.forget_acl_grant(service.config, folder)  # from now on the user manages these ACLs
+            return [f"{folder} keeps its ACLs, since the node follows the links in it"]
+        _hand_over(service, line, has_reader=known.has_reader)
+    _drop_links(service, folder)
+    for config in service.layout.configs:  # all nodes run as one user, so any may have linked a file of this folder
+        if config != service.config and service.layout.control_socket(config).exists():
+            _drop_links(Service(service.layout, config), folder)
+    return remove_acls(service, folder)
+
+
+def _hand_over(service: Service, line: FolderLine, *, has_reader: bool) -> None:
+    folder = Path(line.path)
+    if not has_reader:
+        raise UnavailableError("the service's unit file is from an older release")
+    if folder not in service.grants() and line.state != "missing":
+        with service.granting(folder, service.plan_grant(folder)):
+            pass
+    if not line.read_as or line.state in ("missing", "failed", "scanning"):
+        raise UnavailableError(line.problem or "the reader has not scanned it yet")
+
+
+def _drop_links(service: Service, folder: Path) -> None:
+    """Have a node forget its links into a folder. Raises UnavailableError while any content still needs a link."""
+    count = from_jsonable(LinkedAnswer, _ask(service, "unlink", path=str(folder))).uncopied_count
+    if count is None:
+        raise UnavailableError("the node is still listing its blocks")
+    if count:
+        raise UnavailableError(f"the node still reads files where they lie, because they have no copy yet ({count:,})")
+
+
+def _ask(service: Service, action: str, **params: str) -> object:
+    return NodeClient([service.layout.control_socket(service.config)]).post(f"/v1/folders/{action}", {}, params)
+
+
+def remove_acls(service: Service, folder: Path) -> list[str]:
+    """Remove a folder's ACLs, except those that another folder or unit needs, and return notes. Raises LocalError."""
+    layout, notes = service.layout, list[str]()
+    uid, parents = account.owner(layout).uid, access.read_acl_grants(service.config)[folder]
+    needed = [
+        path
+        for each in layout.configs
+        for path in access.read_acl_grants(each)
+        if (each, path) != (service.config, folder)
+    ]
+    needed += [path for each in layout.configs for path in access.watched_paths(each)]
+    needed += filter(None, (access.configured_path(each, "data_dir") for each in layout.configs))
+    try:
+        if shared := [each for each in needed if each.is_relative_to(folder) or folder.is_relative_to(each)]:
+            notes.append(f"the user {USER} keeps its ACLs in {folder}, since a node uses {shared[0]}")
+        else:
+            with suppress(FileNotFoundError):
+                acl.revoke_tree(folder, uid)
+        for parent in parents:
+            if not any(each.is_relative_to(parent) for each in needed):
+                with suppress(FileNotFoundError):
+                    acl.revoke_entry(parent, uid)
+        access.forget_acl_grant(service.config, folder)
+    except OSError as error:
+        raise LocalError(f"the ACLs for the user {USER} were not removed from {folder}: {error.strerror}") from error
+    return notes
+
+
+def upgrade_all(services: list[Service]) -> tuple[list[str], list[str]]:
+    """Advance every folder of these services. Return what was done, and why the other folders keep their ACLs."""
+    done, waiting = list[str](), list[str]()
+    for service in services:
+        for folder in access.read_acl_grants(service.config):
+            try:
+                done += upgrade_folder(service, folder) or [f"removed the ACLs for the user {USER} from {folder}"]
+            except RalnodeError as error:
+                waiting.append(f"{folder} keeps its ACLs for now: {error}")
+        update_bind_mounts(service)
+    return done, waiting
+
+
+def update_bind_mounts(service: Service) -> bool:
+    """Drop the bind mounts of the folders without ACLs from a unit. Return whether it has changed."""
+    step = data_folder_dropin.grants_step(service.layout, service.config)
+    if step.is_done():
+        return False
+    step.do()
+    if service.layout.is_running_system:
+        units.reload_units()
+    return True

@@ -1,0 +1,122 @@
+"""`ralnode install`."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from ralnode.api import LocalError, RefusedError, UsageError
+from ralnode.cli.context import global_options
+from ralnode.cli.option_checks import refuse_given
+from ralnode.cli.output import show_json
+from ralnode.cli.path_arguments import file_path
+from ralnode.cli.text import clean
+from ralnode_install import account
+from ralnode_install.access import unreadable_notes
+from ralnode_install.install_steps import beside_package, check, placing
+from ralnode_install.layout import Layout
+from ralnode_install.node_migration import Choice, hold_service, plan_nodes
+from ralnode_install.program import Program, build_of, this_program
+from ralnode_install.step import Plan, Report, carry_out
+
+IN_WORDS = {"done": "done: ", "kept": "already done: ", "would": "would "}
+
+
+@dataclass(frozen=True, slots=True)
+class Installed:
+    build: str
+    steps: list[Report]
+    notes: list[str]
+
+
+def command(
+    ctx: typer.Context,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
+    now: Annotated[bool, typer.Option("--now", help="Start the service now and at every boot.")] = False,
+    root: Annotated[
+        Path, typer.Option(metavar="FOLDER", parser=file_path, help="Install into this folder, to build a disk image.")
+    ] = Path("/"),
+    source: Annotated[
+        Path | None,
+        typer.Option(
+            "--from",
+            metavar="FOLDER",
+            parser=file_path,
+            help="Carry over the node in this folder.",
+            show_default="yours",
+        ),
+    ] = None,
+    new_node: Annotated[bool, typer.Option("--new-node", help="Carry no node over; start an empty one.")] = False,
+    postinst: Annotated[bool, typer.Option("--postinst", hidden=True, help="For the Debian package.")] = False,
+) -> None:
+    """Install this executable as a system service.
+
+    Copies it to /opt/ralnode and creates the user ralnode, systemd units, the command in /usr/local/bin, a commented
+    configuration file, a man page and shell completions. The node that you have run so far becomes the service; stop it
+    first. Run this again after changing data_dir, to move the node, or sources_dir. With the Debian package it does only
+    that. Run it from a newer executable to upgrade: nodes restart, configuration and data are kept. To undo: ralnode
+    uninstall.
+
+    \b
+    Examples:
+      sudo ./ralnode install --now
+      ./ralnode install --dry-run
+    """
+    refuse_given(ctx, "--node", "--socket", "--config", because="this installs the service of this machine")
+    layout, program, is_json = Layout(root.absolute()), this_program(), global_options(ctx).json
+    if source and (new_node or layout != Layout()):
+        raise UsageError("--from cannot be combined with --new-node or --root. Nothing was changed")
+    if not (is_packaged := _is_the_packages(layout, program)):
+        check(layout, program)
+    if not dry_run:
+        refuse_without_root("installing", "install")
+    if postinst and not dry_run:
+        if folder := hold_service(layout):
+            typer.echo(f"ralnode: found a node in {clean(str(folder))}; the service waits for it to be carried over")
+        return
+    nodes = _plan(layout, Choice(account.invoker(), source, is_new=new_node))
+    steps = beside_package(layout, nodes, start=now) if is_packaged else placing(layout, program, nodes, start=now)
+    reports = []
+    for report in carry_out(steps, dry_run=dry_run):
+        reports.append(report)
+        if not is_json:
+            typer.echo(IN_WORDS[report.state] + clean(report.what))
+    if layout == Layout() and os.geteuid() == 0 and account.exists(layout):
+        nodes.notes += unreadable_notes(layout)
+    if is_json:
+        show_json(Installed(program.build, reports, nodes.notes))
+    elif not (reports or nodes.notes or nodes.faults):
+        typer.echo(f"ralnode {program.version} is already installed by its Debian package; there is nothing to do")
+    elif not (dry_run or now or is_packaged):
+        typer.echo("to start it now and at every boot: systemctl enable --now ralnode")
+    for note in () if is_json else nodes.notes:
+        typer.echo(f"! {clean(note)}")
+    if nodes.faults:
+        raise LocalError("; ".join(f"{unit} keeps its earlier folders: {why}" for unit, why in nodes.faults.items()))
+
+
+def _plan(layout: Layout, choice: Choice) -> Plan:
+    """Plan what happens to this machine's nodes. A disk image gets none of them."""
+    if layout != Layout():
+        return Plan()
+    if os.geteuid() != 0 and account.exists(layout):
+        return Plan(notes=["only root can see whether a node must be moved: sudo ralnode install --dry-run"])
+    try:
+        return plan_nodes(layout, choice)
+    except OSError as error:
+        raise LocalError(f"cannot look for this machine's nodes: {error}. Nothing was changed") from error
+
+
+def _is_the_packages(layout: Layout, program: Program) -> bool:
+    return bool(program.build) and layout.debian_program.exists() and build_of(layout.debian_papers) == program.build
+
+
+def refuse_without_root(doing: str, word: str) -> None:
+    if os.geteuid() != 0:
+        raise RefusedError(
+            f"{doing} needs root. Nothing was changed. Use sudo ralnode {word}, or see what it would do with --dry-run"
+        )

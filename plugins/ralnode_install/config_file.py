@@ -1,0 +1,81 @@
+"""Reads a configuration file as flat settings, and adds settings to one without touching its other lines."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import tomllib
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from ralnode.api import ConfigError
+from ralnode.api.files import atomic_write
+from ralnode.api.typed_text import decode_text
+from ralnode.core.config.toml_file import parse_toml
+from ralnode_install import account
+from ralnode_install.layout import Layout
+
+Key: TypeAlias = tuple[str, ...]
+"""Tables and name: `("ui", "web", "hosts")`."""
+
+
+def read_settings(file: Path) -> dict[Key, Any]:
+    """Read all settings of a file; a missing file has none. Raises ConfigError and OSError."""
+    try:
+        return dict(_flatten(parse_toml(decode_text(file.read_bytes()))))
+    except (FileNotFoundError, NotADirectoryError):
+        return {}
+    except ValueError as error:
+        raise ConfigError(f"cannot read the configuration {file}: {error}. Nothing was changed") from error
+
+
+def write_config(layout: Layout, file: Path, content: bytes) -> None:
+    """Write a configuration that only root and the service can read."""
+    file.parent.mkdir(parents=True, exist_ok=True)
+    atomic_write(file, content, 0o640)
+    share_with_service(layout, file)
+
+
+def share_with_service(layout: Layout, file: Path) -> None:
+    """Give a configuration to root and the service's group."""
+    if os.geteuid() == 0:
+        os.chown(file, 0, account.group_id(layout) or 0)
+
+
+def _flatten(table: Mapping[str, Any], above: Key = ()) -> Iterator[tuple[Key, Any]]:
+    for name, value in table.items():
+        if isinstance(value, dict):
+            yield from _flatten(value, (*above, name))
+        else:
+            yield (*above, name), value
+
+
+def canonical(key: Key) -> str:
+    """Name a setting without its unit: `capacity` and `capacity_bytes` are the same one."""
+    return re.sub(r"_(bytes|seconds)$", "", ".".join(key))
+
+
+def with_settings(text: str, settings: Mapping[Key, Any]) -> str:
+    """Insert new settings below the headers of their tables. Raises ConfigError unless the result parses to them."""
+    wanted = dict(_flatten(tomllib.loads(text))) | dict(settings)
+    for (*tables, name), value in settings.items():
+        header = f"[{'.'.join(map(_quoted, tables))}]"
+        line = f"{_quoted(name)} = {json.dumps(value, ensure_ascii=False, default=str)}"
+        if found := re.search(rf"^[ \t]*{re.escape(header)}.*", text, re.MULTILINE):
+            text = f"{text[: found.end()]}\n{line}{text[found.end() :]}"
+        else:
+            text += f"\n{header}\n{line}\n"
+    with suppress(ValueError):
+        if dict(_flatten(tomllib.loads(text.encode().decode()))) == wanted:
+            return text
+    raise ConfigError(
+        f"cannot add {', '.join(map(canonical, settings))} to the service's configuration. The node was not moved. "
+        "Write them there yourself, then run this again"
+    )
+
+
+def _quoted(name: str) -> str:
+    return name if re.fullmatch(r"[\w-]+", name, re.ASCII) else json.dumps(name, ensure_ascii=False)

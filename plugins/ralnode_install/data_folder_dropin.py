@@ -1,0 +1,83 @@
+"""The drop-in that opens a unit's sandbox for its data folder and its watched folder, and makes it wait for the disk."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from ralnode_install.access import configured_path, is_hidden, read_acl_grants, watched_paths
+from ralnode_install.layout import Layout
+from ralnode_install.step import Step, writing
+
+DROP_IN: Final = "50-data-folder.conf"
+_GRANTS_DROP_IN: Final = "51-watched-folders.conf"
+_HEAD: Final = "# Made by `ralnode install` for the folders of /{config}; running that writes it again."
+
+
+def steps(layout: Layout) -> Iterator[tuple[str, Step]]:
+    """Yield units with the step that writes or removes their drop-in. The owner's own drop-ins are left alone."""
+    stale = made(layout)
+    for config in layout.configs:
+        unit = layout.unit_of(config)
+        if lines := _lines(layout, config):
+            place, head = layout.drop_in_dir(unit) / DROP_IN, _HEAD.format(config=config.relative_to(layout.root))
+            stale = [each for each in stale if each != place]
+            yield unit, writing(place, "\n".join([head, *lines, ""]))
+        if any(map(is_hidden, read_acl_grants(config))):
+            stale = [each for each in stale if each != layout.drop_in_dir(unit) / _GRANTS_DROP_IN]
+            yield unit, grants_step(layout, config)
+    for place in stale:
+        yield place.parent.name.removesuffix(".service.d"), removing(place)
+
+
+def grants_step(layout: Layout, config: Path) -> Step:
+    """Return the step that writes or removes the drop-in for the folders that still have the ACLs of 0.2.0."""
+    place = layout.drop_in_dir(layout.unit_of(config)) / _GRANTS_DROP_IN
+    binds = _read_only_binds(read_acl_grants(config))
+    lines = ["# Made by `ralnode watch`, which writes it again.", "[Service]", "ProtectHome=tmpfs", *binds, ""]
+    return writing(place, "\n".join(lines)) if binds else removing(place)
+
+
+def made(layout: Layout) -> list[Path]:
+    folder = layout.at("/etc/systemd/system")
+    return sorted(file for name in (DROP_IN, _GRANTS_DROP_IN) for file in folder.glob(f"ralnode*.service.d/{name}"))
+
+
+def allowed_folders(layout: Layout, unit: str) -> list[Path]:
+    """Read from a unit's drop-in the data folder that it was last installed with."""
+    file = layout.drop_in_dir(unit) / DROP_IN
+    found = re.findall(r'^RequiresMountsFor="(.*)"$', file.read_text(encoding="utf-8") if file.exists() else "", re.M)
+    return [Path(re.sub(r"[\\%](.)", r"\1", each)) for each in found]
+
+
+def removing(place: Path) -> Step:
+    def do() -> None:
+        place.unlink()
+        if not any(place.parent.iterdir()):
+            place.parent.rmdir()
+
+    return Step(f"remove {place}", lambda: not place.exists(), do)
+
+
+def _lines(layout: Layout, config: Path) -> list[str]:
+    """List a drop-in's lines. With `-` before a path, the node itself reports a missing folder, in better words."""
+    unit, service = [], []
+    binds = _read_only_binds(watched_paths(config))
+    folder = configured_path(config, "data_dir")
+    if folder is not None and not folder.is_relative_to(Layout().state_dir(layout.unit_of(config))):
+        unit = ["[Unit]", f'RequiresMountsFor="{_escape(folder)}"', ""]
+        service = [f'ReadWritePaths="-{_escape(folder)}"']
+        binds += [f'BindPaths="-{_escape(path)}"' for path in sorted({folder, folder.resolve()}) if is_hidden(path)]
+    if binds:
+        service += ["ProtectHome=tmpfs", *binds]  # home folders are empty, except for these
+    return [*unit, "[Service]", *service] if service else []
+
+
+def _read_only_binds(paths: Iterable[Path]) -> list[str]:
+    return [f'BindReadOnlyPaths="-{_escape(path)}"' for path in paths if is_hidden(path)]
+
+
+def _escape(path: Path) -> str:
+    return str(path).replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%")

@@ -1,0 +1,262 @@
+"""The steps of `ralnode disk add`. Planning changes nothing, and refuses whatever can be known beforehand.
+
+The order makes every interruption harmless. The folder gets its key and the pool's secret before a configuration names
+it, and the unit is enabled only once a start without that disk would be refused. The secret goes from the main node's
+socket into the data folder, and nowhere else.
+"""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from ralnode.api import Address, LocalError, NodeStatus, RefusedError, UnavailableError, UsageError
+from ralnode.api.filesystem import file_system_type
+from ralnode.api.quantities import format_size
+from ralnode.core.config.host import default_host
+from ralnode.identity.data_dir import BOOT_FILE
+from ralnode.identity.data_dir_record import DataDirRecord
+from ralnode.identity.held_folder import hold_folder
+from ralnode.identity.identity import SECRET_BYTES, SECRET_FILE, open_identity, replace_secret, store_secret
+from ralnode.identity.join_code import JoinCode
+from ralnode.identity.move_marker import is_occupied, node_id, refuse_if_moved
+from ralnode.identity.secret_file import read_secret
+from ralnode.identity.suitability import find_flaw, flaw_of_type
+from ralnode_install import access, account, data_folder_dropin, disk_settings, node_migration, units
+from ralnode_install.config_file import Key, read_settings, share_with_service, write_config
+from ralnode_install.devices import mount_of
+from ralnode_install.disks import MAIN, UP, Disk, wait_until
+from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
+from ralnode_install.step import Plan, Step, never
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    place: Path
+    """Resolved: where the disk is mounted, or a folder on it."""
+    name: str | None = None
+    capacity_bytes: int | None = None
+    same_disk: bool = False
+    dry_run: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _Pool:
+    """The pool as the main node knows it."""
+
+    main: Disk
+    me: NodeStatus
+    nodes: tuple[NodeStatus, ...]
+    code: JoinCode
+
+
+def plan_adding(disks: list[Disk], request: Request) -> tuple[Disk, Plan]:
+    """Plan a new disk, or what is still missing for a known one. Raises RalnodeError and OSError."""
+    folder, pool, plan = data_folder(request.place), _ask_main(disks[0]), Plan()
+    disk = next((each for each in disks if each.folder.resolve() == folder), None)
+    if disk is pool.main:
+        raise RefusedError(f"{folder} is the data folder of the main node. Nothing was changed")
+    has_run = (folder / BOOT_FILE).exists()
+    if disk is None:
+        _check_disk(disks, folder, request)
+        check_folder(folder, pool.code.secret, pool.nodes)
+        disk = _plan_new(disks, pool, folder, request, plan)
+    else:
+        _plan_known(disk, pool, request, plan)
+    plan.steps += _starting(disk, pool)
+    if size := request.capacity_bytes:
+        plan.steps += [_resizing(disk, size)] if has_run or disk in disks else []
+    point = mount_of(folder).point
+    if point != Path("/") and not units.show(str(point), "FragmentPath"):
+        plan.notes.append(f"{point} is not in /etc/fstab. After a reboot this disk is used only if it is mounted")
+    if pool.main.options.announce and not disk.options.announce:
+        plan.notes.append(f"the main node sets announce; forward this node's ports too, and set it in {disk.config}")
+    return disk, plan
+
+
+def data_folder(place: Path) -> Path:
+    """Choose the data folder: `ralnode` in `place`, unless that is one already. Raises RalnodeError."""
+    if point := units.missing_mount(place):
+        raise LocalError(f"{point} is not mounted. Nothing was changed. Mount it, then run this again")
+    if place.is_block_device():
+        raise UsageError(f"{place} is a device. Nothing was changed. Mount it, and name the folder where it is mounted")
+    if not str(place).isprintable():
+        raise UsageError(f"systemd cannot name the folder {str(place)!r}. Nothing was changed")
+    if not place.is_dir():
+        raise UsageError(f"there is no folder {place}. Nothing was changed. Name the folder where the disk is mounted")
+    return place if is_occupied(place) or (place.name == MAIN and not place.is_mount()) else (place / MAIN).resolve()
+
+
+def _ask_main(main: Disk) -> _Pool:
+    nodes = main.nodes()
+    if not nodes:
+        raise UnavailableError(
+            "the main node must run, so that the disk can join its pool. Nothing was changed. Start it: "
+            "sudo systemctl start ralnode"
+        )
+    me = next(node for node in nodes if node.is_me)
+    return _Pool(main, me, nodes, JoinCode.decode(main.client.command("invite")["code"]))
+
+
+def _check_disk(disks: list[Disk], folder: Path, request: Request) -> None:
+    """Refuse a file system that cannot hold a node, and a disk that is in use."""
+    place = request.place
+    flaw = flaw_of_type(file_system_type(folder)) or (None if request.dry_run else find_flaw(place))  # it writes
+    if flaw:
+        remedy = flaw.remedy.replace("set [node] data_dir to", "use").replace("or to an image", "or an image")
+        raise RefusedError(f"{place} is {flaw.found}. Nothing was changed. To fix this, {remedy}")
+    if commands := access.entry_commands(disks[0].layout, folder):
+        raise RefusedError(
+            f"the service could not reach {folder}. Nothing was changed. Let it: {' && '.join(commands)}"
+        )
+    users = {Path("/"): "the system"} | {disk.folder: f"the node in {disk.folder}" for disk in disks}
+    mine = mount_of(folder).disks
+    for other, user in users.items():
+        if other != Path("/") and folder.is_relative_to(other.resolve()):
+            raise RefusedError(f"{folder} is inside the folder of {user}. Nothing was changed")
+        if not request.same_disk and (shared := mine & mount_of(other).disks):
+            raise RefusedError(
+                f"{place} is on the same disk ({', '.join(sorted(shared))}) as {user}. Nothing was changed. Is the new "
+                "disk mounted? To use this one anyway, add --same-disk; two copies on one disk are lost together"
+            )
+
+
+def check_folder(folder: Path, secret: bytes, nodes: tuple[NodeStatus, ...]) -> None:
+    """Raise RalnodeError unless the folder is empty, or holds a stopped node of the pool with this secret."""
+    refuse_if_moved(folder)
+    if not is_occupied(folder):
+        if folder.exists() and any(not each.name.startswith(("lost+found", ".ralnode-")) for each in folder.iterdir()):
+            raise RefusedError(f"{folder} has other files. Nothing was changed. Name another folder on this disk")
+        return
+    if read_secret(folder / SECRET_FILE, SECRET_BYTES) != secret:
+        raise RefusedError(
+            f"{folder} holds a node without this pool's secret: one of another pool, or from before `ralnode rotate`. "
+            "Nothing was changed. Move it away, or name another folder on this disk"
+        )
+    check_stopped(folder)
+    found = node_id(folder)
+    if twin := next((node for node in nodes if node.id == found and node.liveness in UP), None):
+        raise RefusedError(f"{folder} holds the key of {twin.name}, which is online. Nothing was changed")
+    check_move(folder, folder)
+
+
+def _plan_new(disks: list[Disk], pool: _Pool, folder: Path, request: Request, plan: Plan) -> Disk:
+    main, layout, found, prefix = pool.main, pool.main.layout, node_id(folder), f"{pool.me.name}-"
+    taken = {disk.name for disk in disks}
+    taken |= {
+        node.name.removeprefix(prefix) for node in pool.nodes if node.name.startswith(prefix) and node.id != found
+    }
+    taken |= {state.name.removeprefix(f"{MAIN}-") for state in layout.data_dirs if is_occupied(state)}
+    name = disk_settings.choose_name(folder.parent if folder.name == MAIN else folder, request.name, taken)
+    node, config = disk_settings.node_name(pool.me.name, name), layout.config_dir / f"{name}.toml"
+    ports = disk_settings.choose_ports(layout, main.options.listen_host)
+    own: dict[Key, Any] = {("node", "name"): node, ("node", "data_dir"): str(folder), **ports}
+    own |= _location(pool)
+    what = "write {}: node {}, TCP port {}, UDP port {}".format(config, node, *ports.values())
+    if not (folder / BOOT_FILE).exists():  # a node that has run knows its capacity
+        own["node", "capacity_bytes"] = size = _capacity(main, folder, request)
+        what += f", capacity {format_size(size)}"
+    text = disk_settings.configuration(read_settings(main.config), own)
+    disk = Disk(layout, config, replace(main.options, name=node, data_dir=folder, announce=()))
+    verb = "take over the" if found else "create a"
+    plan.steps += [
+        Step(f"{verb} node of this pool in {folder}", never, lambda: _create(disk, pool.code.secret)),
+        Step(what, never, lambda: write_config(layout, config, text.encode())),
+    ]
+    return disk
+
+
+def _location(pool: _Pool) -> dict[Key, str]:
+    """Return the main node's host and zone where its file does not tell them: a drop-in may set them."""
+    inherited = {"host": pool.main.options.host or default_host(), "zone": pool.main.options.zone}
+    return {("node", key): getattr(pool.me, key) for key, value in inherited.items() if getattr(pool.me, key) != value}
+
+
+def _capacity(main: Disk, folder: Path, request: Request) -> int:
+    point = mount_of(folder).point
+    is_whole_disk = all(each == folder or each.name == "lost+found" for each in point.iterdir())
+    room_bytes = disk_settings.free_bytes(request.place) - main.options.disk_floor_bytes
+    return disk_settings.choose_capacity(room_bytes, request.capacity_bytes, is_whole_disk=is_whole_disk)
+
+
+def _create(disk: Disk, secret: bytes) -> None:
+    make_data_folder(disk.folder, account.owner(disk.layout))
+    with hold_folder(disk.folder) as held:
+        store_secret(held, secret)
+        open_identity(held)
+
+
+def _plan_known(disk: Disk, pool: _Pool, request: Request, plan: Plan) -> None:
+    """Check that a configured disk still holds its node, and give it the secret if it has missed a change of that."""
+    if request.name not in (None, disk.name):
+        raise UsageError(f"this disk is already in use as {disk.name}; leave --name out. Nothing was changed")
+    found = node_id(disk.folder)
+    if not found:
+        raise RefusedError(
+            f"the node {disk.options.name} is not in {disk.folder}. Nothing was changed. Mount its disk. If that is "
+            f"gone for good, first run: sudo ralnode disk remove {shlex.quote(disk.name)} --lost"
+        )
+    DataDirRecord(disk.folder, disk.layout.state_dir(disk.unit)).check()
+    if pool.main.sees(found) or read_secret(disk.folder / SECRET_FILE, SECRET_BYTES) == pool.code.secret:
+        return
+    if all(node.id != found for node in pool.nodes):
+        raise RefusedError(f"{disk.unit} in {disk.folder} is a node of another pool. Nothing was changed")
+
+    def renew() -> None:
+        units.systemctl("stop", disk.unit)
+        with hold_folder(disk.folder.resolve()) as held:
+            replace_secret(held, pool.code.secret)
+
+    plan.steps.append(Step(f"give {disk.options.name} the pool's new secret", never, renew))
+
+
+def _starting(disk: Disk, pool: _Pool) -> list[Step]:
+    layout, unit = disk.layout, disk.unit
+
+    def start() -> None:
+        share_with_service(layout, disk.config)  # an interruption may have come between writing and this
+        if units.show(unit, "ActiveState") in ("inactive", "failed"):
+            move_node(disk.folder, disk.folder, account.owner(layout))  # gives it what root has written there
+        node_migration.record_node(layout, unit, disk.folder)
+        for each, step in data_folder_dropin.steps(layout):
+            if each == unit and not step.is_done():
+                step.do()
+        units.reload_units()
+        units.copy_address_filter(MAIN, unit)
+        units.start_now_and_at_boot(unit)
+
+    def has_joined() -> bool:
+        node = disk.status()
+        return node is not None and not node.draining and pool.main.sees(node.id)
+
+    def join() -> None:
+        wait_until(lambda: disk.status() is not None, f"{unit} did not answer")
+        disk.client.command("drain", {"draining": False})
+        disk.client.command("hint_peer", {"addresses": list(map(str, _addresses(pool)))})
+        wait_until(has_joined, f"{unit} runs, but has not met the main node (see journalctl -u {unit})")
+
+    is_started = disk.status() is not None and units.show(unit, "UnitFileState") == "enabled"
+    return [
+        Step(f"start {unit}, now and at every boot", lambda: is_started and disk.status() is not None, start),
+        Step(f"put {disk.options.name} to use in the pool of {pool.me.name}", has_joined, join),
+    ]
+
+
+def _addresses(pool: _Pool) -> list[Address]:
+    """List where the main node listens. Loopback stays right when the machine gets another address."""
+    options = pool.main.options
+    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(options.listen_host, options.listen_host)
+    return [*([Address(host, options.transport_port)] if options.transport_port else []), *pool.code.addresses]
+
+
+def _resizing(disk: Disk, size_bytes: int) -> Step:
+    def resize() -> None:
+        disk.client.command("capacity", {"capacity_bytes": size_bytes})
+
+    return Step(
+        f"set its capacity to {format_size(size_bytes)}",
+        lambda: (node := disk.status()) is not None and node.capacity_bytes == size_bytes,
+        resize,
+    )

@@ -1,0 +1,207 @@
+"""`ralnode disk`."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from rich.console import Group, RenderableType
+
+from ralnode.api import LocalError, RefusedError, UsageError
+from ralnode.api.limits import CAPACITY_BYTES_MIN
+from ralnode.api.quantities import format_size
+from ralnode.cli.commands.capacity import parsed
+from ralnode.cli.confirmation import confirm
+from ralnode.cli.context import global_options
+from ralnode.cli.output import grid, plain, show, show_json
+from ralnode.cli.path_arguments import file_path
+from ralnode.cli.render.nodes import usage
+from ralnode.cli.text import clean
+from ralnode_install.command import IN_WORDS
+from ralnode_install.disk_add_steps import Request, plan_adding
+from ralnode_install.disk_remove_steps import plan_removing
+from ralnode_install.disks import Disk, DiskLine, all_disks, describe, find_disk
+from ralnode_install.layout import Layout
+from ralnode_install.step import Plan, Report, carry_out
+
+app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
+
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")]
+
+
+@dataclass(frozen=True, slots=True)
+class Disks:
+    disks: list[DiskLine]
+
+
+@dataclass(frozen=True, slots=True)
+class Changed:
+    name: str
+    node: str
+    unit: str
+    data_dir: str
+    steps: list[Report]
+    notes: list[str]
+
+
+@app.callback(invoke_without_command=True)
+def overview(ctx: typer.Context) -> None:
+    """Add, list or remove the disks of this machine's service.
+
+    Each disk is a node of its own. The disks of one machine count as one machine, so the copies of a file go to
+    different machines whenever there are several.
+
+    \b
+    Examples:
+      sudo ralnode disk add /mnt/disk2
+      sudo ralnode disk list
+      sudo ralnode disk remove /mnt/disk2
+    """
+    if ctx.invoked_subcommand is None:
+        list_disks(ctx)
+
+
+@app.command("add")
+def add(
+    ctx: typer.Context,
+    folder: Annotated[Path, typer.Argument(metavar="FOLDER", parser=file_path, help="Where the disk is mounted.")],
+    capacity: Annotated[
+        str | None,
+        typer.Option(
+            metavar="SIZE",
+            help="How much of it to share, such as 2TB.",
+            show_default="90 % of an empty disk, else half of what is free",
+        ),
+    ] = None,
+    name: Annotated[
+        str | None, typer.Option("--name", metavar="NAME", help="What to call the disk.", show_default="as its folder")
+    ] = None,
+    same_disk: Annotated[
+        bool, typer.Option("--same-disk", help="Go ahead although the system or another node is on this disk.")
+    ] = False,
+    dry_run: DryRun = False,
+) -> None:
+    """Add a mounted disk to the pool.
+
+    Makes a folder `ralnode` on it and starts a node there, now and at every boot. Other files on the disk are left
+    alone. Run it again to finish after an interruption, or to take back a removal.
+
+    \b
+    Examples:
+      sudo ralnode disk add /mnt/disk2
+      sudo ralnode disk add /mnt/usb --capacity 500GB --name red
+    """
+    capacity_bytes = None if capacity is None else parsed(capacity)
+    if capacity_bytes is not None and capacity_bytes < CAPACITY_BYTES_MIN:
+        raise UsageError(f"--capacity must be at least {format_size(CAPACITY_BYTES_MIN)}; add a unit, as in 500GB")
+    with _as_root(ctx, f"add {folder}"), _one_at_a_time():
+        request = Request(Path(os.path.realpath(folder)), name, capacity_bytes, same_disk, dry_run)
+        _carry_out(ctx, *plan_adding(_disks(ctx), request), dry_run=dry_run)
+
+
+@app.command("list")
+def list_disks(ctx: typer.Context) -> None:
+    """List the disks of this machine, the main node's first.
+
+    \b
+    Examples:
+      sudo ralnode disk list
+    """
+    if not os.access(Layout().config, os.R_OK) and Layout().config.exists():
+        raise RefusedError("this user may not see the service's disks; try sudo, or join the group ralnode")
+    disks = _disks(ctx)
+    main = disks[0].status()
+    show(ctx, Disks([describe(disk, main) for disk in disks]), _format)
+
+
+@app.command("remove")
+def remove(
+    ctx: typer.Context,
+    disk: Annotated[str, typer.Argument(metavar="DISK", help="Its name or folder, as in `ralnode disk list`.")],
+    one_copy: Annotated[
+        bool, typer.Option("--one-copy", help="Go ahead although some files will have one copy only.")
+    ] = False,
+    lost: Annotated[bool, typer.Option("--lost", help="The disk is dead or gone, and cannot be drained.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+    dry_run: DryRun = False,
+) -> None:
+    """Copy everything off a disk, then take it out of the pool.
+
+    Waits until other disks and machines have all its copies. To take it back meanwhile: ralnode disk add.
+
+    \b
+    Examples:
+      sudo ralnode disk remove /mnt/disk2
+      sudo ralnode disk remove disk2 --lost
+    """
+    if lost and one_copy:
+        raise UsageError("--one-copy is for a drain, and --lost drains nothing. Nothing was changed")
+    with _as_root(ctx, f"remove {disk}"):
+        disks = _disks(ctx)
+        found = find_disk(disks, disk)
+        plan = plan_removing(found, disks[0], one_copy=one_copy, is_lost=lost)
+        deed = "give up the copies on" if lost else "drain and remove"
+        confirm(clean(f"{deed} {found.options.name} ({found.folder})"), yes=yes or dry_run)
+        _carry_out(ctx, found, plan, dry_run=dry_run)
+
+
+def _disks(ctx: typer.Context) -> list[Disk]:
+    options = global_options(ctx)
+    if options.node or options.socket or options.config:
+        raise UsageError(
+            "`ralnode disk` works on this machine's service: leave out --node, --socket and --config, and unset "
+            "RALNODE_SOCKET and RALNODE_CONFIG. Nothing was changed"
+        )
+    return all_disks(Layout())
+
+
+@contextmanager
+def _as_root(ctx: typer.Context, deed: str) -> Iterator[None]:
+    """Refuse other users, and explain what the system refuses."""
+    if os.geteuid() != 0:
+        raise RefusedError(f"this needs root. Nothing was changed. Use sudo ralnode disk {ctx.info_name}")
+    try:
+        yield
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise LocalError(f"cannot {deed}: {error}. Fix that and run this again") from error
+
+
+@contextmanager
+def _one_at_a_time() -> Iterator[None]:
+    """Wait for another `disk add`, which might pick the same name and ports."""
+    folder = Layout().config_dir
+    descriptor = os.open(folder if folder.exists() else folder.parent, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _carry_out(ctx: typer.Context, disk: Disk, plan: Plan, *, dry_run: bool) -> None:
+    is_json, reports = global_options(ctx).json, []
+    for report in carry_out(plan.steps, dry_run=dry_run):
+        reports.append(report)
+        if not is_json:
+            typer.echo(IN_WORDS[report.state] + clean(report.what))
+    if is_json:
+        show_json(Changed(disk.name, disk.options.name, disk.unit, str(disk.folder), reports, plan.notes))
+    for note in () if is_json else plan.notes:
+        typer.echo(f"! {clean(note)}")
+
+
+def _format(answer: Disks) -> RenderableType:
+    table = grid("DISK", "NODE", "STATE", "USED OF CAPACITY", "FOLDER")
+    for disk in answer.disks:
+        used = usage(disk.used_bytes or 0, disk.capacity_bytes or 0)
+        table.add_row(disk.name, disk.node, disk.state, used, disk.data_dir, style="" if disk.is_running else "dim")
+    return Group(table, *(plain(f"{disk.name}: {disk.warning}", "yellow") for disk in answer.disks if disk.warning))

@@ -1,0 +1,104 @@
+"""Chooses the name, ports, capacity and other settings of a further disk's node. Changes nothing."""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import socket
+from collections.abc import Collection, Mapping
+from itertools import count
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api import LocalError, RefusedError, UsageError
+from ralnode.api.limits import CAPACITY_BYTES_MIN
+from ralnode.api.peer_text import GOSSIP_PORT, TRANSPORT_PORT
+from ralnode.api.quantities import format_size
+from ralnode_install.config_file import Key, canonical, read_settings, with_settings
+from ralnode_install.layout import DISK_HEAD, Layout
+
+_NAME_LENGTH_MAX: Final = 24
+_NODE_NAME_BYTES_MAX: Final = 64
+"""What gossip carries."""
+_PORTS_TRIED_MAX: Final = 500
+_OWN_SETTINGS: Final = re.compile(
+    r"node\.(name|data_dir|sources_dir|announce|capacity|join_code|secret_file|tls_\w+|\w+_port)"
+    r"|use\.(gateway|ui|service)|(gateway|ui|service(?!\.notify\.))\..*"
+)
+"""Not inherited: they describe one node, are secret, or open ports."""
+
+
+def node_name(machine: str, disk: str) -> str:
+    """Name a disk's node after its machine."""
+    room_bytes = _NODE_NAME_BYTES_MAX - len(disk) - 1
+    return f"{machine.encode()[:room_bytes].decode(errors='ignore')}-{disk}"
+
+
+def choose_name(place: Path, asked: str | None, taken: Collection[str]) -> str:
+    """Name a disk as asked, or after its folder. The name is part of a unit's name. Raises UsageError."""
+    if asked is None:
+        base = re.sub(r"[^a-z0-9]+", "-", place.name.lower())[: _NAME_LENGTH_MAX - 4].strip("-") or "disk"
+        return next(name for number in count(1) if (name := base if number == 1 else f"{base}-{number}") not in taken)
+    if not re.fullmatch(rf"[A-Za-z0-9][A-Za-z0-9_-]{{0,{_NAME_LENGTH_MAX - 1}}}", asked):
+        raise UsageError(f"--name takes up to {_NAME_LENGTH_MAX} letters, digits, - and _. Nothing was changed")
+    if asked in taken:
+        raise UsageError(f"the name {asked} is taken; choose another. Nothing was changed")
+    return asked
+
+
+def choose_ports(layout: Layout, listen_host: str) -> dict[Key, int]:
+    """Pick a transport and a gossip port that are free now, and that no node of this machine is set to use."""
+    taken = {
+        str(value)
+        for config in layout.configs
+        for key, value in read_settings(config).items()
+        if key[-1].endswith("port")
+    }
+    for offset in range(1, _PORTS_TRIED_MAX):
+        transport, gossip = TRANSPORT_PORT + offset, GOSSIP_PORT + offset
+        if not taken.isdisjoint({str(transport), str(gossip)}):
+            continue
+        if _is_free(listen_host, transport, socket.SOCK_STREAM) and _is_free(listen_host, gossip, socket.SOCK_DGRAM):
+            return {("node", "transport_port"): transport, ("node", "gossip_port"): gossip}
+    raise LocalError(f"found no free ports above {TRANSPORT_PORT} and {GOSSIP_PORT}. Nothing was changed")
+
+
+def _is_free(host: str, port: int, kind: socket.SocketKind) -> bool:
+    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, kind) as probe:
+        # As the transport does, so that closing connections do not count. With UDP it would hide a port in use.
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+        try:
+            probe.bind((host, port))
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:
+                raise
+            return False
+    return True
+
+
+def choose_capacity(room_bytes: int, asked_bytes: int | None, *, is_whole_disk: bool) -> int:
+    """Take what was asked, else 90 % of a disk that holds nothing else, or half of the room. Raises RefusedError."""
+    if room_bytes < max(asked_bytes or 0, CAPACITY_BYTES_MIN):
+        raise RefusedError(
+            f"this disk has room for {format_size(max(0, room_bytes))} above [node] disk_floor, not for "
+            f"{format_size(asked_bytes or CAPACITY_BYTES_MIN)}. Nothing was changed"
+        )
+    return asked_bytes or max(CAPACITY_BYTES_MIN, room_bytes * 9 // 10 if is_whole_disk else room_bytes // 2)
+
+
+def free_bytes(place: Path) -> int:
+    """Measure what a user other than root can still write there."""
+    found = os.statvfs(place)
+    return found.f_bavail * found.f_frsize
+
+
+def configuration(main: Mapping[Key, Any], own: Mapping[Key, Any]) -> str:
+    """Write a disk's configuration: the main node's settings, its `own`, and neither page nor gateways."""
+    inherited = {key: value for key, value in main.items() if not _OWN_SETTINGS.fullmatch(canonical(key))}
+    closed: dict[Key, Any] = {("use", "gateway"): [], ("use", "ui"): []}
+    if "notify" not in main.get(("use", "service"), "notify"):  # or the disk's node would send in its place
+        closed["use", "service"] = []
+    head = f"{DISK_HEAD}\n# The options are explained in ralnode.toml. Page and gateways are those of the main node.\n"
+    settings = {**own, **closed} | inherited | dict(own)
+    return with_settings(f"{head}\n[node]\n", dict(reversed(settings.items())))  # each goes to the top of its table

@@ -1,0 +1,136 @@
+"""The disks of this machine's service. Each is a node: the main unit, or an instance of its template.
+
+The configuration files in /etc/ralnode are the only list of them. disk_add_steps.py and disk_remove_steps.py change it.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import Liveness, NodeStatus, NotFoundError, RefusedError, UnavailableError
+from ralnode.cli.client import NodeClient
+from ralnode.control.protocol.answers import NodesAnswer
+from ralnode.control.protocol.socket_path import FILE_NAME
+from ralnode.core.config.effective import load as load_config
+from ralnode.core.config.schema import NodeOptions
+from ralnode_install import units
+from ralnode_install.layout import Layout
+
+MAIN: Final = "ralnode"
+UP: Final = (Liveness.ALIVE, Liveness.SUSPECT)
+LOOK_SECONDS: Final = 0.5
+_PATIENCE_SECONDS: Final = 90.0
+"""For the main node to notice that another has come or gone. It takes seconds on an idle machine."""
+
+
+@dataclass(frozen=True, slots=True)
+class Disk:
+    layout: Layout
+    config: Path
+    options: NodeOptions
+
+    @classmethod
+    def read(cls, layout: Layout, config: Path) -> Disk:
+        """Read a unit's configuration. Raises ConfigError."""
+        environ = {"STATE_DIRECTORY": str(layout.state_dir(layout.unit_of(config)))}
+        return cls(layout, config, load_config(environ, path=config if config.exists() else Path("/dev/null")).node)
+
+    @property
+    def name(self) -> str:
+        return self.config.stem
+
+    @property
+    def unit(self) -> str:
+        return self.layout.unit_of(self.config)
+
+    @property
+    def folder(self) -> Path:
+        assert self.options.data_dir is not None, "config.load fills it in"
+        return self.options.data_dir
+
+    @property
+    def client(self) -> NodeClient:
+        return NodeClient([self.layout.runtime_dir(self.unit) / FILE_NAME])
+
+    def nodes(self) -> tuple[NodeStatus, ...]:
+        """Ask this disk's node for the pool's nodes; none if it does not run."""
+        try:
+            return self.client.ask(NodesAnswer, "nodes").nodes
+        except UnavailableError:
+            return ()
+
+    def status(self) -> NodeStatus | None:
+        """Ask this disk's node about itself; None if it does not run."""
+        return next((node for node in self.nodes() if node.is_me), None)
+
+    def sees(self, node_id: str) -> bool:
+        """Tell whether this disk's node takes another for online."""
+        return any(node.id == node_id and node.liveness in UP for node in self.nodes())
+
+
+@dataclass(frozen=True, slots=True)
+class DiskLine:
+    """A row of `ralnode disk list`."""
+
+    name: str
+    node: str
+    unit: str
+    data_dir: str
+    state: str
+    """What its node does, or `stopped`, `failed`, `starting` or `not mounted`."""
+    is_running: bool
+    used_bytes: int | None
+    capacity_bytes: int | None
+    warning: str
+
+
+def all_disks(layout: Layout) -> list[Disk]:
+    """List the service's disks, the main one first. Raises RefusedError where there is no service."""
+    if not layout.is_running_system or units.show(MAIN, "LoadState") != "loaded":
+        raise RefusedError(
+            "disks are nodes of the systemd service, which is not installed here. Nothing was changed. Install it: sudo "
+            "ralnode install --now. Without systemd, run a node with its own --data and ports for each disk"
+        )
+    return [Disk.read(layout, config) for config in (layout.config, *layout.instances)]
+
+
+def find_disk(disks: list[Disk], word: str) -> Disk:
+    """Find a disk by its name, its node's name, its data folder or the folder above that. Raises NotFoundError."""
+    place = Path(word).resolve()
+    found = [disk for disk in disks if word == disk.name] or [
+        disk for disk in disks if word == disk.options.name or disk.folder.resolve() in (place, place / MAIN)
+    ]
+    if len(found) != 1:
+        names = ", ".join(disk.name for disk in disks)
+        raise NotFoundError(f"{word} does not name one disk of this machine, which has: {names}. Nothing was changed")
+    return found[0]
+
+
+def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
+    """Say how a disk is doing, from its own node or else from systemd."""
+    node, place = disk.status(), (disk.unit, str(disk.folder))
+    if node is not None:
+        apart = " and ".join(key for key in ("host", "zone") if main and getattr(node, key) != getattr(main, key))
+        advice = apart and f"it differs from the main node in {apart}; check {disk.config}, then restart both"
+        warning = "; ".join(filter(None, (node.warning, advice)))
+        state = node.activity or "online"
+        return DiskLine(disk.name, node.name, *place, state, True, node.used_bytes, node.capacity_bytes, warning)
+    states = {"failed": "failed", "activating": "starting", "active": "not answering"}
+    state = states.get(units.show(disk.unit, "ActiveState"), "stopped")
+    if units.missing_mount(disk.folder):
+        state = "not mounted"
+    warning = f"see why: journalctl -u {disk.unit} -n 20" if state == "failed" else ""
+    return DiskLine(disk.name, disk.options.name, *place, state, False, None, None, warning)
+
+
+def wait_until(condition: Callable[[], bool], failure: str) -> None:
+    """Wait for what the nodes do by themselves. Raises UnavailableError with `failure`."""
+    end = time.monotonic() + _PATIENCE_SECONDS
+    while not condition():
+        if time.monotonic() > end:
+            raise UnavailableError(f"{failure} within {_PATIENCE_SECONDS:.0f} s. Run this again to go on")
+        time.sleep(LOOK_SECONDS)

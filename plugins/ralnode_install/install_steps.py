@@ -1,0 +1,141 @@
+"""The steps of `ralnode install`. The owner's configuration and data are never overwritten."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from ralnode.api import RefusedError
+from ralnode_install import account, data_folder_dropin, units
+from ralnode_install.config_file import write_config
+from ralnode_install.layout import USER, Layout
+from ralnode_install.program import Program, build_of
+from ralnode_install.step import Plan, Step, never, writing
+
+PACKAGED_PROGRAM = "/usr/bin/ralnode"
+PROGRAM = "/opt/ralnode/ralnode"
+
+
+def check(layout: Layout, program: Program) -> None:
+    """Raises RefusedError for what stands in the way, before anything is changed."""
+    if layout.debian_program.exists():
+        raise RefusedError(
+            f"the Debian package is installed here ({build_of(layout.debian_papers) or 'another version'}), and nothing was "
+            "changed. Upgrade it with: apt install ./ralnode_….deb; or, to use this file instead: apt remove ralnode "
+            "(data and configuration are kept)"
+        )
+    if os.path.lexists(layout.link) and not _is_ours(layout.link):
+        raise RefusedError(f"{layout.link} is not from `ralnode install`; nothing was changed. Move it away first")
+    if not program.build:
+        raise RefusedError(f"{program.executable} was not made by packaging/build: it lacks what an installation needs")
+
+
+def _is_ours(link: Path) -> bool:
+    return link.is_symlink() and str(link.readlink()) == PROGRAM
+
+
+def placing(layout: Layout, program: Program, nodes: Plan, *, start: bool) -> Iterator[Step]:
+    """Yield the steps of an installation; each is made after the one before it was carried out."""
+    papers = program.papers
+    is_same = build_of(layout.installed_papers) == program.build and layout.program.exists()
+    running = units.running() if layout.is_running_system else []
+    yield from [
+        Step(f"create the system user {USER}", lambda: account.exists(layout),
+             lambda: account.make(layout, papers / "ralnode.sysusers")),
+        Step(f"create {layout.plugins_dir} for plugins, writable by root only",
+             layout.plugins_dir.is_dir, lambda: _make_folder(layout.plugins_dir)),
+        _configuration(layout, papers / "ralnode.toml"),
+        *nodes.steps,  # before there is a unit that could start without its node
+        Step(f"copy ralnode {program.build} to {layout.program_dir}", lambda: is_same,
+             lambda: _put_program(layout, program)),
+        Step(f"create the command {layout.link}", lambda: _is_ours(layout.link), lambda: _put_link(layout.link)),
+    ]  # fmt: skip
+    yield from (_text(papers / name, place) for name, place in layout.texts().items())
+    yield from _unit_steps(layout, nodes, running, is_upgrade=not is_same, start=start)
+
+
+def beside_package(layout: Layout, nodes: Plan, *, start: bool) -> Iterator[Step]:
+    """Yield the steps that the Debian package leaves to `install`: moving nodes and opening their folders."""
+    if nodes.steps or start or any(data_folder_dropin.steps(layout)):
+        running = units.running() if layout.is_running_system else []
+        yield from nodes.steps
+        yield from _unit_steps(layout, nodes, running, is_upgrade=False, start=start)
+
+
+def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: bool, start: bool) -> Iterator[Step]:
+    """Write the drop-ins, and restart the units that were `running` if their program or folders have changed."""
+    changed = set(nodes.moved)
+    for unit, step in data_folder_dropin.steps(layout):
+        if unit in nodes.faults:
+            continue
+        if not step.is_done():
+            changed.add(unit)
+        yield step
+    if not layout.is_running_system:
+        if start:
+            nodes.notes.append("systemd does not run here, so nothing was started: systemctl enable --now ralnode")
+        return
+    yield Step("reload systemd", never, units.reload_units)
+    if is_upgrade:
+        what = f"restart running nodes ({', '.join(running) or 'none'})"
+        yield Step(what, lambda: not running, units.restart_running)
+    for unit in sorted(changed):
+        was_interrupted = unit in nodes.moved and units.show(unit, "UnitFileState") == "enabled"
+        has_restarted = is_upgrade and units.show(unit, "ActiveState") == "active"
+        if (f"{unit}.service" in running or was_interrupted) and not has_restarted:
+            yield Step(f"restart {unit} with its new folders", never, partial(units.restart, unit))
+    if start and "ralnode" not in nodes.faults:
+        yield Step("start ralnode.service, now and at every boot", never, units.start_now_and_at_boot)
+    for unit in map(layout.unit_of, layout.disk_configs if start else ()):
+        if unit not in nodes.faults:
+            yield Step(
+                f"start {unit}.service, now and at every boot", never, partial(units.start_now_and_at_boot, unit)
+            )
+
+
+def _put_program(layout: Layout, program: Program) -> None:
+    """Beside the old one first, so that the exchange takes no longer than two renames."""
+    place = layout.program_dir
+    new, old = place.with_name(".ralnode-new"), place.with_name(".ralnode-old")
+    for left in (new, old):
+        shutil.rmtree(left, ignore_errors=True)
+    new.parent.mkdir(parents=True, exist_ok=True)
+    new.mkdir(mode=0o755)
+    program.lay_down(new)
+    if place.exists():
+        place.rename(old)
+    new.rename(place)
+    shutil.rmtree(old, ignore_errors=True)
+
+
+def _put_link(link: Path) -> None:
+    link.parent.mkdir(parents=True, exist_ok=True)
+    link.unlink(missing_ok=True)
+    link.symlink_to(PROGRAM)
+
+
+def _make_folder(folder: Path) -> None:
+    for each in (folder.parent, folder):
+        each.mkdir(parents=True, exist_ok=True)
+        each.chmod(0o755)
+
+
+def _configuration(layout: Layout, paper: Path) -> Step:
+    """Written when there is none, and when the one there is as an earlier version had written it."""
+    file, shipped = layout.config, layout.installed_papers / "ralnode.toml"
+
+    def is_done() -> bool:
+        if not file.exists() or file.read_bytes() == paper.read_bytes():
+            return file.exists()
+        return not (shipped.exists() and shipped.read_bytes() == file.read_bytes())
+
+    return Step(
+        f"write {file} (your own changes are kept)", is_done, lambda: write_config(layout, file, paper.read_bytes())
+    )
+
+
+def _text(paper: Path, place: Path) -> Step:
+    return writing(place, paper.read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))

@@ -1,0 +1,130 @@
+"""Where an installation lies, below a root: `/`, or the tree of an image that is being made."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ralnode.control.protocol.socket_path import FILE_NAME
+from ralnode_watch.reader.grants import SUFFIX
+
+USER: Final = "ralnode"
+DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
+"""The first line of a configuration whose unit is started and purged with the main one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    root: Path = Path("/")
+
+    def at(self, path: str) -> Path:
+        return self.root / path.lstrip("/")
+
+    @property
+    def is_running_system(self) -> bool:
+        """Whether there is a systemd to tell about changes."""
+        return self.root == Path("/") and Path("/run/systemd/system").is_dir()
+
+    @property
+    def program_dir(self) -> Path:
+        return self.at("/opt/ralnode")
+
+    @property
+    def program(self) -> Path:
+        return self.program_dir / "ralnode"
+
+    @property
+    def installed_papers(self) -> Path:
+        """The texts that came with the installed program."""
+        return self.program_dir / "_internal/share"
+
+    @property
+    def link(self) -> Path:
+        return self.at("/usr/local/bin/ralnode")
+
+    @property
+    def config_dir(self) -> Path:
+        return self.at("/etc/ralnode")
+
+    @property
+    def config(self) -> Path:
+        return self.config_dir / "ralnode.toml"
+
+    @property
+    def configs(self) -> list[Path]:
+        """List the service's configuration, which may not exist yet, and those of the template's instances."""
+        return sorted({self.config, *self.config_dir.glob("*.toml")})
+
+    @property
+    def instances(self) -> list[Path]:
+        """List the configurations of the template's instances."""
+        return [config for config in self.configs if config != self.config]
+
+    @property
+    def disk_configs(self) -> list[Path]:
+        """List the configurations that `ralnode disk add` has made, as far as this user can read them."""
+        readable = (config for config in self.instances if os.access(config, os.R_OK))
+        return [config for config in readable if config.read_bytes().startswith(DISK_HEAD.encode())]
+
+    def unit_of(self, config: Path) -> str:
+        return "ralnode" if config == self.config else f"ralnode@{config.stem}"
+
+    def state_dir(self, unit: str) -> Path:
+        return self.at("/var/lib") / unit.replace("@", "-", 1)
+
+    def runtime_dir(self, unit: str) -> Path:
+        return self.at("/run") / unit.replace("@", "-", 1)
+
+    def control_socket(self, config: Path) -> Path:
+        return self.runtime_dir(self.unit_of(config)) / FILE_NAME
+
+    @property
+    def reader_socket(self) -> Path:
+        return self.at("/run/ralnode.reader")
+
+    def reader_grants(self, config: Path) -> Path:
+        """Return the file with the folders that the reader opens for a unit."""
+        return self.config_dir / f"{self.unit_of(config)}{SUFFIX}"
+
+    def drop_in_dir(self, unit: str) -> Path:
+        return self.at(f"/etc/systemd/system/{unit}.service.d")
+
+    @property
+    def plugins_dir(self) -> Path:
+        return self.config_dir / "plugins"
+
+    @property
+    def data_dirs(self) -> list[Path]:
+        """Of the service and of the instances of its template."""
+        state = self.at("/var/lib")
+        return [path for path in (state / "ralnode", *sorted(state.glob("ralnode-*"))) if path.is_dir()]
+
+    @property
+    def debian_program(self) -> Path:
+        """There while the Debian package is installed."""
+        return self.at("/usr/lib/ralnode/ralnode")
+
+    @property
+    def debian_papers(self) -> Path:
+        return self.debian_program.parent / "_internal/share"
+
+    def texts(self) -> dict[str, Path]:
+        """Name among the papers -> where it is put. The configuration is not among them: it belongs to the owner."""
+        return {
+            "ralnode.service": self.at("/etc/systemd/system/ralnode.service"),
+            "ralnode@.service": self.at("/etc/systemd/system/ralnode@.service"),
+            "ralnode-notify.socket": self.at("/etc/systemd/system/ralnode-notify.socket"),
+            "ralnode-notify@.service": self.at("/etc/systemd/system/ralnode-notify@.service"),
+            "ralnode-reader.socket": self.at("/etc/systemd/system/ralnode-reader.socket"),
+            "ralnode-reader.service": self.at("/etc/systemd/system/ralnode-reader.service"),
+            "ralnode-watch-upgrade.service": self.at("/etc/systemd/system/ralnode-watch-upgrade.service"),
+            "ralnode-offsite.service": self.at("/etc/systemd/system/ralnode-offsite.service"),
+            "ralnode-offsite.timer": self.at("/etc/systemd/system/ralnode-offsite.timer"),
+            "ralnode.tmpfiles": self.at("/etc/tmpfiles.d/ralnode.conf"),
+            "ralnode.1": self.at("/usr/local/share/man/man1/ralnode.1"),
+            "ralnode.bash": self.at("/usr/local/share/bash-completion/completions/ralnode"),
+            "_ralnode": self.at("/usr/local/share/zsh/site-functions/_ralnode"),
+            "ralnode.fish": self.at("/usr/local/share/fish/vendor_completions.d/ralnode.fish"),
+        }

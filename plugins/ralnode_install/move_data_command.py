@@ -1,0 +1,40 @@
+"""`ralnode move-data`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+from rich.text import Text
+
+from ralnode.api import RefusedError
+from ralnode.cli.context import global_options
+from ralnode.cli.lazy import load
+from ralnode.cli.output import show
+from ralnode.cli.path_arguments import local_path
+from ralnode.cli.text import clean
+
+
+def command(
+    ctx: typer.Context,
+    source: Annotated[
+        Path, typer.Argument(metavar="FROM", parser=local_path, help="The data folder of a stopped node.")
+    ],
+    target: Annotated[Path, typer.Argument(metavar="TO", parser=local_path, help="A new or empty folder.")],
+) -> None:
+    """Move a stopped node to another data folder.
+
+    The node keeps its identity, files and passwords. If the move is interrupted, run it again. For a service, change
+    data_dir and run sudo ralnode install instead.
+
+    \b
+    Examples:
+      ralnode move-data ~/.local/share/ralnode /mnt/disk1/ralnode
+    """
+    if global_options(ctx).node:
+        raise RefusedError("a node is moved on its own machine; leave --node out")
+    folder = target.absolute()
+    load("ralnode_install.relocation", "move_node")(source, folder)
+    text = Text(f"the node is now in {clean(str(folder))}. Start it with that folder as data_dir or --data")
+    show(ctx, {"data_dir": str(folder)}, lambda _: text)

@@ -1,0 +1,81 @@
+"""`ralnode uninstall`."""
+
+from __future__ import annotations
+
+import platform
+import sys
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from ralnode.api import RefusedError
+from ralnode.cli.context import global_options
+from ralnode.cli.option_checks import refuse_given
+from ralnode.cli.output import show_json
+from ralnode.cli.path_arguments import file_path
+from ralnode.cli.text import clean
+from ralnode_install.command import IN_WORDS, refuse_without_root
+from ralnode_install.layout import Layout
+from ralnode_install.step import carry_out
+from ralnode_install.uninstall_steps import check, purged_folders, removing, what_stays
+
+
+def command(
+    ctx: typer.Context,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
+    purge_data: Annotated[
+        bool, typer.Option("--purge-data", help="Delete the data, keys and configuration too.")
+    ] = False,
+    confirm: Annotated[
+        str | None, typer.Option(metavar="NAME", help="This machine's name, to confirm --purge-data.")
+    ] = None,
+    root: Annotated[
+        Path, typer.Option(metavar="FOLDER", parser=file_path, help="Uninstall from this folder, as in install.")
+    ] = Path("/"),
+) -> None:
+    """Undo `ralnode install`; your data is kept.
+
+    Stops the nodes on this machine and removes the program. --purge-data also deletes blocks, keys and configuration, after
+    asking for this machine's name. The user ralnode is kept, since files on other disks may belong to it.
+
+    \b
+    Examples:
+      sudo ralnode uninstall
+      sudo ralnode uninstall --purge-data
+    """
+    refuse_given(ctx, "--node", "--socket", "--config", because="this removes the service of this machine")
+    if not purge_data:
+        refuse_given(ctx, "--confirm", because="without --purge-data there is nothing to confirm")
+    layout = Layout(root.absolute())
+    check(layout)
+    if not dry_run:
+        refuse_without_root("uninstalling", "uninstall")
+        if purge_data:
+            _ask_for_the_name(layout, confirm)
+    stays = what_stays(layout, purge_data=purge_data)
+    is_json = global_options(ctx).json
+    reports = []
+    for report in carry_out(removing(layout, purge_data=purge_data), dry_run=dry_run):
+        reports.append(report)
+        if not is_json:
+            typer.echo(IN_WORDS[report.state] + clean(report.what))
+    if is_json:
+        show_json({"steps": reports, "stays": [str(each) for each in stays]})
+    elif stays:
+        then = "delete it yourself if you want" if purge_data else "ralnode install will use it again"
+        typer.echo(f"kept: {clean(', '.join(map(str, stays)))}; {then}")
+
+
+def _ask_for_the_name(layout: Layout, confirm: str | None) -> None:
+    """Raises RefusedError unless the name of this machine was typed."""
+    name = platform.node()
+    if confirm is None and sys.stdin.isatty():
+        folders = ", ".join(map(str, purged_folders(layout)))
+        typer.echo(f"This deletes {folders} for good. Files without a copy on another machine are lost.", err=True)
+        confirm = typer.prompt(f"Type this machine's name ({name}) to continue", err=True)
+    if confirm != name:
+        raise RefusedError(
+            f"--purge-data deletes data and keys for good. To confirm, type this machine's name ({name}) when asked, or add "
+            f"--confirm {name}. Nothing was changed"
+        )

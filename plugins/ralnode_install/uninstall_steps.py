@@ -1,0 +1,86 @@
+"""The steps of `ralnode uninstall`. Blocks, keys and configuration are removed only when asked for."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import typer
+
+from ralnode.api import LocalError, RefusedError
+from ralnode.identity.move_marker import is_occupied
+from ralnode_install import data_folder_dropin, units
+from ralnode_install.access import configured_path, read_acl_grants
+from ralnode_install.acl_upgrade import remove_acls
+from ralnode_install.layout import USER, Layout
+from ralnode_install.step import Step, never
+from ralnode_watch.granting import Service
+
+
+def check(layout: Layout) -> None:
+    """Raises RefusedError when there is nothing of ours."""
+    if layout.program_dir.exists() or any(place.exists() for place in layout.texts().values()):
+        return
+    if layout.debian_program.exists():
+        raise RefusedError(
+            "ralnode was installed by its Debian package; nothing was changed. Remove it with: apt remove ralnode"
+        )
+    raise RefusedError(f"`ralnode install` was not used here (there is no {layout.program_dir}); nothing was changed")
+
+
+def removing(layout: Layout, *, purge_data: bool) -> list[Step]:
+    steps = []
+    if layout.is_running_system:
+        steps.append(Step("stop the off-site copy and its timer", never, units.stop_offsite))
+        steps.append(Step("stop the nodes, now and at every boot", never, units.stop_for_good))
+        steps.append(Step("stop the reader of watched folders", never, units.stop_reader))
+    steps += [_file(place) for place in (*layout.texts().values(), layout.link)]
+    steps += [data_folder_dropin.removing(place) for place in data_folder_dropin.made(layout)]
+    if layout.is_running_system:
+        steps.append(Step("reload systemd", never, units.reload_units))
+    if purge_data:
+        steps += [
+            _revoking(Service(layout, each), folder) for each in layout.configs for folder in read_acl_grants(each)
+        ]
+        steps += [_folder(folder) for folder in purged_folders(layout)]
+        steps.append(_folder(layout.at("/var/cache/ralnode-offsite")))
+    # Last: until here this may be the program that runs.
+    return [*steps, _folder(layout.program_dir)]
+
+
+def _revoking(service: Service, folder: Path) -> Step:
+    def revoke() -> None:
+        try:
+            notes = remove_acls(service, folder)
+        except LocalError as error:
+            notes = [str(error)]
+        for note in notes:
+            typer.echo(f"! {note}", err=True)
+
+    return Step(f"end the service's access to {folder}", never, revoke)
+
+
+def _file(path: Path) -> Step:
+    return Step(f"remove {path}", lambda: not (path.is_symlink() or path.exists()), path.unlink)
+
+
+def _folder(folder: Path) -> Step:
+    return Step(f"remove {folder} and everything in it", lambda: not folder.exists(), lambda: shutil.rmtree(folder))
+
+
+def purged_folders(layout: Layout) -> list[Path]:
+    """List what --purge-data deletes: the service's own folders, and the nodes that `ralnode disk add` has made."""
+    disks = _data_dirs(layout, layout.disk_configs)
+    own = [folder for folder in disks if folder.name == USER and is_occupied(folder) and not folder.is_mount()]
+    return [folder for folder in dict.fromkeys((*own, *layout.data_dirs, layout.config_dir)) if folder.exists()]
+
+
+def what_stays(layout: Layout, *, purge_data: bool = False) -> list[Path]:
+    """List the folders with data or settings that are left, also on disks that are not mounted."""
+    purged = purged_folders(layout)
+    others = [each for each in _data_dirs(layout, layout.configs) if not any(map(each.is_relative_to, purged))]
+    return others if purge_data else [*others, *purged]
+
+
+def _data_dirs(layout: Layout, configs: list[Path]) -> list[Path]:
+    return [layout.at(str(folder)) for config in configs if (folder := configured_path(config, "data_dir"))]

@@ -1,0 +1,114 @@
+"""Carries the settings of a user's node into the service's configuration. What is already set there stays."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api import RefusedError
+from ralnode.api.files import atomic_write, sync_folder
+from ralnode.api.typed_text import decode_text
+from ralnode_install import access, account
+from ralnode_install.config_file import Key, canonical, read_settings, with_settings
+from ralnode_install.layout import Layout
+from ralnode_install.step import Plan, Step, never
+from ralnode_install.user_nodes import UserNode
+from ralnode_watch.folder_list import read_folders
+from ralnode_watch.granting import Service
+from ralnode_watch.model import WatchedFolder
+
+DATA_DIR: Final = ("node", "data_dir")
+
+
+def carry_settings(layout: Layout, node: UserNode, target: Path, plan: Plan) -> None:
+    """Add the steps that give the service the node's settings and `target` as its data folder."""
+    _check_plugins(layout, node)
+    wanted = _settings_of(node)
+    is_services = account.exists(layout) and node.folder.stat().st_uid == account.owner(layout).uid
+    if not is_services and (watched := access.remembered_folder(node.folder)):
+        wanted.setdefault(("node", "sources_dir"), str(watched))
+    _carry_folders(layout, node, plan, is_trusted=not is_services)
+    if target != layout.state_dir("ralnode").resolve():
+        wanted[DATA_DIR] = str(target)
+    present = {canonical(key): value for key, value in read_settings(layout.config).items()}
+    added = {}
+    for key, value in wanted.items():
+        name = canonical(key)
+        if name not in present:
+            added[key] = _carry_file(layout, node, name, value, plan)
+        elif key != DATA_DIR and present[name] not in (value, str(layout.config_dir / name)):
+            plan.notes.append(f"{name} was not carried over: {layout.config} already sets it")
+    if added:
+        what = f"add the node's settings to {layout.config}: {', '.join(map(canonical, added))}"
+        plan.steps.append(Step(what, never, lambda: _add(layout, added)))
+
+
+def _carry_folders(layout: Layout, node: UserNode, plan: Plan, *, is_trusted: bool) -> None:
+    """Open the user's own watched folders to the service. The user wrote the list, so root must ask for any other."""
+
+    def grant(folder: WatchedFolder) -> None:
+        service = Service(layout, layout.config)
+        service.record(folder.path, service.plan_grant(folder.path, had_other_users=folder.includes_other_users))
+
+    for folder in (each for each in read_folders(node.folder) or () if not each.follows_top_links):
+        path = folder.path
+        is_plain = path.is_dir() and path == path.resolve()
+        if is_trusted and is_plain and node.folder.stat().st_uid in (0, path.stat().st_uid):
+            plan.steps.append(Step(f"give the service read-only access to {path}", never, partial(grant, folder)))
+        else:
+            plan.notes.append(f"to let the service read {path}: sudo ralnode watch add {shlex.quote(str(path))}")
+
+
+def _settings_of(node: UserNode) -> dict[Key, Any]:
+    written = read_settings(Path(node.start.config_file)) if node.start.config_file else {}
+    given = {tuple(key.split(".")): value for key, value in node.start.overrides.items()}
+    folders = read_folders(node.folder)
+    if folders is not None and (flag := given.get(("node", "sources_dir"))):
+        path = node.user.expand(flag) if flag.startswith("~/") else Path(flag)
+        if all(each.path != path for each in folders):  # moved or removed since the start
+            del given["node", "sources_dir"]
+    latest = {canonical(key): (key, value) for key, value in (*written.items(), *given.items())}
+    return {
+        key: str(node.user.expand(value)) if isinstance(value, str) and value.startswith("~/") else value
+        for key, value in latest.values()
+        if key != DATA_DIR
+    }
+
+
+def _carry_file(layout: Layout, node: UserNode, name: str, value: object, plan: Plan) -> object:
+    """Return the value for the service: a setting that names one of the user's files, such as a key, gets a copy."""
+    file = Path(str(value))
+    if "/" in name or not (file.is_absolute() and file.is_file() and file.stat().st_uid == node.user.uid):
+        return value
+    copy = layout.config_dir / name
+
+    def write() -> None:
+        atomic_write(copy, file.read_bytes())
+        os.chown(copy, *account.owner(layout))
+
+    plan.steps.append(Step(f"copy {file} to {copy}, which the service reads from now on", never, write))
+    return str(copy)
+
+
+def _add(layout: Layout, settings: dict[Key, Any]) -> None:
+    text = decode_text(layout.config.read_bytes()) if layout.config.exists() else ""
+    new = layout.config.with_suffix(".new")  # a service that cannot read its configuration would run without it
+    atomic_write(new, with_settings(text, settings).encode(), 0o640)
+    os.chown(new, 0, account.owner(layout).gid)
+    new.replace(layout.config)
+    sync_folder(layout.config_dir)
+
+
+def _check_plugins(layout: Layout, node: UserNode) -> None:
+    """Refuse to leave plugins behind. They are not copied unasked, since root's commands would run them too."""
+    folder = node.user.home / ".config/ralnode/plugins"
+    names = [path.name for path in folder.glob("[!._]*") if not (layout.plugins_dir / path.name).exists()]
+    if names:
+        raise RefusedError(
+            f"the node has plugins that the service lacks: {', '.join(sorted(names))}. Nothing was changed. Copy them, "
+            f"then run this again: sudo mkdir -p {layout.plugins_dir} && "
+            f"sudo cp -rL --no-preserve=mode {shlex.quote(str(folder))}/. {layout.plugins_dir}"
+        )

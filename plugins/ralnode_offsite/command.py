@@ -1,0 +1,115 @@
+"""`ralnode offsite`, and its commands `run`, `expect` and `off`."""
+
+from __future__ import annotations
+
+import signal
+import sys
+import time
+from typing import Annotated
+
+import typer
+from rich.text import Text
+
+from ralnode.api import UsageError
+from ralnode.api.offsite import OffsiteStatus
+from ralnode.api.quantities import format_duration, format_size, parse_duration
+from ralnode.cli.context import global_options, node_client
+from ralnode.cli.output import show
+from ralnode.cli.system import program
+from ralnode.cli.text import clean, count
+from ralnode_offsite.restic import Snapshot
+from ralnode_offsite.run import copy_pool
+
+app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
+
+
+@app.callback(invoke_without_command=True)
+def overview(ctx: typer.Context) -> None:
+    """Keep an encrypted copy of all files outside the house.
+
+    restic makes it, started every night by ralnode-offsite.timer; offsite.md in the manual sets that up.
+    Without a command it shows when the last copy was made.
+
+    \b
+    Examples:
+      ralnode offsite
+      ralnode offsite expect 3d
+    """
+    if ctx.invoked_subcommand is None:
+        show(ctx, node_client(ctx).ask(OffsiteStatus, "offsite"), _state)
+
+
+@app.command("run")
+def run(
+    ctx: typer.Context,
+    read_all: Annotated[
+        bool, typer.Option("--read-all", help="Also read files whose size and time are unchanged, as once a month.")
+    ] = False,
+) -> None:
+    """Copy the pool to a restic repository now.
+
+    Needs restic, rclone and fuse3, and restic's variables for the repository and its password. The snapshot gets the tag
+    `complete`, and counts in the status, only if every file was read. No snapshot is ever deleted.
+
+    \b
+    Example:
+      RESTIC_REPOSITORY=/mnt/usb/pool RESTIC_PASSWORD_FILE=~/password ralnode offsite run
+    """
+    options = global_options(ctx)
+    if options.node:
+        raise UsageError("this works with the node on this machine only: leave --node out. Nothing was copied")
+    places = (("--socket", options.socket), ("--config", options.config))
+    ralnode = [*program(), *(word for flag, path in places if path for word in (flag, str(path)))]
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    show(ctx, copy_pool(node_client(ctx), ralnode, read_all=read_all), _made)
+
+
+@app.command("expect")
+def expect(
+    ctx: typer.Context,
+    within: Annotated[str, typer.Argument(metavar="DURATION", help="How old the last complete copy may be.")],
+) -> None:
+    """Warn on every machine when the copy is older than this.
+
+    The first run sets three days, unless you have said something else.
+
+    \b
+    Example:
+      ralnode offsite expect 10d
+    """
+    try:
+        params = {"action": "expect", "within_seconds": round(parse_duration(within, may_be_months=True))}
+    except ValueError as error:
+        raise UsageError(str(error)) from error
+    show(ctx, node_client(ctx).ask(OffsiteStatus, "offsite", params), _state)
+
+
+@app.command("off")
+def off(ctx: typer.Context) -> None:
+    """Stop warning of an overdue copy, until `expect` is used again.
+
+    It stops no timer and deletes no copy.
+
+    \b
+    Example:
+      ralnode offsite off
+    """
+    show(ctx, node_client(ctx).ask(OffsiteStatus, "offsite", {"action": "off"}), _state)
+
+
+def _state(copy: OffsiteStatus) -> Text:
+    now_ms = time.time_ns() // 1_000_000
+    if not copy.within_seconds:
+        rule = "None is expected, so nothing warns."
+    elif copy.is_overdue(now_ms):
+        rule = f"It is overdue: one is expected every {format_duration(copy.within_seconds)}."
+    else:
+        rule = f"The status warns after {format_duration(copy.within_seconds)} without one."
+    return Text(f"{clean(copy.describe(now_ms))}\n{rule}")
+
+
+def _made(snapshot: Snapshot) -> Text:
+    return Text(
+        f"Snapshot {snapshot.id} is complete: {count(snapshot.file_count, 'file')}, {format_size(snapshot.size_bytes)}. "
+        f"Read {count(snapshot.read_count, 'file')}, and added {format_size(snapshot.added_bytes)}."
+    )

@@ -1,0 +1,62 @@
+"""The command `offsite`: reads and changes the pool's record of its off-site copy."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from ralnode.api import UsageError
+from ralnode.api.offsite import OffsiteStatus
+from ralnode.core.clock import clock
+from ralnode.node.node import Node
+from ralnode_offsite.record import OWNER
+
+_WITHIN_SECONDS: Final = 3 * 86400
+"""A nightly copy may fail once or twice before anybody is told."""
+_WITHIN_SECONDS_MAX: Final = 10 * 365 * 86400
+_FAILURE_CHARS_MAX: Final = 400
+
+
+@dataclass(frozen=True, slots=True)
+class OffsiteParams:
+    action: str = "show"
+    """show, expect or off; and for a run: begin, then succeed or fail."""
+    within_seconds: int = _WITHIN_SECONDS
+    """For `expect`."""
+    began_unix_ms: int = 0
+    """For `succeed`, by this node's clock."""
+    failure: str = ""
+    """For `fail`."""
+
+
+async def offsite(node: Node, params: OffsiteParams) -> OffsiteStatus:
+    """Show or change what the pool knows of its off-site copy."""
+    values = await node.offsite.load(node.api)
+    if changes := _changes(node, params, is_new="expect" not in values):
+        await node.api.change_pool_settings(OWNER, changes)
+        await node.offsite.load(node.api)
+    return node.offsite.current or OffsiteStatus()
+
+
+def _changes(node: Node, params: OffsiteParams, *, is_new: bool) -> dict[str, str | None]:
+    now_ms, known = clock().unix_ms, node.offsite.current or OffsiteStatus()
+    match params.action:
+        case "show":
+            return {}
+        case "begin":
+            return {"expect": f"{_WITHIN_SECONDS} {now_ms}"} if is_new else {}
+        case "expect" if 1 <= params.within_seconds <= _WITHIN_SECONDS_MAX:
+            since_ms = min(known.expected_unix_ms, now_ms) if known.within_seconds else now_ms
+            return {"expect": f"{params.within_seconds} {since_ms}"}
+        case "expect":
+            raise UsageError("a copy can be expected within 1 second to 10 years. Nothing was changed")
+        case "off":
+            return {"expect": f"0 {now_ms}", "failure": None}
+        case "succeed" if 0 < params.began_unix_ms <= now_ms:
+            return {"success": f"{params.began_unix_ms} {node.engine.me.name}", "failure": None}
+        case "succeed":
+            raise UsageError("a copy must have begun in the past; check this machine's clock. Nothing was changed")
+        case "fail":
+            text = params.failure[:_FAILURE_CHARS_MAX]
+            return {"failure": "".join(char if char.isprintable() else "?" for char in text)}
+    raise UsageError("the action is show, expect, off, begin, succeed or fail. Nothing was changed")

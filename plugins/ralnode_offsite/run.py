@@ -1,0 +1,119 @@
+"""One run: mount, snapshot, judge, record."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import ClusterStatus, Health, LocalError, RalnodeError, RefusedError, UnavailableError
+from ralnode.api.offsite import OffsiteStatus
+from ralnode.cli import system
+from ralnode.cli.client import NodeClient
+from ralnode_offsite import restic
+from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
+
+_MOUNT_VARIABLE: Final = "OFFSITE_MOUNT_IN"
+"""Names a private folder for the mount point. Its path must stay the same, or restic reads every file again."""
+_CHECKING_SECONDS_MAX: Final = 60.0
+"""A node checks for a moment after a start or a large change."""
+_MOUNT_SECONDS_MAX: Final = 120.0
+"""`ralnode mount` gives up sooner."""
+_LOOK_SECONDS: Final = 0.2
+
+
+def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> restic.Snapshot:
+    """Copy the pool, and record the outcome in it. `ralnode` starts this program for the same node. Raises RalnodeError."""
+    place = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "ralnode" / "offsite"
+    parent = os.environ.get(_MOUNT_VARIABLE)
+    mount_point = Path(parent, "ralnode-offsite").absolute() if parent else place / "pool"
+    with _alone(place) as lock:
+        last = client.ask(OffsiteStatus, "offsite", {"action": "begin"})
+        try:
+            restic.prepare()
+            before = _settled_status(client)
+            if reason := reason_not_to_start(before):
+                raise UnavailableError(reason)
+            # A change that keeps a file's size and time is found only by reading it.
+            read_all = read_all or _month(last.success_unix_ms) != _month(before.unix_ms)
+            with _mounted(ralnode, mount_point, lock):
+                snapshot = restic.back_up(mount_point, read_all=read_all)
+            if not snapshot.file_count:
+                raise UnavailableError("the mount showed no files")
+            if reason := reason_not_to_count(before, _settled_status(client), snapshot.size_bytes):
+                raise UnavailableError(reason)
+            snapshot = replace(snapshot, id=restic.mark_complete(snapshot))
+        except RalnodeError as error:
+            with suppress(RalnodeError):  # without a success the copy becomes overdue all the same
+                client.command("offsite", {"action": "fail", "failure": str(error)})
+            raise
+        client.command("offsite", {"action": "succeed", "began_unix_ms": before.unix_ms})
+        return snapshot
+
+
+def _month(unix_ms: int) -> tuple[int, ...]:
+    return time.gmtime(unix_ms // 1000)[:2]
+
+
+def _settled_status(client: NodeClient) -> ClusterStatus:
+    deadline = time.monotonic() + _CHECKING_SECONDS_MAX
+    while (status := client.ask(ClusterStatus, "status")).stored_health is Health.CHECKING:
+        if time.monotonic() > deadline:
+            break
+        time.sleep(1)
+    return status
+
+
+@contextmanager
+def _alone(place: Path) -> Iterator[int]:
+    """Yield the descriptor that holds the lock."""
+    try:
+        place.mkdir(parents=True, exist_ok=True, mode=0o700)
+        lock = (place / "lock").open("w")
+    except OSError as error:
+        raise LocalError(f"cannot use {place}: {error.strerror}. Nothing was copied") from None
+    with lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise RefusedError("another off-site copy is being made; wait for it") from None
+        yield lock.fileno()
+
+
+@contextmanager
+def _mounted(ralnode: Sequence[str], folder: Path, lock: int) -> Iterator[None]:
+    """Show the pool at `folder`. Raises LocalError if that fails, or has not lasted to the end.
+
+    If this process is killed, the mount sees its input end, and holds the lock until it has cleaned up.
+    """
+    if os.path.ismount(folder) and (unmount := shutil.which("fusermount3") or shutil.which("fusermount")):
+        system.run([unmount, "-u", "-z", folder])  # rclone has outlived a run that was killed with its mount
+    # Settings for restic's own use of rclone, such as filters, must not change what the mount shows.
+    environ = {name: value for name, value in os.environ.items() if not name.startswith("RCLONE_")}
+    command = [*ralnode, "mount", str(folder), "--read-only", "--for-backup"]
+    with subprocess.Popen(
+        command, env=environ, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, pass_fds=[lock]
+    ) as mount:
+
+        def is_up() -> bool:
+            return mount.poll() is None and os.path.ismount(folder)
+
+        try:
+            deadline = time.monotonic() + _MOUNT_SECONDS_MAX
+            while not is_up():
+                if mount.poll() is not None or time.monotonic() > deadline:
+                    raise LocalError("the pool could not be mounted")
+                time.sleep(_LOOK_SECONDS)
+            yield
+            if not is_up():
+                raise LocalError("the mount ended before the copy did")
+        finally:
+            mount.terminate()
+            mount.wait()  # also after Ctrl-C: it removes its key

@@ -1,0 +1,136 @@
+"""`Backlog`: the entries of a watched folder that are not in the pool, when each is due, and why not. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from ralnode.api.limits import MIB
+from ralnode.files.ingest.file_index import split_local
+from ralnode.files.ingest.model import DIRECTORY
+from ralnode_watch.model import Candidate, LeftOut, Reason
+from ralnode_watch.scanner import Findings, is_within_any
+
+SETTLE_SECONDS: Final = 2.0
+"""A file is read once it has been still for this long, which also outlasts FAT's coarse dates."""
+BUSY_SECONDS: Final = 10.0
+"""A file that keeps changing for this long is listed."""
+RETRY_SECONDS: Final = 10.0
+RETRY_SECONDS_MAX: Final = 300.0
+_RETRY_BYTES_PER_SECOND: Final = 10 * MIB
+"""A large file that fails at its end must not keep its disk busy."""
+BATCH_FILES: Final = 4096
+_BATCH_BYTES: Final = 256 * MIB
+
+
+@dataclass(slots=True)
+class _Waiting:
+    candidate: Candidate
+    since: float
+    due: float
+    left_out: LeftOut | None = None
+
+
+class Backlog:
+    """Times are monotonic seconds."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[bytes, _Waiting] = {}
+        self._skipped: dict[bytes, dict[bytes, LeftOut]] = {}
+        """What the scanner leaves out, by directory and path."""
+        self._skipped_counts = Counter[Reason]()
+
+    def __contains__(self, path: bytes) -> bool:
+        return path in self._waiting
+
+    def covers(self, path: bytes) -> bool:
+        """Tell whether a path waits here, or is left out by itself or with a directory above it."""
+        if path in self._waiting:
+            return True
+        while path and path not in self._skipped.get(parent := split_local(path)[0], ()):
+            path = parent
+        return bool(path)
+
+    def update(self, found: Findings, now: float, wall_ns: int) -> None:
+        """Take in a scan."""
+        stale = [path for path in found.examined if path in self._waiting]
+        if found.dropped:
+            stale += [path for path in self._waiting if is_within_any(path, found.dropped)]
+        before = {path: self._waiting.pop(path) for path in set(stale)}
+        for candidate in found.candidates:
+            old = before.get(candidate.path) or self._waiting.get(candidate.path)
+            self._waiting[candidate.path] = _schedule(candidate, old, now, wall_ns)
+        dropped = [each for each in self._skipped if is_within_any(each, found.dropped)] if found.dropped else []
+        for directory in (*found.listed, *dropped):
+            self._skipped_counts.subtract(each.reason for each in self._skipped.pop(directory, {}).values())
+        for path in found.examined:
+            self._unskip(path)
+        for each in found.left_out:
+            self._waiting.pop(each.path, None)
+            self._unskip(each.path)
+            self._skipped.setdefault(split_local(each.path)[0], {})[each.path] = each
+            self._skipped_counts[each.reason] += 1
+
+    def _unskip(self, path: bytes) -> None:
+        if old := self._skipped.get(split_local(path)[0], {}).pop(path, None):
+            self._skipped_counts[old.reason] -= 1
+
+    def due(self, now: float) -> list[Candidate]:
+        """Return the next batch to publish."""
+        batch, size_bytes = list[Candidate](), 0
+        for each in self._waiting.values():
+            if each.due <= now:
+                size_bytes += each.candidate.item.stamp.size_bytes
+                if len(batch) == BATCH_FILES or (batch and size_bytes > _BATCH_BYTES):
+                    break
+                batch.append(each.candidate)
+        return batch
+
+    def paths(self) -> list[bytes]:
+        return list(self._waiting)
+
+    def next_due(self) -> float:
+        return min((each.due for each in self._waiting.values()), default=float("inf"))
+
+    def finish(self, path: bytes) -> None:
+        del self._waiting[path]
+
+    def postpone(self, failure: LeftOut, now: float) -> None:
+        """Put a file that has failed at the end of the queue. The longer it has been failing, the longer it waits."""
+        each = self._waiting[failure.path] = self._waiting.pop(failure.path)
+        if failure.reason is Reason.BUSY and now - each.since < BUSY_SECONDS:
+            each.due = now + SETTLE_SECONDS
+            return
+        read_bytes = 0 if failure.reason is Reason.REFUSED else each.candidate.item.stamp.size_bytes
+        patience = min((now - each.since) / 2, RETRY_SECONDS_MAX + read_bytes / _RETRY_BYTES_PER_SECOND)
+        each.due, each.left_out = now + max(RETRY_SECONDS, patience), failure
+
+    def counts(self) -> tuple[int, Counter[Reason]]:
+        """Return how many files merely wait, and how many entries are left out for each reason."""
+        waiting, counts = 0, +self._skipped_counts
+        for each in self._waiting.values():
+            if each.left_out is not None:
+                counts[each.left_out.reason] += 1
+            elif each.candidate.item.kind != DIRECTORY:
+                waiting += 1
+        return waiting, counts
+
+    def left_out(self) -> Iterator[LeftOut]:
+        yield from (each.left_out for each in self._waiting.values() if each.left_out is not None)
+        for skipped in self._skipped.values():
+            yield from skipped.values()
+
+
+def _schedule(candidate: Candidate, old: _Waiting | None, now: float, wall_ns: int) -> _Waiting:
+    stamp = candidate.item.stamp
+    if old is None:
+        age_seconds = (wall_ns - max(stamp.mtime_ns, stamp.ctime_ns)) / 1e9
+        return _Waiting(candidate, now, now + SETTLE_SECONDS - min(max(age_seconds, 0), SETTLE_SECONDS))
+    if old.candidate == candidate or candidate.item.kind == DIRECTORY:
+        return _Waiting(candidate, old.since, old.due, old.left_out)
+    if old.left_out is not None and old.left_out.reason is not Reason.BUSY:
+        return _Waiting(candidate, now, now + SETTLE_SECONDS, old.left_out)
+    busy = LeftOut(candidate.path, Reason.BUSY, "it keeps changing; it is stored when the writing pauses")
+    return _Waiting(candidate, old.since, now + SETTLE_SECONDS, busy if now - old.since > BUSY_SECONDS else None)

@@ -1,0 +1,225 @@
+"""`FolderWatcher`: the loop of one watched folder. Nothing that a folder can hold, and no fault of its disk, ends it."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import asdict, replace
+from functools import partial
+from typing import Final
+
+from ralnode.api import RalnodeError
+from ralnode.api.filenames import escape_path
+from ralnode.api.workers import Workers
+from ralnode.compat.format1.seeds import Untouched, load_seeds, renamed_tops
+from ralnode.core.process.logs import logger
+from ralnode.files.ingest.model import FILE
+from ralnode_watch.backlog import RETRY_SECONDS
+from ralnode_watch.files import DirectFiles, Disk, FolderFiles, MissingError
+from ralnode_watch.model import FolderState, LeftOut, Reason, SavedState, WatchedFolder
+from ralnode_watch.originals import Originals
+from ralnode_watch.publisher import Host, Publisher
+from ralnode_watch.reader.client import ReaderAddress, ReaderFiles
+from ralnode_watch.reader.grants import Grant, read_grants
+from ralnode_watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, Session
+
+_HUNG_SECONDS: Final = 60.0
+_PAGE_ENTRIES: Final = 2048
+_KEY_BYTES_MAX: Final = 256 * 1024
+
+
+class FolderWatcher:
+    """`run` until it is cancelled. `is_new`: the user has only just asked for this folder, so all of it is wanted.
+
+    With `restores`, the files that were removed from the pool are stored again, once, after the first scan.
+    It asks the `reader` for a folder that root has granted, and reads any other itself.
+    """
+
+    def __init__(
+        self,
+        folder: WatchedFolder,
+        node: Host,
+        *,
+        is_new: bool = False,
+        restores: bool = False,
+        reader: ReaderAddress | None = None,
+        clock: Clock | None = None,
+    ) -> None:
+        self.folder = folder
+        self.reader = reader
+        self.grant: Grant | None = None
+        self.files: FolderFiles = DirectFiles(folder)
+        self.restored_count: int | None = None if restores else 0
+        """How many removed files are stored again. None while they are still to be found."""
+        self._node = node
+        self._is_new = is_new
+        self._knows_removed = False
+        self._clock = clock or Clock()
+        self._thread = Workers("watch")
+        self._woken = asyncio.Event()
+        self._session: Session | None = None
+        self._failure = FolderState()
+        self._asked_at: float | None = None
+        self._told: set[str] = set()
+
+    def state(self) -> FolderState:
+        """Return the counts as of the last step. Cheap."""
+        state = self._session.state if self._session else self._failure
+        since = self._session.scanning_since if self._session and self._asked_at is None else self._asked_at
+        if since is not None and self._clock.seconds() - since > _HUNG_SECONDS:
+            return replace(state, problem=f"the disk of the watched folder {self.folder.path} does not answer")
+        return state
+
+    @property
+    def removed_count(self) -> int | None:
+        """Count the files that stay removed from the pool. Return None until they are known."""
+        return self.state().left_out.get(Reason.REMOVED, 0) if self._knows_removed else None
+
+    def left_out(self) -> list[LeftOut]:
+        """List what is not in the pool, problems first, then by path."""
+        session = self._session
+        found = [*session.backlog.left_out(), *session.never_copied, *session.removed] if session else []
+        return sorted(found, key=lambda each: (not each.reason.is_problem, each.path))
+
+    async def save_is_new(self) -> None:
+        """Record `is_new` in the index, which outlasts a kill and a missing disk but is in no backup."""
+        if self._is_new:
+            state = asdict(SavedState(is_adopting=False))
+            await asyncio.to_thread(self._node.file_index.update, self.folder.index_key, state=state)
+
+    async def look_for_keys(self) -> None:
+        """Have the stored files read again that are small enough to be private keys, which only their content shows."""
+        index, key, after = self._node.file_index, self.folder.index_key, b""
+        while page := await asyncio.to_thread(index.page, key, after, _PAGE_ENTRIES):
+            small = [each for each in page if each.kind == FILE and each.stamp.size_bytes <= _KEY_BYTES_MAX]
+            stale = [each._replace(stamp=each.stamp._replace(ctime_ns=-1)) for each in small]
+            await asyncio.to_thread(index.update, key, stale)
+            after = page[-1].path
+
+    async def count_uncopied(self) -> int:
+        """Count the stored files that the pool can read only in this folder."""
+        thread = Workers("watch")  # the watcher's own may hang on its disk
+        try:
+            return await Originals(self.folder, self._node, thread).count_uncopied()
+        finally:
+            thread.stop()
+
+    async def run(self) -> None:
+        try:
+            while True:
+                self._woken.clear()
+                if (seconds := await self.step()) > 0:
+                    await asyncio.sleep(GATHER_SECONDS)
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(seconds - GATHER_SECONDS):
+                            await self._woken.wait()
+        finally:
+            self.close()
+
+    def close(self) -> None:
+        self._end_session()
+        self.files.close()
+        self._thread.stop()
+
+    async def step(self) -> float:
+        """Do what is due, and return the seconds until more is."""
+        try:
+            seconds = await self._step()
+        except Exception as error:
+            self._end_session()
+            if not isinstance(error, RalnodeError):
+                logger("watch").debug("where it failed", exc_info=error)
+            problem = (
+                str(error)
+                if isinstance(error, RalnodeError)
+                else f"a bug in ralnode stops the watching of {self.folder.path}: {error!r}"
+            )
+            self._failure = FolderState(is_scanning=False, problem=problem, is_missing=isinstance(error, MissingError))
+            seconds = MOUNT_SECONDS if self._failure.is_missing else RETRY_SECONDS
+        if self.grant is not None:
+            await self._thread.run(self.files.release)
+        self._log_news()
+        return seconds
+
+    async def _step(self) -> float:
+        if self._session is not None:
+            await self._session.record_gone()
+        self._asked_at = self._clock.seconds()
+        try:
+            disk = await self._thread.run(self._find_disk)
+        finally:
+            self._asked_at = None
+        session = self._session
+        if session is None or (session.files, session.disk) != (self.files, disk) or session.feed.has_gap:
+            publisher = await self._load(disk)
+            self._end_session()
+            session = self._session = Session(publisher, disk, self._clock, self._woken.set)
+        seconds = await session.step()
+        if not self._knows_removed and await session.find_removed():
+            if self.restored_count is None:
+                self.restored_count, seconds = await session.restore_removed(), 0
+            self._knows_removed = True
+        return seconds
+
+    def _find_disk(self) -> Disk:
+        self.choose_files()
+        return self.files.disk()
+
+    def choose_files(self) -> None:
+        """Decide who reads the folder; root may change its grant at any time. Blocking. Raises ConfigError."""
+        grant = read_grants(self.reader.grants).get(self.folder.path) if self.reader else None
+        if grant != self.grant:
+            self.files.close()
+            self.grant = grant
+            self.files = (
+                ReaderFiles(self.reader, self.folder.path, grant) if self.reader and grant else DirectFiles(self.folder)
+            )
+
+    async def _load(self, disk: Disk) -> Publisher:
+        """Read what is known of the folder. Raises MissingError for an empty mount point."""
+        folder, index, run = self.folder, self._node.file_index, self._thread.run
+        saved = SavedState(**(await run(partial(index.state, folder.index_key)) or {"is_adopting": not self._is_new}))
+        seeds = await load_seeds(self._node.storage) if folder.has_seeds and saved.is_adopting else {}
+        if (
+            (saved.identity or seeds)
+            and saved.identity != disk.identity
+            and await run(partial(self.files.is_empty, b""))
+        ):
+            raise MissingError(
+                f"the watched folder {folder.path} is empty: is its disk mounted? If so, put any file into it. "
+                "What was stored stays"
+            )
+        untouched = await Untouched.find(seeds, folder.path, self._node.namespace, self._thread)
+        saved.top_names |= {} if folder.to else renamed_tops(seeds)
+        await run(
+            partial(
+                index.forget_unseen, folder.index_key, await self._node.namespace.look(lambda names: names.table.seen())
+            )
+        )
+        await run(partial(index.update, folder.index_key, state=asdict(saved)))
+        self._is_new = False
+        return Publisher(folder, self.files, saved, untouched, self._node, self._thread)
+
+    def _end_session(self) -> None:
+        if self._session is not None:
+            self._session.feed.close()
+        self._session, self._failure, self._knows_removed = None, FolderState(), False
+
+    def _log_news(self) -> None:
+        """Warn once of each kind of trouble, and again only after it has ended."""
+        state = self.state()
+        polling = (
+            state.polling_reason
+            and f"cannot watch {self.folder.path}, scanning it from time to time instead: {state.polling_reason}"
+        )
+        troubles = {
+            *filter(None, (state.problem, polling)),
+            *(reason for reason in state.left_out if reason.is_problem),
+        }
+        for trouble in sorted(troubles - self._told):
+            if isinstance(trouble, Reason):
+                first = next(each for each in self.left_out() if each.reason is trouble)
+                more = f" and {state.left_out[trouble] - 1:,} more" if state.left_out[trouble] > 1 else ""
+                trouble = f"left out of {self.folder.path}: {escape_path(first.path)}{more} ({first.detail})"
+            self._node.say("warning", trouble)
+        self._told = self._told | troubles if state.is_scanning else troubles

@@ -1,0 +1,124 @@
+"""Opens the folders of `ralnode watch add` to a service, by granting them to the reader. No permission changes. For root."""
+
+from __future__ import annotations
+
+import os
+import pwd
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import LocalError
+from ralnode.api.filesystem import mounts
+from ralnode.identity.held_folder import hold_folder
+from ralnode_install import access, account, units
+from ralnode_install.layout import Layout
+from ralnode_watch.files import MissingError
+from ralnode_watch.reader.client import ReaderAddress, ReaderConnection
+from ralnode_watch.reader.grants import Grant, read_grants, write_grants
+
+_NO_GROUP: Final = 65534
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    layout: Layout
+    config: Path
+
+    @classmethod
+    def with_pid(cls, layout: Layout, pid: int) -> Service | None:
+        """Find the installed service whose node is this process."""
+        for config in layout.configs if layout.is_running_system and account.exists(layout) else ():
+            if units.show(layout.unit_of(config), "MainPID") == str(pid):
+                return cls(layout, config)
+        return None
+
+    @property
+    def grants_file(self) -> Path:
+        return self.layout.reader_grants(self.config)
+
+    def grants(self) -> dict[Path, Grant]:
+        return read_grants(self.grants_file)
+
+    def has_acls(self, folder: Path) -> bool:
+        """Tell whether release 0.2.0 has set ACLs in a folder that are still there."""
+        return folder in access.read_acl_grants(self.config)
+
+    def plan_grant(
+        self,
+        folder: Path,
+        *,
+        private_keys: bool | None = None,
+        other_users: bool | None = None,
+        moved_from: Path | None = None,
+        had_other_users: bool = False,
+    ) -> Grant:
+        """Return the grant for a resolved folder. A flag that is None keeps its earlier value. Raises RalnodeError.
+
+        `had_other_users`: the node has stored the readable files of other users so far, and should go on. This widens
+        the grant, so it must never come from a service's node.
+        """
+        try:
+            with hold_folder(folder) as held:
+                status, is_empty = held.stat(), not any(held.iterdir())
+        except OSError as error:
+            raise LocalError(f"cannot open {folder} to the service: {error.strerror}. Nothing was changed") from error
+        grant = self.grants().get(moved_from or folder)
+        if grant is None:
+            grant = replace(_for_owner(status), includes_other_users=had_other_users, mounts=[])
+            if self.has_acls(moved_from or folder):  # keep storing everything that the ACLs let the node read
+                grant = replace(grant, includes_other_users=True, overrides_permissions=not grant.uid, mounts=None)
+        elif moved_from or not is_empty:  # an empty one may be a mount point, which has another owner than its disk
+            owner = _for_owner(status)
+            grant = replace(grant, user=owner.user, uid=owner.uid, gid=owner.gid, groups=owner.groups)
+        if grant.mounts is not None:
+            below = {str(point.relative_to(folder)) for point, _ in mounts() if folder in point.parents}
+            grant = replace(grant, mounts=sorted(below.union(grant.mounts)))
+        if private_keys is not None:
+            grant = replace(grant, includes_private_keys=private_keys)
+        if other_users is not None:
+            grant = replace(grant, includes_other_users=other_users, overrides_permissions=other_users)
+        return grant
+
+    def record(self, folder: Path, grant: Grant | None) -> None:
+        """Save a folder's grant, or end it. The node follows within seconds. Raises RalnodeError."""
+        others = {path: each for path, each in self.grants().items() if path != folder}
+        try:
+            write_grants(self.grants_file, others | ({folder: grant} if grant else {}))
+        except OSError as error:
+            raise LocalError(f"cannot write {self.grants_file}: {error.strerror}") from error
+
+    @contextmanager
+    def granting(self, folder: Path, grant: Grant) -> Iterator[None]:
+        """Save a grant and test the reader with it. If the test or the `with` body fails, the earlier grant is put back."""
+        if self.layout.is_running_system:
+            units.start_reader()
+        earlier = self.grants().get(folder)
+        self.record(folder, grant)
+        try:
+            self._test_reader(folder)
+            yield
+        except Exception:
+            self.record(folder, earlier)
+            raise
+
+    def _test_reader(self, folder: Path) -> None:
+        """Have the reader open a folder, asking as the node's user, since it answers nobody else. Raises ReaderError."""
+        address = ReaderAddress(self.layout.reader_socket, self.grants_file)
+        os.seteuid(account.owner(self.layout).uid)
+        try:
+            with closing(ReaderConnection(address, folder)) as reader, suppress(MissingError):
+                reader.reconnect()
+        finally:
+            os.seteuid(0)
+
+
+def _for_owner(folder: os.stat_result) -> Grant:
+    """Return a grant for a folder's owner, who need not have an account on this machine."""
+    try:
+        user = pwd.getpwuid(folder.st_uid)
+    except KeyError:
+        return Grant(f"uid {folder.st_uid}", folder.st_uid, _NO_GROUP, [])
+    return Grant(user.pw_name, user.pw_uid, user.pw_gid, os.getgrouplist(user.pw_name, user.pw_gid))

@@ -1,0 +1,65 @@
+"""The command `left_out`: lists, in pages, what this node's watched folders hold and the pool does not."""
+
+from __future__ import annotations
+
+import heapq
+import re
+from dataclasses import dataclass
+from operator import itemgetter
+from typing import Final
+
+from ralnode.api.filenames import escape_path
+from ralnode.api.left_out import FolderSummary, LeftOutFile, LeftOutPage
+from ralnode.api.problems import WATCH_FAILED, WATCH_MISSING
+from ralnode.node.node import Node
+from ralnode_watch.folder import FolderWatcher
+from ralnode_watch.problems import problems_of
+
+_PAGE_FILES_MAX: Final = 1000
+_PAGE_CHARACTERS_MAX: Final = 100_000
+"""Keeps a page of very long paths small enough for a peer."""
+
+
+@dataclass(frozen=True, slots=True)
+class LeftOutParams:
+    all: bool = False
+    """Also list what is excluded or hidden."""
+    start: str = ""
+    """What the page before said in `next`."""
+    limit: int = _PAGE_FILES_MAX
+
+    def __post_init__(self) -> None:
+        if not 1 <= self.limit <= _PAGE_FILES_MAX:
+            raise ValueError(f"limit = {self.limit}: must be from 1 to {_PAGE_FILES_MAX:,}")
+        if not re.fullmatch("(?:[0-9a-f]{2})*", self.start):
+            raise ValueError("start must be the `next` of an earlier page")
+
+
+async def left_out(node: Node, params: LeftOutParams) -> LeftOutPage:
+    """Return a page in the order of the paths, so that changes between two pages skip nothing."""
+    start = bytes.fromhex(params.start)
+    found = (
+        (path, each)
+        for watcher in node.watchers
+        for each in watcher.left_out()
+        if (params.all or each.reason.is_problem or each.reason.is_withheld)
+        and (path := watcher.folder.local(each.path)) >= start
+    )
+    folders, files, size = tuple(map(_summarize, node.watchers)), list[LeftOutFile](), 0
+    for path, each in heapq.nsmallest(params.limit + 1, dict(found).items(), key=itemgetter(0)):
+        if len(files) == params.limit or size > _PAGE_CHARACTERS_MAX:
+            return LeftOutPage(folders, tuple(files), path.hex())
+        files.append(LeftOutFile(escape_path(path), each.reason.value, each.detail, each.reason.is_problem))
+        size += len(path) + len(each.detail)
+    return LeftOutPage(folders, tuple(files))
+
+
+def _summarize(watcher: FolderWatcher) -> FolderSummary:
+    words = [each.text if each.kind in (WATCH_MISSING, WATCH_FAILED) else each.summary for each in problems_of(watcher)]
+    return FolderSummary(
+        path=escape_path(watcher.folder.local(b"")),
+        to=watcher.folder.to,
+        state="; ".join(words) or "up to date",
+        is_up_to_date=not words,
+        skipped_count=sum(count for reason, count in watcher.state().left_out.items() if not reason.is_problem),
+    )

@@ -1,0 +1,125 @@
+"""The values of watching: a folder's settings, what was found in it, and what it reports."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from pathlib import Path
+from typing import Final
+
+from ralnode.api.filenames import escape_path
+from ralnode.files.ingest.model import Item
+from ralnode.namespace.model.rows import joined
+
+DISPLACED: Final = b"\0"
+"""Follows the path in the index of a file whose name was reused before its copies were confirmed. No real name has it."""
+
+
+@dataclass(frozen=True, slots=True)
+class WatchedFolder:
+    id: str
+    """Stays the same when the folder moves to another disk."""
+    path: Path
+    to: str = ""
+    """The folder in the pool that gets its contents; empty is the top."""
+    excludes: tuple[str, ...] = ()
+    includes_hidden: bool = True
+    """Store hidden files, and skip litter. False is what earlier releases did: the reverse of both."""
+    follows_top_links: bool = False
+    has_seeds: bool = False
+    """An earlier release watched it: see `upgrade/seeds.py`."""
+    includes_private_keys: bool = True
+    includes_other_users: bool = True
+    """These two flags apply only while the node reads the folder itself. The reader obeys those of its grant."""
+
+    @property
+    def index_key(self) -> str:
+        return f"watch {self.id}"
+
+    def local(self, path: bytes) -> bytes:
+        """Return the absolute form of a path in this folder."""
+        return os.fsencode(self.path) + b"/" + path if path else os.fsencode(self.path)
+
+
+@dataclass(slots=True)
+class SavedState:
+    """What the index keeps about a watched folder as a whole."""
+
+    is_adopting: bool = True
+    """Its files were published before there was an index, so any kept version counts as published."""
+    identity: list[int] = field(default_factory=list)
+    """Inode and birth time of the folder when it last had something in it."""
+    mounts: list[str] = field(default_factory=list)
+    """Directories in it where a disk was mounted."""
+    top_names: dict[str, str] = field(default_factory=dict)
+    """For a folder that goes to the top of the pool: the name there of each of its directories."""
+
+    def pool_path(self, folder: WatchedFolder, path: bytes) -> str:
+        """Return where a local path belongs in the pool."""
+        top, slash, rest = escape_path(path).partition("/")
+        return joined(folder.to, self.top_names.get(top, top) + slash + rest)
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """An entry on disk that differs from the index, and so has to be read."""
+
+    path: bytes
+    item: Item
+    birth_ns: int
+
+
+class Reason(StrEnum):
+    """Why a file of a watched folder is not in the pool."""
+
+    BUSY = "busy"
+    UNREADABLE = "unreadable"
+    SPECIAL = "special"
+    BAD_NAME = "bad name"
+    REFUSED = "refused"
+    DISK_MISSING = "disk missing"
+    NEVER_COPIED = "never copied"
+    REMOVED = "removed"
+    NEW_MOUNT = "new mount"
+    PRIVATE_KEY = "private key"
+    OTHER_USER = "other user"
+    HIDDEN = "hidden"
+    EXCLUDED = "excluded"
+
+    @property
+    def is_problem(self) -> bool:
+        """Tell whether the owner expects such a file to be stored."""
+        return self not in (Reason.HIDDEN, Reason.EXCLUDED) and not self.is_withheld
+
+    @property
+    def is_withheld(self) -> bool:
+        """Tell whether the file is left out for privacy. That is no problem, but the owner may not know of it."""
+        return self in (Reason.PRIVATE_KEY, Reason.OTHER_USER)
+
+
+@dataclass(frozen=True, slots=True)
+class LeftOut:
+    """A file, or a directory with all that is in it. `path` is relative to the watched folder."""
+
+    path: bytes
+    reason: Reason
+    detail: str
+
+
+@dataclass(frozen=True, slots=True)
+class FolderState:
+    """How far the pool is behind a watched folder."""
+
+    is_scanning: bool = True
+    """Its first scan since the start or a mount has not ended, so the counts are lower bounds."""
+    waiting_count: int = 0
+    """Files that will be stored without anybody's help."""
+    left_out: Mapping[Reason, int] = field(default_factory=dict)
+    problem: str = ""
+    """Why nothing at all is stored from it now, as a sentence without its full stop."""
+    is_missing: bool = False
+    """The problem is that the folder, or its disk, is not there."""
+    polling_reason: str = ""
+    """Why changes are found only by scanning."""

@@ -1,0 +1,141 @@
+"""`Originals`: until its copies are made, a watched file is the only home of its blocks.
+
+This finds the files that left the disk too early, and those on the disk that can give the pool back what it has lost.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import BlockKey, Held, NotFoundError, Root, Storage
+from ralnode.api.roles.storage import UnlinkingStorage
+from ralnode.api.workers import Workers
+from ralnode.engine.blockmap.block_rows import ABSENT, LINKED
+from ralnode.engine.blockmap.block_table import BlockTable
+from ralnode.engine.blockmap.key_sets import distinct
+from ralnode.files.ingest.file_index import IndexEntry, Presence
+from ralnode.files.ingest.model import FILE
+from ralnode_watch.model import DISPLACED, LeftOut, Reason, WatchedFolder
+from ralnode_watch.publisher import Host, live_paths
+
+_PAGE_ENTRIES: Final = 4096
+
+
+@dataclass(frozen=True, slots=True)
+class Originals:
+    folder: WatchedFolder
+    node: Host
+    disk: Workers
+    _dropped: set[Root] = field(default_factory=set)
+    """Contents whose references have just gone, which the engine may not know yet."""
+
+    async def confirm_gone(self) -> list[LeftOut]:
+        """Return the files that have left the disk and are not whole in the pool. The others are not asked about again."""
+        index, key = self.node.file_index, self.folder.index_key
+        entries, lost = await self.disk.run(partial(index.unconfirmed, key)), list[LeftOut]()
+        for start in range(0, len(entries), _PAGE_ENTRIES):
+            page = entries[start : start + _PAGE_ENTRIES]
+            stale = {root for root in self._with_blocks(page, LINKED) if await self._drop_references(root)}
+            self._dropped.update(stale)
+            paths = await self._incomplete(stale | self._with_blocks(page, ABSENT))
+            lost += [_never_copied(each, paths[each.digest]) for each in page if each.digest in paths]
+            if safe := [each._replace(presence=Presence.GONE) for each in page if each.digest not in paths]:
+                kept = [each for each in safe if DISPLACED not in each.path]
+                await self.disk.run(partial(index.update, key, kept, [each.path for each in safe]))
+        return lost
+
+    async def invalidate_incomplete(self) -> list[bytes]:
+        """Have the files read again of which no machine that is online has every block. Return their paths."""
+        engine = self.node.engine
+        if not self._dropped and engine.is_listed() and not engine.table.count(ABSENT):
+            return []
+        index, key, after, found = self.node.file_index, self.folder.index_key, b"", list[bytes]()
+        while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
+            suspects = self._with_blocks(page, ABSENT) | self._dropped.intersection(each.digest for each in page)
+            after, roots = page[-1].path, await self._incomplete(suspects)
+            if stale := [
+                each._replace(stamp=each.stamp._replace(ctime_ns=-1)) for each in page if each.digest in roots
+            ]:
+                await self.disk.run(partial(index.update, key, stale))
+                found += [each.path for each in stale]
+        self._dropped.clear()
+        return found
+
+    async def count_uncopied(self) -> int:
+        """Count the files that the pool can read only in this folder."""
+        index, key, after, count = self.node.file_index, self.folder.index_key, b"", 0
+        while page := await self.disk.run(partial(index.page, key, after, _PAGE_ENTRIES)):
+            # References are dropped while the folder is away, and made again only a while after it is back.
+            suspects = self._with_blocks(page, LINKED) | self._with_blocks(page, ABSENT)
+            after, roots = page[-1].path, await self._incomplete(suspects)
+            count += sum(each.digest in roots for each in page)
+        return count
+
+    def _with_blocks(self, entries: Sequence[IndexEntry], state: int) -> set[Root]:
+        """Return the contents that have a block in this state here. Those whose blocks are unknown count as absent."""
+        table, roots = self.node.engine.table, {each.digest for each in entries if each.kind == FILE}
+        found = {root for root in roots if root not in table} if state == ABSENT else set()
+        return found | _having(table, roots, state)
+
+    async def _incomplete(self, roots: set[Root]) -> dict[Root, str]:
+        """Return the contents that a file of the pool has and that lack a block, each with the path of such a file."""
+        lacking = roots - await self.node.namespace.copies.whole(roots)
+        return await self.node.namespace.look(partial(live_paths, lacking)) if lacking else {}
+
+    async def _drop_references(self, root: Root) -> bool:
+        """Read a referenced block, by which the store notices that its file has gone. Return whether it has."""
+        storage, source = self.node.storage, self.node.engine.files.get(root)
+        with suppress(NotFoundError):
+            keys = list(await self.node.dag.leaf_keys(source)) if source else []
+            linked = [key for key, held in zip(keys, await storage.held(keys), strict=True) if held is Held.LINKED]
+            return not linked or None in await storage.get_many([linked[0], linked[-1]])
+        return True
+
+
+async def count_linked_only(node: Host) -> int | None:
+    """Count the contents, old versions included, that have linked blocks here and are not whole without them.
+
+    This covers `add --link` as well as watched folders. Return None while the node does not know all its blocks.
+    """
+    table = node.engine.table
+    if not node.engine.is_listed():
+        return None
+    roots, count = [each.root for each in node.engine.files.all()] if table.count(LINKED) else [], 0
+    for start in range(0, len(roots), _PAGE_ENTRIES):
+        linked = _having(table, {root for root in roots[start : start + _PAGE_ENTRIES] if root in table}, LINKED)
+        count += len(linked - await node.namespace.copies.whole(linked))
+        await asyncio.sleep(0)
+    return count
+
+
+async def unlink_if_copied(
+    node: Host, store: Storage, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]
+) -> int | None:
+    """Drop the store's links into a folder if no content needs a link. Return what `count_linked_only` has found."""
+    count = await count_linked_only(node)
+    if count == 0 and isinstance(store, UnlinkingStorage):
+        await store.unlink_folder(folder, on_unlinked)
+    return count
+
+
+def _having(table: BlockTable, roots: set[Root], state: int) -> set[Root]:
+    """Return those of the contents that have a block in this state here."""
+    if not table.count(state):
+        return set()
+    keys, files = table.leaves(table.roots.numbers_of(roots))
+    return set(table.roots.at(distinct(files[table.held_of(keys) == state])))
+
+
+def _never_copied(entry: IndexEntry, pool_path: str) -> LeftOut:
+    detail = (
+        "it was deleted before it was copied, unless a machine that is offline has it. Put it back, or clear this with: "
+        f"ralnode rm -- {shlex.quote(pool_path)}"
+    )
+    return LeftOut(entry.path.partition(DISPLACED)[0], Reason.NEVER_COPIED, detail)

@@ -1,0 +1,288 @@
+"""`Publisher`: reads a batch of a watched folder's files, commits them, and then records them in the index.
+
+A kill between the commit and the record is harmless: the file is read again, and the pool has its content.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from typing import Final, Protocol
+
+from ralnode.api import LocalError, RalnodeError, Root, Storage, StorageFullError, with_remark
+from ralnode.api.filenames import escape_name
+from ralnode.api.limits import KIB, MIB
+from ralnode.api.workers import Workers
+from ralnode.blocks.block_listing import all_keys
+from ralnode.blocks.dag_index import DagIndex
+from ralnode.compat.format1.seeds import Untouched
+from ralnode.engine.engine import Engine
+from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence, split_local
+from ralnode.files.ingest.ingest import Ingest
+from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, AddOptions, Item, Made
+from ralnode.files.ingest.publish import new_file
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.write.transaction import WritePath
+from ralnode.localfs.file_identity import is_coarse
+from ralnode.localfs.hashing import FileChangedError
+from ralnode.localfs.walk import ENTRY_BYTES, text_of
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import NEVER, Content, Id, Kind, folders_above, split
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.add_rules import is_other_machine, machine_mark
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.keep_both import has_content
+from ralnode_watch.files import FolderFiles
+from ralnode_watch.model import DISPLACED, Candidate, LeftOut, Reason, SavedState, WatchedFolder
+from ralnode_watch.privacy import WithheldError
+from ralnode_watch.reconcile import LocalFile, Move, Reconciler
+from ralnode_watch.rereading import find_unchanged
+from ralnode_watch.scanner import digest_of
+
+COPIED_BYTES_MAX: Final = 256 * KIB
+"""Smaller files are copied at once if there is room: that costs less than a reference now and a copy later."""
+_SPARE_BYTES: Final = 8 * MIB
+
+
+class Host(Protocol):
+    """The parts of a node that watching uses. `say` writes into the event log."""
+
+    storage: Storage
+    dag: DagIndex
+    engine: Engine
+    namespace: NamespaceAccess
+    writes: WritePath
+    ingest: Ingest
+    file_index: FileIndex
+
+    def say(self, level: str, text: str) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Publisher:
+    """One per watched folder. `disk` is the thread for calls that may hang with that folder's disk."""
+
+    folder: WatchedFolder
+    files: FolderFiles
+    saved: SavedState
+    untouched: Untouched
+    node: Host
+    disk: Workers
+
+    async def publish(self, batch: Sequence[Candidate]) -> list[LeftOut]:
+        """Publish what can be, and return the rest with the reasons."""
+        groups = await self.node.namespace.look(partial(self._group, batch))
+        return [
+            each
+            for (path, is_small), group in groups.items()
+            for each in await self._fit(path, group, is_small=is_small)
+        ]
+
+    def _group(self, batch: Sequence[Candidate], names: ReadTransaction) -> dict[tuple[str, bool], list[Candidate]]:
+        """Sort files by the path whose policy they inherit, and by whether they are small. Small ones come first."""
+        with_settings, groups = Policies(names.table).within(self.folder.to), dict[tuple[str, bool], list[Candidate]]()
+        for each in batch:
+            nearest = self.folder.to
+            if with_settings:
+                path = self.saved.pool_path(self.folder, each.path)
+                nearest = next((at for at in (path, *reversed(folders_above(path))) if at in with_settings), nearest)
+            groups.setdefault((nearest, each.item.stamp.size_bytes <= COPIED_BYTES_MAX), []).append(each)
+        return dict(sorted(groups.items(), key=lambda group: not group[0][1]))
+
+    async def _fit(self, path: str, group: Sequence[Candidate], *, is_small: bool) -> list[LeftOut]:
+        """Publish a group or, if it does not fit, as many of its smallest files as do."""
+        try:
+            return await self._store(path, group, is_small=is_small)
+        except RalnodeError as error:
+            refusal = error
+        failures: list[LeftOut] = []
+        if isinstance(refusal, StorageFullError) and len(group) > 1:
+            ordered = sorted(group, key=lambda each: each.item.stamp.size_bytes)
+            failures, group = (
+                await self._fit(path, ordered[: len(group) // 2], is_small=is_small),
+                ordered[len(group) // 2 :],
+            )
+            if all(each.reason is not Reason.REFUSED for each in failures):
+                return failures + await self._fit(path, group, is_small=is_small)
+        return failures + [LeftOut(each.path, Reason.REFUSED, str(refusal)) for each in group]
+
+    async def _store(self, path: str, group: Sequence[Candidate], *, is_small: bool) -> list[LeftOut]:
+        size_bytes = sum(each.item.stamp.size_bytes + ENTRY_BYTES for each in group)
+        is_copied = not self.files.can_link or (
+            is_small and await self.node.writes.admission.fits_here(size_bytes + _SPARE_BYTES)
+        )
+        options = AddOptions(path, link=not is_copied, skips_failed=True, notes_small_files=False)
+        items = [each.item for each in group]
+        same = {} if is_small or self.files.can_link else await self._find_stored(items)
+        added = await self.node.ingest.add_items([item for item in items if item not in same], options)
+        stored = [*added.files, *(Made(item, same=content) for item, content in same.items())]
+        failures = [_failure(item, error) for item, error in added.failed.items()]
+        assert added.transaction is not None
+        async with added.transaction as transaction:
+            files = await self.disk.run(partial(self._describe, group, stored, failures))
+            files = await self.node.namespace.look(partial(self._name_tops, files))
+            entries = [each.now for each in files if self.untouched.has(each.now)]
+            files = await self._expand_folders([each for each in files if not self.untouched.has(each.now)], failures)
+        dags = [(made.built.cid, made.dag) for made in added.files if made.built and made.dag]
+        contents = ((each.file.path, each.file.content) for each in files)
+        results = await transaction.commit(dags, contents, partial(self._reconcile, files))
+        moved = []
+        for each, result in zip(files, results, strict=True):
+            if isinstance(result, RalnodeError):
+                failures.append(LeftOut(each.now.path, Reason.REFUSED, str(result)))
+            else:
+                entries += [each.now._replace(version=result), *_displaced(each)]
+                moved += [each.move.entry.path] if each.move else []
+        await self.disk.run(
+            partial(self.node.file_index.update, self.folder.index_key, entries, moved, asdict(self.saved))
+        )
+        if unnamed := [dag for root, dag in dags if self.node.engine.files.get(root) is None]:
+            await self.node.writes.committer.discard(all_keys(unnamed).short_keys())
+        await self._mention_links([each.item for each in group if each.item.kind == SYMLINK])
+        return failures
+
+    async def _find_stored(self, items: Sequence[Item]) -> dict[Item, Content]:
+        """Return the files whose content has not changed, and of which the pool has a copy under a live name."""
+        found = await self.disk.run(partial(find_unchanged, items, self.node.file_index, self.folder.index_key))
+        if not found:
+            return {}
+        live = await self.node.namespace.look(partial(live_paths, {each.root for each in found.values()}))
+        whole = await self.node.namespace.copies.whole(live)
+        return {item: content for item, content in found.items() if content.root in whole}
+
+    def _reconcile(self, files: Sequence[LocalFile], batch: WriteBatch) -> list[Id | RalnodeError]:
+        me = self.node.engine.me
+        origin = AddOptions(origin=machine_mark(me) + text_of(str(self.folder.path))).place.origin
+        return Reconciler(batch, me.name, origin, self.folder.to, is_adopting=self.saved.is_adopting).apply(files)
+
+    def _describe(self, group: Sequence[Candidate], stored: Sequence[Made], failures: list[LeftOut]) -> list[LocalFile]:
+        """Join what was read with what the index knows. Moves come first, since they free names. Blocking."""
+        index, key, candidates = self.node.file_index, self.folder.index_key, {each.item.path: each for each in group}
+        known = index.with_paths(key, [each.path for each in group])
+        twins: dict[tuple[int, int], list[IndexEntry]] = {}
+        on_disk = {(each.item.stamp.inode, each.birth_ns) for each in group}
+        inodes = {inode for inode, _ in on_disk} | {each.stamp.inode for each in known.values()}
+        for entry in index.with_inodes(key, inodes):
+            twins.setdefault(_identity(entry), []).append(entry)
+            if entry.presence is Presence.HERE and entry.path not in known:
+                on_disk.add(_identity(entry))
+        files = []
+        for made in stored:
+            item, found = made.item, candidates[made.item.path]
+            try:
+                file = new_file(made, self.saved.pool_path(self.folder, found.path))
+            except ValueError as error:
+                failures.append(LeftOut(found.path, Reason.BAD_NAME, str(error)))
+                continue
+            now = IndexEntry(found.path, item.kind, item.stamp, found.birth_ns, file.content.root or digest_of(item))
+            before = known.get(now.path)
+            is_new = before is None or before.presence is not Presence.HERE or _identity(before) != _identity(now)
+            move = self._find_move(now, twins.get(_identity(now), [])) if is_new else None
+            if move and before and before.presence is Presence.HERE and not is_coarse(before.birth_ns):
+                move = replace(move, replaces=_identity(before) in on_disk)
+            files.append(LocalFile(file, now, before, move, item.kind == DIRECTORY and self.files.is_empty(now.path)))
+        return sorted(files, key=lambda each: (each.now.kind == DIRECTORY, each.move is None))
+
+    def _find_move(self, now: IndexEntry, twins: list[IndexEntry]) -> Move | None:
+        """Take from the entries with this file's inode and birth time the one whose name it has left."""
+        for entry in twins:
+            is_same = entry.kind == now.kind and (
+                not is_coarse(now.birth_ns) or (entry.digest, entry.stamp[:2]) == (now.digest, now.stamp[:2])
+            )
+            if is_same and entry.path != now.path and self._has_left(entry):
+                twins.remove(entry)
+                return Move(entry, self.saved.pool_path(self.folder, entry.path), list(self._vacated(entry.path)))
+        return None
+
+    def _has_left(self, entry: IndexEntry) -> bool:
+        try:
+            inode = self.files.lstat(entry.path).st_ino
+        except (OSError, WithheldError) as error:
+            return isinstance(error, FileNotFoundError | NotADirectoryError)
+        return entry.presence is not Presence.HERE and entry.kind != DIRECTORY and inode != entry.stamp.inode
+
+    def _vacated(self, path: bytes) -> Iterator[str]:
+        while (path := split_local(path)[0]) and not self._exists(path):
+            yield self.saved.pool_path(self.folder, path)
+
+    def _exists(self, path: bytes) -> bool:
+        try:
+            self.files.lstat(path)
+        except (OSError, WithheldError) as error:
+            return not isinstance(error, FileNotFoundError | NotADirectoryError)
+        return True
+
+    def _name_tops(self, files: list[LocalFile], names: ReadTransaction) -> list[LocalFile]:
+        """Keep a directory apart from another machine's folder of its name, unless they have a file in common."""
+        new: dict[str, list[LocalFile]] = {}
+        for each in () if self.folder.to else files:
+            top, slash, _ = each.now.path.partition(b"/")
+            if slash and each.now.kind == FILE and escape_name(top) not in self.saved.top_names:
+                new.setdefault(escape_name(top), []).append(each)
+        me, has_renamed = self.node.engine.me, False
+        for name, inner in new.items():
+            shared = (has_content(names.table.shown_at(each.file.path), each.file.content, b"") for each in inner)
+            is_taken = names.table.exists(name) and is_other_machine(names.origin(name), me) and not any(shared)
+            self.saved.top_names[name] = with_remark(name, f"from {me.name}") if is_taken else name
+            has_renamed |= is_taken
+        if not has_renamed:
+            return files
+        return [
+            each._replace(file=replace(each.file, path=self.saved.pool_path(self.folder, each.now.path)))
+            for each in files
+        ]
+
+    async def _expand_folders(self, files: list[LocalFile], failures: list[LeftOut]) -> list[LocalFile]:
+        """Turn folders that came by their CID into rows, and return the files that can then be written."""
+        parents = {split(each.file.path)[0] for each in files}
+        for folder in await self.node.namespace.look(partial(_dag_folders, parents)):
+            try:
+                await self.node.namespace.prepare(f"{folder}/")
+            except RalnodeError as error:
+                inner = {each.now.path for each in files if each.file.path.startswith(f"{folder}/")}
+                failures += [LeftOut(path, Reason.REFUSED, str(error)) for path in inner]
+                files = [each for each in files if each.now.path not in inner]
+        return files
+
+    async def _mention_links(self, links: Sequence[Item]) -> None:
+        if links and (found := await self.disk.run(lambda: list(filter(self.files.leads_out, links)))):
+            more = f"; likewise {len(found) - 1:,} more" if len(found) > 1 else ""
+            self.node.say(
+                "warning",
+                f"{found[0].pool_path} in {self.folder.path} is stored as a link, without what it leads to{more}",
+            )
+
+
+def live_paths(roots: Iterable[Root], names: ReadTransaction) -> dict[Root, str]:
+    """Return those of the contents that a file of the pool has now, each with the path of such a file."""
+    where = f"r.root = :root AND r.root != x'' AND r.ended = {NEVER} LIMIT 1"
+    return {root: names.table.shown_path(row) for root in roots for row in list(names.table.rows(where, root=root))}
+
+
+def _displaced(local: LocalFile) -> Iterator[IndexEntry]:
+    """Yield an entry for the earlier file of this name, if `Originals` has yet to confirm its copies."""
+    old = local.before
+    if old is None or old.kind != FILE or old.digest == local.now.digest:
+        return
+    if old.presence is Presence.GONE_UNCONFIRMED or (old.presence is Presence.HERE and local.move):
+        path = old.path + DISPLACED + old.digest.hex().encode()
+        yield old._replace(path=path, birth_ns=-1, presence=Presence.GONE_UNCONFIRMED)  # so it is no source of a move
+
+
+def _identity(entry: IndexEntry) -> tuple[int, int]:
+    return entry.stamp.inode, entry.birth_ns
+
+
+def _dag_folders(parents: set[str], names: ReadTransaction) -> list[str]:
+    above = {folder for parent in parents if parent for folder in folders_above(f"{parent}/")}
+    return [folder for folder in above if names.table.kind_at(folder) is Kind.DAG]
+
+
+def _failure(item: Item, error: LocalError) -> LeftOut:
+    path = b"/".join(item.path)
+    if isinstance(error, WithheldError):
+        return LeftOut(path, error.reason, str(error))
+    if isinstance(error, FileChangedError) or isinstance(error.__cause__, FileNotFoundError | NotADirectoryError):
+        return LeftOut(path, Reason.BUSY, "it changed while it was read; it is stored when the writing pauses")
+    return LeftOut(path, Reason.UNREADABLE, getattr(error.__cause__, "strerror", None) or str(error))

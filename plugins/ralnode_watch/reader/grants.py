@@ -1,0 +1,80 @@
+"""The folders that root has opened to a service, in `/etc/ralnode/UNIT.grants`. The service cannot write that file."""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import ConfigError
+from ralnode.api.files import atomic_write
+from ralnode_watch.privacy import Privacy
+
+SUFFIX: Final = ".grants"
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """Root's permission to read one folder: as which user, and which of its entries."""
+
+    user: str
+    """The name of the folder's owner, for messages."""
+    uid: int
+    gid: int
+    groups: list[int]
+    includes_private_keys: bool = False
+    includes_other_users: bool = False
+    overrides_permissions: bool = False
+    """Other users' files are read even where the folder's owner may not read them."""
+    mounts: list[str] | None = None
+    """The mount points below the folder that may be entered, relative to it. None allows all."""
+
+    @property
+    def privacy(self) -> Privacy:
+        return Privacy(self.includes_private_keys, self.includes_other_users)
+
+
+class GrantsVersion:
+    """Notices that a file of grants was changed, replaced or deleted, also in a process that can no longer reach its path.
+
+    It holds the file and never its directory, through which a confined process could leave its root. Raises OSError.
+    """
+
+    def __init__(self, file: Path) -> None:
+        self._descriptor = os.open(file, os.O_PATH)
+        self._first = self._stamp()
+
+    def is_outdated(self) -> bool:
+        link_count, _, _ = stamp = self._stamp()
+        return not link_count or stamp != self._first
+
+    def _stamp(self) -> tuple[int, int, int]:
+        status = os.fstat(self._descriptor)
+        return status.st_nlink, status.st_size, status.st_ctime_ns
+
+
+def read_grants(file: Path, *, must_be_roots: bool = False) -> dict[Path, Grant]:
+    """Read the grants of one unit; none if there is no file. Blocking. Raises ConfigError."""
+    try:
+        with file.open("rb") as opened:
+            status = os.fstat(opened.fileno())
+            if must_be_roots and (status.st_uid or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)):
+                raise ValueError("others than root may write it")
+            return {Path(folder): Grant(**table) for folder, table in json.load(opened).items()}
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError, TypeError, AttributeError) as error:
+        raise ConfigError(f"cannot use {file}: {error}. Delete it, and repeat `sudo ralnode watch add`") from error
+
+
+def write_grants(file: Path, grants: Mapping[Path, Grant]) -> None:
+    """Replace the grants of one unit. Raises OSError."""
+    if grants:
+        table = {str(folder): asdict(grant) for folder, grant in grants.items()}
+        atomic_write(file, json.dumps(table, indent=1).encode(), 0o644)
+    else:
+        file.unlink(missing_ok=True)

@@ -1,0 +1,110 @@
+"""The process of ralnode-reader.service. It runs as root and reads no request; each connection gets a confined child."""
+
+from __future__ import annotations
+
+import gc
+import os
+import signal
+import socket
+import struct
+import sys
+import traceback
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NoReturn
+
+from ralnode.api import RalnodeError, RefusedError
+from ralnode.api.filesystem import file_system_type, mounts
+from ralnode.identity.held_folder import hold_folder
+from ralnode_watch.reader import protocol
+from ralnode_watch.reader.confinement import confine
+from ralnode_watch.reader.folder import ConfinedFolder, describe_entry
+from ralnode_watch.reader.grants import SUFFIX, Grant, GrantsVersion, read_grants
+from ralnode_watch.reader.protocol import Message, to_text
+
+_UCRED: Final = struct.Struct("iII")
+"""Process, user and group; see unix(7)."""
+
+
+def main(grants_dir: Path) -> None:
+    """Serve the listening socket on standard input. Only the user who owns that socket may ask."""
+    with socket.socket(fileno=sys.stdin.fileno()) as listener:
+        node_uid = Path(listener.getsockname()).stat().st_uid
+        signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps the children
+        gc.freeze()  # a child's collector then copies no pages
+        listener.setblocking(True)
+        while True:
+            with listener.accept()[0] as connection, suppress(BlockingIOError):  # too many processes: the node retries
+                peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
+                if _UCRED.unpack(peer)[1] == node_uid and os.fork() == 0:
+                    listener.close()
+                    _run_child(connection, grants_dir)
+
+
+def _run_child(connection: socket.socket, grants_dir: Path) -> NoReturn:
+    try:
+        with suppress(EOFError, ConnectionError):
+            _serve(connection, grants_dir)
+    except Exception:
+        traceback.print_exc()
+    finally:
+        os._exit(0)
+
+
+def _serve(connection: socket.socket, grants_dir: Path) -> None:
+    try:
+        request, _ = protocol.receive(connection, protocol.REQUEST_BYTES_MAX)
+        path, grant, version = _find_grant(request, grants_dir)
+        folder = _greet(connection, path, grant)
+        while folder is not None:
+            request, received = protocol.receive(connection, protocol.REQUEST_BYTES_MAX)
+            if version.is_outdated():
+                protocol.send(connection, {"is_outdated": True})
+                return
+            answer, opened = folder.answer(request, received)
+            protocol.send(connection, answer, opened)
+            for descriptor in (received, opened):
+                if descriptor is not None:
+                    os.close(descriptor)
+    except RalnodeError as error:
+        protocol.send(connection, {"refused": str(error)})
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
+        protocol.send(connection, {"refused": f"the request is malformed: {error}"})
+
+
+def _greet(connection: socket.socket, path: Path, grant: Grant) -> ConfinedFolder | None:
+    """Confine this process to a folder, and answer the first request. Return None if the folder is missing."""
+    try:
+        with hold_folder(path) as held:
+            if held.stat().st_uid != grant.uid:
+                if not any(held.iterdir()):
+                    raise FileNotFoundError  # a mount point without its disk
+                raise RefusedError(
+                    f"it no longer belongs to {grant.user}. If that is right, repeat `sudo ralnode watch add`"
+                )
+            below = {os.fsencode(point.relative_to(path)): kind for point, kind in mounts() if path in point.parents}
+            types = {b"": file_system_type(path), **below}
+            confine(held, grant)
+        top = describe_entry(b".")
+    except FileNotFoundError:
+        protocol.send(connection, {"is_missing": True})
+        return None
+    except NotADirectoryError:
+        raise RefusedError("a link or a file is in its place. If it has moved, use `sudo ralnode watch move`") from None
+    except OSError as error:
+        raise RefusedError(f"it cannot be opened: {error.strerror}") from error
+    protocol.send(connection, {"entry": top, "types": {to_text(point): kind for point, kind in types.items()}})
+    return ConfinedFolder(grant, below)
+
+
+def _find_grant(request: Message, grants_dir: Path) -> tuple[Path, Grant, GrantsVersion]:
+    if request["version"] != protocol.VERSION:
+        raise RefusedError("the reader is of another release. Run: sudo systemctl restart ralnode-reader")
+    name, path = request["grants"], Path(request["folder"])
+    if "/" in name or not name.endswith(SUFFIX):
+        raise ValueError("it names no list of grants")
+    with suppress(FileNotFoundError):
+        version = GrantsVersion(grants_dir / name)  # before the reading, so that no change falls between the two
+        if grant := read_grants(grants_dir / name, must_be_roots=True).get(path):
+            return path, grant, version
+    raise RefusedError("root has not opened it to the service. Repeat `sudo ralnode watch add`")

@@ -1,0 +1,214 @@
+"""What a file that was read from a watched folder does to the pool. The table of cases is in docs/watching.md.
+
+It runs inside the transaction of the names, so nothing can change between the decision and the write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ralnode.api import RalnodeError, with_remark
+from ralnode.api.filenames import escape_target
+from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence
+from ralnode.namespace.model import folders
+from ralnode.namespace.model.rows import NEVER, Id, Kind, Row, decode_facts, entry_of, folders_above, split
+from ralnode.namespace.write.add_rules import NewFile
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    """Where a file was on the disk before."""
+
+    entry: IndexEntry
+    pool_path: str
+    vacated: Sequence[str]
+    """The folders above it, innermost first, that have left the disk too."""
+    replaces: bool = False
+    """The file that had the new name is still on the disk, under another."""
+
+
+class LocalFile(NamedTuple):
+    """A file, link or directory that was read. `file.path` is where it belongs in the pool."""
+
+    file: NewFile
+    now: IndexEntry
+    before: IndexEntry | None
+    move: Move | None = None
+    is_empty_folder: bool = False
+
+
+class Reconciler:
+    """Applies one batch. `is_adopting`: see `SavedState`. `origin` begins that of each new top-level name."""
+
+    def __init__(self, batch: WriteBatch, machine: str, origin: str, to: str, *, is_adopting: bool) -> None:
+        self._batch = batch
+        self._table = batch.table
+        self._machine = machine
+        self._origin = origin
+        self._to = to
+        self._is_adopting = is_adopting
+        self._parents: set[str] = set()
+        self._vacated: set[str] = set()
+        self._notes: dict[str, str] = {}
+        """By the path that each tells of."""
+        self._set_aside: dict[Id, str] = {}
+        """Where this batch has put a version that was in the way. In a chain of renames, it moves on from there."""
+
+    def apply(self, files: Sequence[LocalFile]) -> list[Id | RalnodeError]:
+        """Return for each file the row that has its content, or why it was refused."""
+        new_tops = [top for top in {entry_of(each.file.path) for each in files} if not self._table.exists(top)]
+        results = list(map(self._attempt, files))
+        for folder in sorted(self._vacated, reverse=True):
+            is_folder = self._table.kind_at(folder) in (None, Kind.FOLDER) and self._table.exists(folder)
+            if is_folder and not folders.has_content(self._table, folder):
+                self._batch.unlink(folder)
+        for top in filter(self._table.exists, new_tops if "/" not in self._to else ()):
+            self._batch.set_origin(top, self._origin if self._to else f"{self._origin}/{top}")
+        if self._notes:
+            more = f"; likewise for {len(self._notes) - 1:,} more" if len(self._notes) > 1 else ""
+            self._batch.touched.notes.append(next(iter(self._notes.values())) + more)
+        return results
+
+    def _attempt(self, local: LocalFile) -> Id | RalnodeError:
+        try:
+            return self._folder(local) if local.file.content.kind is Kind.FOLDER else self._file(local)
+        except RalnodeError as error:  # the batch refuses before it changes anything
+            return error
+
+    def _folder(self, local: LocalFile) -> Id:
+        file = local.file
+        if local.move is not None:
+            self._vacated.update((local.move.pool_path, *local.move.vacated))
+        row = self._table.shown_at(file.path)
+        if row is not None and row.content.kind is Kind.DAG:
+            return NO_VERSION
+        if self._table.exists(file.path) and (row is None or row.content.kind is Kind.FOLDER):
+            needs_row = decode_facts(file.facts).mode != (decode_facts(row.facts).mode if row else None)
+        else:
+            needs_row = (local.is_empty_folder or bool(file.facts)) and not (
+                self._is_adopting and self._table.ever_at(file.path)
+            )
+        if needs_row:
+            self._clear_way(f"{file.path}/")
+            if local.is_empty_folder and not self._table.exists(file.path):
+                self._batch.put(file.path, file.content, file.facts, keeps=True)
+            else:
+                self._batch.set_folder_mode(file.path, decode_facts(file.facts).mode)
+        return NO_VERSION
+
+    def _file(self, local: LocalFile) -> Id:
+        file, before = local.file, local.before
+        if local.move is not None and (moved := self._move(local, local.move)) is not None:
+            return moved
+        own = self._published(before, file.path) if before else None
+        if before is not None and (before.kind, before.digest) == (local.now.kind, local.now.digest):
+            return self._update_mode(own, file) if own else before.version
+        if before is None and self._is_adopting:
+            same = [row for row in self._table.ever_at(file.path) if has_content(row, file.content, file.facts)]
+            if same:
+                return max(same, key=lambda row: row.ended).id
+        if own is not None and before is not None and before.presence is Presence.HERE:
+            there = self._table.shown_at(file.path)
+            if there is not None and has_content(there, file.content, file.facts):
+                return there.id
+            return self._batch.put(own[0], file.content, file.facts, keeps=True)
+        self._clear_way(file.path)
+        written = self._batch.put_if_unused(file.path, file.content, file.facts)
+        return written or self._put(self._make_room(local, own), file)
+
+    def _published(self, entry: IndexEntry, path: str) -> tuple[str, Row] | None:
+        """Return the visible path and the row of what was published for an entry, if the pool has not changed it."""
+        row = self._table.by_id(entry.version) if entry.version != NO_VERSION else None
+        if row is not None and row.ended == NEVER:
+            return self._table.shown_path(row), row
+        for place in dict.fromkeys((row.path if row else path, path)):
+            there = self._table.shown_at(place)
+            # A new date or a rename to its own name makes a new row in the instant that the old one ends.
+            if there is not None and _has_digest(there, entry) and (row is None or there.born <= row.ended):
+                return place, there
+        return None
+
+    def _update_mode(self, own: tuple[str, Row], file: NewFile) -> Id:
+        path, row = own
+        old, new = decode_facts(row.facts), decode_facts(file.facts)
+        if old.is_executable == new.is_executable and old.mode == new.mode:
+            return row.id
+        return self._batch.put(path, row.content, file.facts, keeps=True)
+
+    def _move(self, local: LocalFile, move: Move) -> Id | None:
+        """Move the pool's file as the disk's has moved. Return None if the pool has changed or removed it."""
+        source = self._published(move.entry, move.pool_path)
+        if (aside := self._set_aside.pop(move.entry.version, None)) and (there := self._table.shown_at(aside)):
+            source = aside, there
+            self._notes.pop(aside, None)
+        if source is None or source[0] == local.file.path:
+            return None
+        (old, row), file = source, local.file
+        self._clear_way(file.path)
+        if self._table.shown_at(old) is None:  # it was itself in the way
+            return None
+        own = self._published(local.before, file.path) if local.before else None
+        new = own[0] if own and move.replaces else self._make_room(local, own)
+        if new == old:
+            return self._put(new, file)
+        self._batch.check_name(new)
+        self._batch.take_options_along(old, new)
+        self._batch.put(new, row.content, row.facts, keeps=True)  # may be refused, so before the old name ends
+        self._batch.move(old, new)
+        self._copy_settings(move, file.path)
+        self._vacated.update(move.vacated)
+        return self._batch.put(new, file.content, file.facts, keeps=True)
+
+    def _copy_settings(self, move: Move, new: str) -> None:
+        """Give a renamed folder the settings that it had under its old name."""
+        for old, settings in self._batch.policies.along(move.pool_path).items():
+            rest = move.pool_path[len(old) :]
+            if old in move.vacated and new.endswith(rest):
+                folder = new.removesuffix(rest)
+                if folder not in self._batch.policies.along(folder):
+                    self._batch.carry_settings(folder, settings)
+
+    def _make_room(self, local: LocalFile, own: tuple[str, Row] | None) -> str:
+        """Return a path for a file that may replace nothing. `own` is what an earlier file of its name became."""
+        file = local.file
+        self._clear_way(file.path)
+        if self._table.is_unused(file.path):
+            return file.path
+        there = self._table.shown_at(file.path)
+        if has_content(there, file.content, file.facts) or folders.is_vacant(self._table, file.path, there):
+            return file.path
+        if own is not None and own[0] == file.path:
+            self._set_aside[own[1].id] = self._move_aside(file.path)
+            return file.path
+        path = free_path(self._table, with_remark(file.path, f"from {self._machine}"), file.content, file.facts)
+        self._notes[path] = f"the pool has another {file.path}; the one from {self._machine} is called {path}"
+        return path
+
+    def _put(self, path: str, file: NewFile) -> Id:
+        there = self._table.shown_at(path)
+        if there is not None and has_content(there, file.content, file.facts):
+            return there.id
+        return self._batch.put(path, file.content, file.facts, keeps=True)
+
+    def _clear_way(self, path: str) -> None:
+        """Move aside a file that stands where this path needs a folder."""
+        if (parent := split(path)[0]) not in self._parents:
+            for folder in folders_above(path):
+                if self._table.kind_at(folder) in (Kind.FILE, Kind.LINK):
+                    self._move_aside(folder)
+            self._parents.add(parent)
+
+    def _move_aside(self, path: str) -> str:
+        new = move_aside(self._batch, path)
+        self._notes[new] = f"there is a new {path}; the earlier file is now called {new}"
+        return new
+
+
+def _has_digest(row: Row, entry: IndexEntry) -> bool:
+    if row.content.kind is Kind.LINK:
+        return decode_facts(row.facts).target == escape_target(entry.digest)
+    return row.content.kind is Kind.FILE and row.content.root == entry.digest

@@ -1,0 +1,253 @@
+"""`FolderRegistry`: keeps the saved list of watched folders and `node.watchers` in step. It checks nobody's rights."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import secrets
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
+from ralnode.files.write.checks import check_not_hidden
+from ralnode.localfs.excludes import check_syntax
+from ralnode.namespace.model.rows import Kind, folders_above
+from ralnode.node.node import Node
+from ralnode_watch.files import DirectFiles
+from ralnode_watch.folder import FolderWatcher
+from ralnode_watch.folder_list import check_apart, parse_target, read_folders, real_path, write_folders
+from ralnode_watch.messages import UnwatchParams, WatchParams
+from ralnode_watch.model import WatchedFolder
+from ralnode_watch.reader.client import ReaderAddress
+from ralnode_watch.sources import identify_sources, is_sources
+
+_FLAG_PREFIX: Final = "sources-"
+"""Begins the id of a folder from a repeated `--sources`, which `--no-sources` forgets."""
+
+
+class FolderRegistry:
+    """Call `start` on an open node, and `close` before that closes. Every change is durable on return."""
+
+    def __init__(self, node: Node) -> None:
+        self.reader = ReaderAddress.from_environment(os.environ)
+        self._node = node
+        self._saved: dict[str, WatchedFolder] = {}
+        """By id. The folder of `sources_dir` stays while that is unset, so that it can resume."""
+        self._tasks: dict[FolderWatcher, asyncio.Task[None]] = {}
+        self._lock = asyncio.Lock()
+        is_flag = node.config.provenance.get("node.sources_dir", "").startswith("flag ")
+        self._configured = None if is_flag else node.config.node.sources_dir
+
+    async def start(self, flags: Sequence[Path] = (), *, forgets_flags: bool = False) -> None:
+        """Watch the saved folders and those of `--sources`; `forgets_flags` is `--no-sources`. Raises RalnodeError."""
+        data = self._node.data
+        saved = await asyncio.to_thread(read_folders, data.path)
+        self._saved = {each.id: each for each in saved or ()}
+        for folder in saved or ():
+            if forgets_flags and folder.id.startswith(_FLAG_PREFIX):
+                await self._forget(folder)
+            elif not is_sources(folder):
+                self._node.watchers.append(self._watcher_for(folder))
+        earlier = self._configured or data.sources()
+        if forgets_flags or len(flags) == 1:
+            await asyncio.to_thread(data.declare_sources, "" if forgets_flags else str(flags[0]))
+        if top := (flags[0] if len(flags) == 1 else self._configured or data.sources()):
+            await self._add_sources(top, is_inherited=saved is None and not data.is_first_start and top == earlier)
+        if list(self._saved.values()) != saved:
+            try:
+                await self._save(self._saved)
+            except LocalError as error:  # a node must start on a full disk
+                self._node.say("warning", str(error))
+        await self._add_flags(flags)
+        self._run_watchers()
+
+    async def close(self) -> None:
+        async with self._lock:
+            for watcher in list(self._node.watchers):
+                await self._stop(watcher)
+
+    async def add(self, params: WatchParams) -> FolderWatcher:
+        """Watch a folder, or change or move a watched one. Raises RalnodeError before anything is changed."""
+        async with self._lock:
+            old = await (self._require(params.moved_from) if params.moved_from else self._find(params.path))
+            folder = await self._apply(params, old.folder if old else None)
+            if old is None or old.folder.path != folder.path:
+                await self._check_place(folder)
+            restores = old is not None and _is_plain_repeat(params, old, folder)
+            watcher = self._watcher_for(folder, is_new=old is None, restores=restores)
+            await asyncio.to_thread(watcher.choose_files)
+            _check_granted(watcher, params)
+            if params.dry_run:
+                return watcher
+            await watcher.save_is_new()
+            if params.moved_from and is_sources(folder):
+                await asyncio.to_thread(self._node.data.declare_sources, str(folder.path))
+            await self._save(self._saved | {folder.id: folder})
+            if old:
+                await self._stop(old)
+            self._node.watchers.append(watcher)
+            try:
+                if old and old.folder.includes_private_keys and not folder.includes_private_keys:
+                    await watcher.look_for_keys()
+            finally:
+                self._run_watchers()
+            return watcher
+
+    async def remove(self, params: UnwatchParams) -> FolderWatcher:
+        """Stop watching a folder. Raises RefusedError, unless forced, while the pool still needs its files."""
+        async with self._lock:
+            watcher = await self._require(params.path)
+            folder, state = watcher.folder, watcher.state()
+            self._check_not_configured(folder)
+            count = 0 if params.force else state.waiting_count + await watcher.count_uncopied()
+            if count or (state.is_scanning and not params.force):
+                found = f"has files that are not copied yet ({count:,})" if count else "is still being scanned"
+                raise RefusedError(f"{folder.path} {found}. Nothing was changed. Wait, or add --force")
+            remembered = self._node.data.sources()
+            if remembered and await self._find(str(remembered)) is watcher:
+                await asyncio.to_thread(self._node.data.declare_sources, "")
+            await self._forget(folder, watcher)
+            return watcher
+
+    def _watcher_for(self, folder: WatchedFolder, *, is_new: bool = False, restores: bool = False) -> FolderWatcher:
+        return FolderWatcher(folder, self._node, is_new=is_new, restores=restores, reader=self.reader)
+
+    async def _add_sources(self, path: Path, *, is_inherited: bool) -> None:
+        if self._node.watchers and (same := await self._find(str(path))):
+            self._node.say("warning", f"{path} is already watched, and still goes to /{same.folder.to} in the pool")
+            return
+        known = next(filter(is_sources, self._saved.values()), None)
+        folder = await identify_sources(self._node, path, known, is_inherited=is_inherited)
+        try:
+            await asyncio.to_thread(check_apart, folder, [each.folder for each in self._node.watchers])
+        except RefusedError as error:
+            self._node.say("warning", f"two watched folders overlap, and both are stored: {error}")
+        watcher = self._watcher_for(folder, is_new=folder.id not in self._saved and not folder.has_seeds)
+        with suppress(LocalError):  # the watcher tries again, and reports it
+            await watcher.save_is_new()
+        if known and known.id != folder.id:
+            await self._forget(known)
+        self._saved[folder.id] = folder
+        self._node.watchers.append(watcher)
+
+    async def _add_flags(self, paths: Sequence[Path]) -> None:
+        """Add the folders that are not watched yet, each under its name: all of them, or none."""
+        added = {}
+        for path in paths:
+            if await self._find(str(path)) is None:
+                folder = await self._apply(WatchParams(str(path), private_keys=True), None)
+                folder = replace(folder, id=_FLAG_PREFIX + folder.id)
+                await self._check_place(folder)
+                watcher = self._watcher_for(folder, is_new=True)
+                self._node.watchers.append(watcher)
+                await watcher.save_is_new()
+                added[folder.id] = folder
+        if added:
+            await self._save(self._saved | added)
+
+    async def _apply(self, params: WatchParams, old: WatchedFolder | None) -> WatchedFolder:
+        """Return a folder's settings after a request."""
+        path = await asyncio.to_thread(real_path, _absolute(params.path))
+        folder = old or WatchedFolder(
+            secrets.token_hex(8),
+            path,
+            parse_target(Path(params.path).name if params.to is None else params.to),
+            includes_private_keys=False,
+        )
+        if params.to is not None and parse_target(params.to) != folder.to:
+            raise RefusedError(
+                f"{folder.path} already goes to /{folder.to}. Nothing was changed. To change that: ralnode watch "
+                "remove, then ralnode mv, then add it again"
+            )
+        if params.moved_from:
+            self._check_not_configured(folder)
+            folder = replace(folder, path=path)
+        kept = [each for each in folder.excludes if not params.clear_excludes and each not in params.excludes]
+        check_syntax(params.excludes)
+        if params.private_keys is not None:
+            folder = replace(folder, includes_private_keys=params.private_keys)
+        if params.other_users is not None:
+            folder = replace(folder, includes_other_users=params.other_users)
+        hidden = folder.includes_hidden if params.hidden is None else params.hidden
+        return replace(folder, excludes=(*kept, *params.excludes), includes_hidden=hidden)
+
+    async def _check_place(self, folder: WatchedFolder) -> None:
+        if folder.path.is_relative_to(await asyncio.to_thread(real_path, self._node.data.path)):
+            raise RefusedError(f"cannot watch {folder.path}: it holds the node's own data")
+        others = [each.folder for each in self._node.watchers if each.folder.id != folder.id]
+        await asyncio.to_thread(check_apart, folder, others)
+        check_not_hidden(folder.to)
+        paths = [*folders_above(folder.to), folder.to]
+        if files := await self._node.namespace.look(
+            lambda names: [path for path in paths if names.table.kind_at(path) in (Kind.FILE, Kind.LINK)]
+        ):
+            raise RefusedError(f"{files[0]} is a file in the pool. Name a folder with --to")
+
+    def _check_not_configured(self, folder: WatchedFolder) -> None:
+        if folder.path == self._configured:
+            origin = self._node.config.provenance.get("node.sources_dir", "the configuration")
+            raise RefusedError(f"{folder.path} is set as sources_dir ({origin}). Change it there, and restart the node")
+
+    async def _find(self, text: str) -> FolderWatcher | None:
+        path, watchers = _absolute(text), {each.folder.path: each for each in self._node.watchers}
+        return watchers.get(path) or await asyncio.to_thread(
+            lambda: next((each for at, each in watchers.items() if real_path(at) == real_path(path)), None)
+        )
+
+    async def _require(self, path: str) -> FolderWatcher:
+        if (watcher := await self._find(path)) is None:
+            raise NotFoundError(f"{path} is not a watched folder. See: ralnode watch list")
+        return watcher
+
+    async def _save(self, folders: dict[str, WatchedFolder]) -> None:
+        await asyncio.to_thread(write_folders, self._node.data.path, folders.values())
+        self._saved = folders
+
+    async def _forget(self, folder: WatchedFolder, watcher: FolderWatcher | None = None) -> None:
+        await self._save({key: each for key, each in self._saved.items() if key != folder.id})
+        if watcher:
+            await self._stop(watcher)
+        await asyncio.to_thread(self._node.file_index.forget, folder.index_key)
+
+    def _run_watchers(self) -> None:
+        self._tasks |= {
+            each: asyncio.create_task(each.run()) for each in self._node.watchers if each not in self._tasks
+        }
+
+    async def _stop(self, watcher: FolderWatcher) -> None:
+        if task := self._tasks.pop(watcher, None):
+            task.cancel()
+            await asyncio.wait([task])
+        watcher.close()
+        self._node.watchers.remove(watcher)
+
+
+def _is_plain_repeat(params: WatchParams, old: FolderWatcher, new: WatchedFolder) -> bool:
+    """Tell whether a request leaves the choice of files as it is. Only such a request stores removed files again."""
+    if params.moved_from or params.keeps_removed or new.includes_hidden != old.folder.includes_hidden:
+        return False
+    if params.keeps_removed is None and old.grant is None and DirectFiles(new).privacy != old.files.privacy:
+        return False
+    if any(pattern.startswith("!") for pattern in new.excludes):  # only then does their order matter
+        return new.excludes == old.folder.excludes
+    return set(new.excludes) == set(old.folder.excludes)
+
+
+def _check_granted(watcher: FolderWatcher, params: WatchParams) -> None:
+    """Raise RefusedError if a request asks for something else than the folder's grant, which only root can change."""
+    if (grant := watcher.grant) and (
+        params.private_keys not in (None, grant.includes_private_keys)
+        or params.other_users not in (None, grant.includes_other_users)
+    ):
+        raise RefusedError(
+            f"root decides which files of {watcher.folder.path} are read. Nothing was changed. Use: sudo ralnode watch add"
+        )
+
+
+def _absolute(text: str) -> Path:
+    if not text.startswith("/") or "\0" in text:
+        raise UsageError(f"{text[:200]!r} is not an absolute path")
+    return Path(text)

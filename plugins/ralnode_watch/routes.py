@@ -1,0 +1,100 @@
+"""`POST /v1/folders/{list,add,remove,unlink}`: the watched folders. These are no commands, so no peer, page or key reaches them.
+
+Only root and the node's own user change the list. A lent descriptor, as for `add --link`, would prove nothing about the
+files below a folder, or about those that come later.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from ralnode.api import RefusedError, UsageError
+from ralnode.control.app import read_params
+from ralnode.control.peer_user import is_owner
+from ralnode.control.protocol.jsonable import to_jsonable
+from ralnode.core.config.parsing import parse_request
+from ralnode.node.node import Node
+from ralnode_watch.folder import FolderWatcher
+from ralnode_watch.messages import (
+    FolderLine,
+    FoldersAnswer,
+    LinkedAnswer,
+    UnlinkParams,
+    UnwatchParams,
+    WatchParams,
+)
+from ralnode_watch.originals import unlink_if_copied
+from ralnode_watch.registry import FolderRegistry
+
+
+def folder_routes(node: Node, registry: FolderRegistry) -> list[Route]:
+    async def show(request: Request) -> Response:
+        lines = sorted(map(_describe, node.watchers), key=lambda line: line.path)
+        return _answer(FoldersAnswer(tuple(lines), is_owner(request), os.getpid(), registry.reader is not None))
+
+    async def add(request: Request) -> Response:
+        params = parse_request(WatchParams, await read_params(request), "watch add")
+        _check_owner(request)
+        return _answer(_describe(await registry.add(params)))
+
+    async def remove(request: Request) -> Response:
+        params = parse_request(UnwatchParams, await read_params(request), "watch remove")
+        _check_owner(request)
+        return _answer(_describe(await registry.remove(params)))
+
+    async def unlink(request: Request) -> Response:
+        folder = Path(parse_request(UnlinkParams, await read_params(request), "watch finish-upgrade").path)
+        _check_owner(request)
+        if not folder.is_absolute():
+            raise UsageError(f"{str(folder)[:200]!r} is not an absolute path")
+        return _answer(LinkedAnswer(await unlink_if_copied(node, node.store, folder, node.note_unlinked)))
+
+    actions = {"list": show, "add": add, "remove": remove, "unlink": unlink}
+    return [Route(f"/v1/folders/{name}", action, methods=["POST"]) for name, action in actions.items()]
+
+
+def _check_owner(request: Request) -> None:
+    if not is_owner(request):
+        raise RefusedError("only root and the user who runs the node may change what it watches")
+
+
+def _answer(value: object) -> Response:
+    """Encode as ASCII, in which a path that is not UTF-8 survives."""
+    return Response(json.dumps(to_jsonable(value)), media_type="application/json")
+
+
+def _describe(watcher: FolderWatcher) -> FolderLine:
+    folder, state = watcher.folder, watcher.state()
+    left_out_count = sum(count for reason, count in state.left_out.items() if reason.is_problem)
+    states = {
+        "missing": state.is_missing,
+        "failed": state.problem,
+        "scanning": state.is_scanning,
+        "storing": state.waiting_count,
+        "incomplete": left_out_count,
+    }
+    return FolderLine(
+        id=folder.id,
+        path=str(folder.path),
+        to=folder.to,
+        excludes=folder.excludes,
+        includes_hidden=folder.includes_hidden,
+        state=next((name for name, holds in states.items() if holds), "up to date"),
+        problem=state.problem,
+        waiting_count=state.waiting_count,
+        left_out_count=left_out_count,
+        excluded_count=sum(state.left_out.values()) - left_out_count,
+        withheld_count=sum(count for reason, count in state.left_out.items() if reason.is_withheld),
+        includes_private_keys=watcher.files.privacy.includes_private_keys,
+        includes_other_users=watcher.files.privacy.includes_other_users,
+        read_as=watcher.grant.user if watcher.grant else "",
+        follows_top_links=folder.follows_top_links,
+        removed_count=watcher.removed_count,
+        restored_count=watcher.restored_count,
+    )

@@ -1,0 +1,264 @@
+"""`Scanner`: compares directories with the index. It reads no content and writes nothing. Blocking."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from ralnode.api import UsageError
+from ralnode.api.paths import check_path
+from ralnode.dag.tree import DEPTH_MAX
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence, join_local, split_local
+from ralnode.files.ingest.model import DIRECTORY, FILE, Item
+from ralnode.localfs.excludes import IGNORE_FILE, Excludes, is_litter
+from ralnode.localfs.file_identity import is_coarse
+from ralnode.localfs.walk import stamp_of
+from ralnode_watch.events import ChangeFeed
+from ralnode_watch.files import FolderFiles
+from ralnode_watch.model import Candidate, LeftOut, Reason, SavedState, WatchedFolder
+from ralnode_watch.privacy import WithheldError
+
+_POOL_MOUNT: Final = "fuse.rclone"
+_CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
+
+
+@dataclass(slots=True)
+class Findings:
+    """What a scan has found. It replaces whatever was known of the `examined` paths and in the `listed` directories."""
+
+    examined: list[bytes] = field(default_factory=list)
+    listed: set[bytes] = field(default_factory=set)
+    dropped: set[bytes] = field(default_factory=set)
+    """Directories below which nothing is looked at any more."""
+    candidates: list[Candidate] = field(default_factory=list)
+    replaced: list[bytes] = field(default_factory=list)
+    """Candidates that are not the indexed file, by inode and birth time."""
+    linked: set[int] = field(default_factory=set)
+    """Inodes of candidates that have several names. The kernel reports a write under one of them only."""
+    missing: list[bytes] = field(default_factory=list)
+    left_out: list[LeftOut] = field(default_factory=list)
+
+
+class _Directory(NamedTuple):
+    device: int
+    inode: int
+    mode: int
+    excludes: Excludes
+
+
+class Scanner:
+    """Lives as long as its feed."""
+
+    def __init__(
+        self,
+        folder: WatchedFolder,
+        files: FolderFiles,
+        saved: SavedState,
+        index: FileIndex,
+        feed: ChangeFeed,
+        excludes: Excludes,
+    ) -> None:
+        self.queue: dict[bytes, None] = {b"": None}
+        """Directories to list, with all below them."""
+        self.is_first = True
+        """Until the queue has been empty once."""
+        self._folder = folder
+        self._files = files
+        self._saved = saved
+        self._index = index
+        self._feed = feed
+        self._given = excludes
+        self._known: dict[bytes, _Directory] = {}
+        self._types: dict[int, str] = {}
+        """The file system of each device."""
+
+    def scan(self, paths: Iterable[bytes], gone: Collection[bytes], entries_max: int) -> Findings:
+        """Examine these paths, then queued directories until so many entries were seen. Raises LocalError."""
+        found = Findings()
+        self._forget(gone, found)
+        self._examine_paths(paths, found)
+        if found.linked:
+            links = {each.path for each in self._index.with_inodes(self._folder.index_key, found.linked)}
+            self._examine_paths(links.difference(found.examined), found)
+        while self.queue and entries_max > 0:
+            entries_max -= 1 + self._list(self.queue.popitem()[0], found)
+        self._forget([*found.missing, *(each.path for each in found.left_out)], found)
+        self.is_first &= bool(self.queue)
+        return found
+
+    def _examine_paths(self, paths: Iterable[bytes], found: Findings) -> None:
+        for path in paths:
+            parent, name = split_local(path)
+            found.examined.append(path)
+            if parent in self._known:
+                self._examine(path, self._index.get(self._folder.index_key, path), found, recurses=False)
+            if name == IGNORE_FILE:
+                self.queue[parent] = None
+
+    def _forget(self, paths: Collection[bytes], found: Findings) -> None:
+        tops = {path for path in paths if path in self._known}
+        if tops:
+            found.dropped |= tops
+            self._known = {path: each for path, each in self._known.items() if not is_within_any(path, tops)}
+
+    def _list(self, directory: bytes, found: Findings) -> int:
+        """Examine a directory and its entries, and return how many those are."""
+        parent = self._known.get(split_local(directory)[0]) if directory else None
+        if directory and parent is None:
+            return 0
+        found.examined.append(directory)
+        try:
+            names = self._enter(directory, parent, found)
+        except (FileNotFoundError, NotADirectoryError):
+            found.missing.append(directory)
+            return 0
+        except (OSError, UsageError, WithheldError) as error:
+            found.left_out.append(_left_out(directory, error))
+            return 0
+        found.listed.add(directory)
+        entries = self._index.children(self._folder.index_key, directory)
+        for name in names:
+            path = join_local(directory, name)
+            self._examine(path, entries.pop(path, None), found, recurses=True)
+        found.missing += [path for path, entry in entries.items() if entry.presence is Presence.HERE]
+        return len(names)
+
+    def _enter(self, directory: bytes, parent: _Directory | None, found: Findings) -> list[bytes]:
+        self._feed.watch(directory, self._files.watch)  # before the listing, so that nothing falls between the two
+        status, names = self._files.enter(directory)
+        if parent is not None:
+            self._check_mount(directory, is_mounted=status.st_dev != parent.device, is_empty=not names)
+            self._compare(directory, status, self._index.get(self._folder.index_key, directory), found)
+        excludes = parent.excludes if parent else self._given
+        if IGNORE_FILE in names:
+            excludes = excludes.with_file(directory, self._files.read_ignore_file(directory))
+        self._known[directory] = _Directory(status.st_dev, status.st_ino, status.st_mode, excludes)
+        return names
+
+    def _check_mount(self, directory: bytes, *, is_mounted: bool, is_empty: bool) -> None:
+        name, mounts = os.fsdecode(directory), self._saved.mounts
+        if (
+            is_mounted
+            and not self._files.is_followed(directory)
+            and self._files.file_system_type(directory) == _POOL_MOUNT
+        ):
+            raise WithheldError(
+                Reason.SPECIAL, "an rclone mount may be the pool itself; exclude it, or watch it separately"
+            )
+        if is_mounted and name not in mounts:
+            mounts.append(name)
+        elif not is_mounted and name in mounts:
+            if is_empty:
+                raise WithheldError(
+                    Reason.DISK_MISSING, "is its disk mounted? If that has gone for good, remove the empty folder"
+                )
+            mounts.remove(name)
+
+    def _examine(self, path: bytes, entry: IndexEntry | None, found: Findings, *, recurses: bool) -> None:
+        try:
+            status = self._stat(path)
+            if not stat.S_ISDIR(status.st_mode):
+                self._compare(path, status, entry, found)
+            elif recurses or self._known.get(path, ())[:3] != (status.st_dev, status.st_ino, status.st_mode):
+                self.queue[path] = None
+            else:
+                self._compare(path, status, entry, found)
+        except (FileNotFoundError, NotADirectoryError):
+            found.missing += [path] if entry is not None and entry.presence is Presence.HERE else []
+        except (OSError, WithheldError) as error:
+            found.left_out.append(_left_out(path, error))
+
+    def _stat(self, path: bytes) -> os.stat_result:
+        """Return the status of an entry that is meant to be stored. Raises WithheldError and OSError."""
+        try:
+            status = self._files.lstat(path)
+        except (OSError, WithheldError) as error:
+            if not isinstance(error, FileNotFoundError | NotADirectoryError):
+                self._check_wanted(path, is_folder=True)
+            raise
+        if not (stat.S_ISLNK(status.st_mode) and self._files.is_followed(path)):
+            self._check_wanted(path, is_folder=stat.S_ISDIR(status.st_mode))
+            return status
+        place = self._folder.local(path)
+        self._check_wanted(path, is_folder=not os.path.isfile(place))
+        try:
+            return os.stat(place)
+        except FileNotFoundError:
+            raise WithheldError(Reason.DISK_MISSING, "the link leads nowhere; is its disk mounted?") from None
+
+    def _check_wanted(self, path: bytes, *, is_folder: bool) -> None:
+        parent, name = split_local(path)
+        is_excluded = self._known[parent].excludes.match(path, is_folder=is_folder)
+        if is_excluded:
+            raise WithheldError(Reason.EXCLUDED, "it matches an exclude")
+        if is_excluded is None and self._folder.includes_hidden and is_litter(name):
+            raise WithheldError(Reason.EXCLUDED, "it is litter that a system makes by itself")
+        if is_excluded is None and not self._folder.includes_hidden and name.startswith(b"."):
+            raise WithheldError(Reason.HIDDEN, "its name begins with a dot")
+
+    def _compare(self, path: bytes, status: os.stat_result, entry: IndexEntry | None, found: Findings) -> None:
+        if entry is not None and entry.presence is not Presence.HERE:
+            entry = None
+        if entry and entry.kind == FILE and entry.stamp == stamp_of(status) and not self._may_be_swapped(path, status):
+            return
+        candidate = self._describe(path, status)
+        item = candidate.item
+        if entry is not None and item.kind == entry.kind != FILE and entry.digest == digest_of(item):
+            return
+        found.candidates.append(candidate)
+        if item.kind == FILE and status.st_nlink > 1:
+            found.linked.add(status.st_ino)
+        if entry is not None and self._is_another(candidate, entry):
+            found.replaced.append(path)
+
+    def _may_be_swapped(self, path: bytes, status: os.stat_result) -> bool:
+        """Tell whether a file may be on another FAT card: a camera without a clock repeats the whole stamp."""
+        if not (self.is_first and is_coarse(status.st_ctime_ns)):
+            return False
+        if status.st_dev not in self._types:
+            self._types[status.st_dev] = self._files.file_system_type(path)
+        return self._types[status.st_dev] in _CARD_TYPES
+
+    def _is_another(self, candidate: Candidate, entry: IndexEntry) -> bool:
+        if candidate.item.kind != FILE or entry.kind != FILE:
+            return candidate.item.kind != entry.kind
+        if self.is_first and is_coarse(candidate.birth_ns):  # an inode alone proves nothing after a gap
+            return True
+        return (candidate.item.stamp.inode, candidate.birth_ns) != (entry.stamp.inode, entry.birth_ns)
+
+    def _describe(self, path: bytes, status: os.stat_result) -> Candidate:
+        """Make a candidate of an entry that the pool can take."""
+        parts = path.split(b"/")
+        try:
+            if check_path(self._saved.pool_path(self._folder, path)).startswith(HIDDEN):
+                raise ValueError(f"names that begin with {HIDDEN} belong to ralnode")
+            if len(parts) >= DEPTH_MAX:
+                raise ValueError(f"folders are more than {DEPTH_MAX} deep")
+            item, birth_ns = self._files.describe(path, status)
+        except UsageError:
+            raise WithheldError(Reason.SPECIAL, "it is a pipe, a socket or a device") from None
+        except ValueError as error:
+            raise WithheldError(Reason.BAD_NAME, str(error)) from None
+        return Candidate(path, item, birth_ns)
+
+
+def digest_of(item: Item) -> bytes:
+    """Return what the index compares of a link or a directory."""
+    return b"%o" % (item.mode or 0) if item.kind == DIRECTORY else item.target
+
+
+def is_within_any(path: bytes, tops: Collection[bytes]) -> bool:
+    """Tell whether a local path is one of these or lies below one."""
+    while path and path not in tops:
+        path = split_local(path)[0]
+    return path in tops
+
+
+def _left_out(path: bytes, error: Exception) -> LeftOut:
+    if isinstance(error, WithheldError):
+        return LeftOut(path, error.reason, str(error))
+    return LeftOut(path, Reason.UNREADABLE, getattr(error, "strerror", None) or str(error))

@@ -1,0 +1,209 @@
+"""`Session`: orders the scanning, publishing and checking of a watched folder while its disk stays the same."""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from typing import Final
+
+from ralnode.api import LocalError
+from ralnode.api.filenames import escape_path
+from ralnode.localfs.excludes import Excludes
+from ralnode_watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECONDS, Backlog
+from ralnode_watch.events import ChangeFeed
+from ralnode_watch.files import Disk
+from ralnode_watch.model import FolderState, LeftOut, Reason
+from ralnode_watch.originals import Originals
+from ralnode_watch.publisher import Publisher
+from ralnode_watch.removals import Removals
+from ralnode_watch.scanner import Scanner
+
+RESCAN_SECONDS: Final = 300.0
+"""Between two scans of everything: network mounts and hard links report no changes."""
+_POLL_SECONDS: Final = 10.0
+"""Likewise when inotify fails."""
+_SCAN_SHARE: Final = 0.05
+"""Of all time, at most this much goes into such scans."""
+MOUNT_SECONDS: Final = 2.0
+"""Between two looks at whether a disk has come or gone."""
+GATHER_SECONDS: Final = 0.2
+"""Events that follow each other within this time make one round."""
+_WAITING_MAX: Final = 4 * BATCH_FILES
+"""The scan pauses while this many files wait, which bounds the memory."""
+
+
+@dataclass(frozen=True, slots=True)
+class Clock:
+    seconds: Callable[[], float] = time.monotonic
+    wall_ns: Callable[[], int] = time.time_ns
+
+
+class Session:
+    """A stretch of watching without a gap, on one disk."""
+
+    def __init__(self, publisher: Publisher, disk: Disk, clock: Clock, wake: Callable[[], None]) -> None:
+        self.files = publisher.files
+        self.disk = disk
+        self.state = FolderState()
+        self.backlog = Backlog()
+        self.never_copied: Sequence[LeftOut] = ()
+        self.removed: Sequence[LeftOut] = ()
+        """The files that were removed from the pool, and are neither excluded nor waiting."""
+        self.scanning_since: float | None = None
+        """When the part of a scan that is under way began."""
+        self._publisher = publisher
+        self._folder, self._saved, self._index = publisher.folder, publisher.saved, publisher.node.file_index
+        self._run = publisher.disk.run
+        self._clock = clock
+        excludes = Excludes.of(self._folder.excludes)
+        self.feed = ChangeFeed(clock.seconds, wake)
+        self._scanner = Scanner(self._folder, self.files, self._saved, self._index, self.feed, excludes)
+        self._originals = Originals(self._folder, publisher.node, publisher.disk)
+        self._removals = Removals(publisher)
+        self._compare_at = clock.seconds()
+        self._gone: set[bytes] = set()
+        self._scan_seconds = 0.0
+        self._scanned_at = clock.seconds()
+        self._retry_at = self._heal_at = self._scanned_at + RETRY_SECONDS  # by then the peers have been heard
+        self._may_confirm_at = self._confirm_at = self._heal_at
+
+    async def step(self) -> float:
+        """Scan a little and publish one batch. Return the seconds until more is due."""
+        self._queue_timed_scans()
+        if self.feed.dirty or self._scanner.queue:
+            self.scanning_since = self._clock.seconds()
+            await self._scan()
+            self.scanning_since = None
+        if self.feed.has_gap:
+            return 0
+        await self.record_gone()
+        await self._publish()
+        if not self._scanner.queue and self.backlog.next_due() > self._clock.seconds():
+            await self._tend()
+        if self._scanner.queue and self.state.waiting_count < _WAITING_MAX:
+            return 0
+        longest = GATHER_SECONDS if self.feed.dirty or self.feed.vanished else MOUNT_SECONDS
+        return min(longest, self.backlog.next_due() - self._clock.seconds())
+
+    async def record_gone(self) -> None:
+        """Write into the index what the feed has seen go."""
+        gone = self.feed.take_gone()
+        self._gone |= gone
+        await self._mark_gone(gone)
+        if b"" in gone:  # a folder that is made in its place is no empty mount point
+            self._saved.identity = []
+            await self._save()
+
+    async def find_removed(self) -> bool:
+        """Bring `removed` up to date. Return False if it is too early to know these files."""
+        if self._scanner.is_first or self._saved.is_adopting:
+            return False
+        await self._removals.find()
+        self._count()
+        return True
+
+    async def restore_removed(self) -> int:
+        """Have the files of `removed` stored again, and return how many they are."""
+        if paths := [each.path for each in self.removed]:
+            await self._removals.forget(paths)
+            self._scanner.queue[b""] = None
+            self._count()
+            self.state = replace(self.state, is_scanning=True)
+        return len(paths)
+
+    def _queue_timed_scans(self) -> None:
+        now, pause = self._clock.seconds(), _POLL_SECONDS if self.feed.failure else RESCAN_SECONDS
+        if not self._scanner.queue and now > self._scanned_at + max(pause, self._scan_seconds / _SCAN_SHARE):
+            self._scanner.queue[b""], self._scan_seconds, self._scanned_at = None, 0, now
+            self.feed.dirty.update(self.backlog.paths())
+        if now > self._retry_at and self.state.left_out.keys() & (again := {Reason.UNREADABLE, Reason.DISK_MISSING}):
+            paths = [each.path for each in self.backlog.left_out() if each.reason in again]
+            self.feed.dirty.update(paths)
+            self._retry_at = now + RETRY_SECONDS * (1 + len(paths) / BATCH_FILES)
+
+    async def _scan(self) -> None:
+        feed, began, mounted = self.feed, self._clock.seconds(), list(self._saved.mounts)
+        dirty, gone, feed.dirty, self._gone = feed.dirty, self._gone, set(), set()
+        found = await self._run(
+            partial(self._scanner.scan, dirty, gone, BATCH_FILES if self.state.waiting_count < _WAITING_MAX else 0)
+        )
+        self._scan_seconds += self._clock.seconds() - began if found.listed else 0
+        if await self._run(self.files.disk) != self.disk or b"" in found.missing:
+            feed.has_gap = True  # what seems to be missing has only been unmounted
+            return
+        if top := next((each for each in found.left_out if not each.path), None):
+            raise LocalError(f"cannot watch the folder {self._folder.path}: {top.detail}")
+        feed.drain()
+        missing = [path for path in found.missing if path not in feed.vanished and path not in feed.dirty]
+        await self._mark_gone([*missing, *(path for path in found.replaced if path not in feed.arrived)])
+        self.backlog.update(found, self._clock.seconds(), self._clock.wall_ns())
+        for path in dirty - feed.dirty:
+            if path not in self.backlog:
+                feed.arrived.pop(path, None)
+        is_other = self._saved.identity != self.disk.identity and bool(found.candidates)
+        if is_other or mounted != self._saved.mounts:
+            self._saved.identity = self.disk.identity
+            await self._save()
+        self._count()
+
+    async def _publish(self) -> None:
+        if not (batch := self.backlog.due(self._clock.seconds())):
+            return
+        failures = {each.path: each for each in await self._publisher.publish(batch)}
+        self.feed.drain()
+        self._removals.invalidate()
+        for path in (each.path for each in batch):
+            if path in failures:
+                self.backlog.postpone(failures[path], self._clock.seconds())
+                self.feed.dirty.add(path)
+            else:
+                self.backlog.finish(path)
+                if path not in self.feed.dirty:
+                    self.feed.arrived.pop(path, None)
+        self._count()
+
+    async def _tend(self) -> None:
+        """Do what has to wait until the files that have settled, and so all moves, are published."""
+        now = self._clock.seconds()
+        if self._saved.is_adopting and not self.state.waiting_count and Reason.REFUSED not in self.state.left_out:
+            self._saved.is_adopting = False
+            self._publisher.untouched.names.clear()
+            await self._save()
+        if now >= self._compare_at and await self._removals.find():
+            self._compare_at = now + (self._clock.seconds() - now) / _SCAN_SHARE
+            self._count()
+        if now > self._confirm_at:
+            before, self.never_copied = self.never_copied, await self._originals.confirm_gone()
+            self._confirm_at = (
+                now + MOUNT_SECONDS * (1 + len(self.never_copied) / 100) if self.never_copied else float("inf")
+            )
+            self._heal_at = (
+                min(self._heal_at, now) if set(self.never_copied) - set(before) else self._heal_at
+            )  # it may have a twin
+            self._count()
+        if now >= self._heal_at and (self._publisher.node.engine.is_listed() or now > self._heal_at + RESCAN_SECONDS):
+            self.feed.dirty.update(await self._originals.invalidate_incomplete())
+            self._heal_at = now + max(RESCAN_SECONDS, (self._clock.seconds() - now) / _SCAN_SHARE)
+
+    async def _mark_gone(self, paths: Collection[bytes]) -> None:
+        if paths:
+            await self._run(partial(self._index.mark_gone, self._folder.index_key, paths))
+            self._removals.invalidate()
+            self._confirm_at = max(self._may_confirm_at, min(self._confirm_at, self._clock.seconds() + SETTLE_SECONDS))
+
+    async def _save(self) -> None:
+        await self._run(partial(self._index.update, self._folder.index_key, state=asdict(self._saved)))
+
+    def _count(self) -> None:
+        waiting_count, counts = self.backlog.counts()
+        detail = (
+            "it was removed from the pool. Delete it here too, exclude it, or store it again with: "
+            f"ralnode watch add {shlex.quote(escape_path(self._folder.local(b'')))}"
+        )
+        removed = (path for path in self._removals.paths if not self.backlog.covers(path))
+        self.removed = [LeftOut(path, Reason.REMOVED, detail) for path in removed]
+        counts.update(each.reason for each in (*self.never_copied, *self.removed))
+        self.state = FolderState(self._scanner.is_first, waiting_count, counts, polling_reason=self.feed.failure)

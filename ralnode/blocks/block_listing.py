@@ -1,0 +1,111 @@
+"""Of which blocks a file is made, and which of them are here: looked up in the store's index, put together in threads."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, TypeVar
+
+import numpy as np
+
+from ralnode.api import BlockKey, Held, Keys, Root, Storage
+from ralnode.dag.cid import short_keys
+from ralnode.dag.keys import KeyList
+from ralnode.dag.walk import Dag
+from ralnode.engine.blockmap.block_lists import Leaves
+from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY, LINKED, States
+from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct
+from ralnode.engine.events import Listed
+
+T = TypeVar("T")
+FEW: Final = 500
+"""Keys that are looked through at once: less than a thread costs."""
+_PORTION: Final = 20_000
+"""Keys per question: building the list takes 5 ms of a thread, and other questions to the store come in between."""
+STATES: Final = {Held.NO: ABSENT, Held.CACHED: CACHED, Held.LINKED: LINKED, Held.COPY: COPY}
+NOTHING: Final = np.empty(0, np.uint8)
+_SINGLE: Final = {state: np.frombuffer(bytes([state]), np.uint8) for state in STATES.values()}
+"""Read-only, and shared by all files of one leaf: an array takes 128 bytes."""
+
+
+async def list_files(storage: Storage, files: Sequence[tuple[Root, Dag]]) -> list[Listed]:
+    """What is here of each file: one look into the index for all of them."""
+    dags = [dag for _, dag in files]
+    count = count_of(dags)
+    keys = await aside(count, partial(_leaves_of, dags))
+    states = await states_of(storage, keys)
+    return await aside(count, partial(_listed, files, keys, states))
+
+
+def count_of(dags: Sequence[Dag]) -> int:
+    return sum(len(dag.leaves) + len(dag.interior) for dag in dags)
+
+
+async def aside(count: int, work: Callable[[], T]) -> T:
+    """In a thread, if it is about many keys."""
+    return work() if count <= FEW else await asyncio.to_thread(work)
+
+
+def all_keys(dags: Sequence[Dag]) -> KeyList:
+    """Of all blocks, leaves first."""
+    keys = _leaves_of(dags)
+    for dag in dags:
+        if len(dag.interior):
+            keys.extend(dag.interior)
+    return keys
+
+
+def _leaves_of(dags: Sequence[Dag]) -> KeyList:
+    keys = KeyList()
+    for dag in dags:
+        keys.extend(dag.leaves.keys)
+    return keys
+
+
+async def states_of(storage: Storage, keys: Sequence[BlockKey]) -> States:
+    """An element for each key, in their order."""
+    parts = [NOTHING]
+    for start in range(0, len(keys), _PORTION):
+        held = await storage.held(await aside(len(keys), partial(_slice, keys, start)))
+        parts.append(np.fromiter((STATES[each] for each in held), np.uint8, len(held)))
+    return np.concatenate(parts)
+
+
+async def all_held(storage: Storage, keys: Sequence[BlockKey]) -> bool:
+    """Whether every one of them is in the store."""
+    for start in range(0, len(keys), _PORTION):
+        if Held.NO in await storage.held(await aside(len(keys), partial(_slice, keys, start))):
+            return False
+    return True
+
+
+async def keep_all(storage: Storage, keys: Sequence[BlockKey]) -> Keys:
+    """Make copies of the blocks that are cached or staged. Return the short keys of those absent or only linked."""
+    others = [NO_KEYS]
+    for start in range(0, len(keys), _PORTION):
+        portion = await aside(len(keys), partial(_slice, keys, start))
+        others.append(short_keys(await storage.keep(portion)))
+    return np.concatenate(others)
+
+
+def _listed(files: Sequence[tuple[Root, Dag]], leaves: KeyList, states: States) -> list[Listed]:
+    """Split the leaves of all files, and their states, by file."""
+    found, start, short = [], 0, leaves.short_keys()
+    all_sizes = np.maximum(np.concatenate([np.empty(0, np.uint32), *(dag.leaves.sizes() for _, dag in files)]), 1)
+    for root, dag in files:
+        end = start + len(dag.leaves)
+        keys, sizes = short[start:end], all_sizes[start:end]
+        held = _SINGLE[int(states[start])] if end - start == 1 else states[start:end]
+        if end - start > 1:
+            keys, first = np.unique(keys, return_index=True)
+            sizes, held = sizes[first], held[first]
+        interior = dag.interior.short_keys() if len(dag.interior) else NO_KEYS
+        interior = distinct(interior) if len(interior) > 1 else interior
+        found.append(Listed(root, Leaves(keys, sizes), held, interior))
+        start = end
+    return found
+
+
+def _slice(keys: Sequence[BlockKey], start: int) -> list[BlockKey]:
+    return list(keys[start : start + _PORTION])

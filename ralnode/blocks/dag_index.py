@@ -1,0 +1,208 @@
+"""`DagIndex`: what the DAGs in the store look like: of which blocks a file is made, and which of them are here.
+
+It walks interior nodes with `ralnode.dag.walk` and remembers the result of the last walks. Reading is the store's work,
+decoding is done in threads, so the event loop is never held up. It changes nothing in the store.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from contextlib import aclosing, suppress
+from functools import partial
+from itertools import pairwise
+from typing import Final, TypeAlias
+
+import numpy as np
+
+from ralnode.api import Block, NotFoundError, Root, Source, Storage
+from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
+from ralnode.blocks.block_listing import NOTHING, all_held, aside, list_files, states_of
+from ralnode.blocks.dag_cache import DagCache
+from ralnode.blocks.read_groups import groups
+from ralnode.dag import cid as cids
+from ralnode.dag.drive import drive
+from ralnode.dag.errors import DagError
+from ralnode.dag.flat import flat_leaves
+from ralnode.dag.keys import LeafKeys
+from ralnode.dag.walk import Bounds, Dag, enumerate_dag, run
+from ralnode.engine.blockmap.block_lists import Leaves
+from ralnode.engine.blockmap.block_rows import States
+from ralnode.engine.events import Listed
+
+CACHE_BYTES: Final = 32 * MIB
+"""About 800 GiB in 1 MiB leaves. A source larger than this is kept only while it is used."""
+
+STRANGE_REVISITS_MAX: Final = 1 << 15
+"""0.7 TiB of zeros in nodes of 22 MiB, as Kubo makes them; about ten seconds of walking."""
+
+_PORTION_FILES: Final = 1000
+_PORTION_LEAVES: Final = 50_000
+"""Their root blocks take 2.5 MB."""
+
+_Plain: TypeAlias = dict[Root, tuple[list[bytes], int, int]]
+"""Files that `flat_leaves` has read: what it returns, and the bytes of all leaves."""
+
+
+class DagIndex:
+    def __init__(self, storage: Storage, cache_bytes: int = CACHE_BYTES) -> None:
+        self._storage = storage
+        self._cache = DagCache(cache_bytes)
+
+    async def leaf_keys(self, source: Source) -> LeafKeys:
+        """Raises NotFoundError when the interior nodes are not all here, or are not those of the record."""
+        return (await self.dag(source)).leaves
+
+    async def dag(self, source: Source) -> Dag:
+        """The whole walk. Raises NotFoundError as `leaf_keys`."""
+        async with self._cache.lock(source.root):
+            dag = self._cache.get(source.root)
+            if dag is None:
+                dag = await self._walk(source.root, bounds_of(source))
+                self._cache.put(source.root, dag)
+            return dag
+
+    async def has_interior(self, source: Source) -> bool:
+        """Whether all interior nodes are in the store."""
+        try:
+            dag = await self.dag(source)
+        except NotFoundError:
+            return False
+        return await all_held(self._storage, dag.interior)
+
+    async def with_interior(self, sources: Sequence[Source]) -> set[Root]:
+        """Return the files whose interior nodes are all here. Where the root is the only one, it is not read."""
+        flat = [each.root for each in sources if each.interior_count == 1 and cids.is_hash(each.root)]
+        states = await states_of(self._storage, [cids.to_key(root) for root in flat])
+        found, asked = {root for root, state in zip(flat, states.tolist(), strict=True) if state}, set(flat)
+        return found | {each.root for each in sources if each.root not in asked and await self.has_interior(each)}
+
+    async def list_blocks(self, sources: Sequence[Source]) -> list[Listed]:
+        """Return the blocks of these files, in any order, and which of them are here. Pass one of `portions`.
+
+        A file has no `leaves` while interior nodes are missing, since leaves cannot be told from others then.
+        """
+        larger = [source for source in sources if source.interior_count]
+        flat = [each for each in larger if each.interior_count == 1 and cids.is_hash(each.root)]
+        blocks = await self._storage.get_many([cids.to_key(source.root) for source in flat]) if flat else []
+        link_count = sum(source.leaf_count for source in flat)
+        plain, dags = await aside(link_count, partial(_read_roots, flat, blocks))
+        done = {*plain, *dags}
+        absent = {source.root for source, block in zip(flat, blocks, strict=True) if block is None}
+        for source in larger:
+            if source.root not in done and source.root not in absent and await self.has_interior(source):
+                dags[source.root] = await self.dag(source)
+        states = await states_of(self._storage, [key for keys, _, _ in plain.values() for key in keys])
+        return [
+            *await self._list_single([source for source in sources if not source.interior_count]),
+            *await aside(link_count, partial(_list_plain, plain, states)),
+            *await list_files(self._storage, list(dags.items())),
+            *(Listed(each.root, None, NOTHING) for each in larger if each.root not in dags and each.root not in plain),
+        ]
+
+    async def _list_single(self, sources: Sequence[Source]) -> list[Listed]:
+        keys = [cids.to_key(source.root) for source in sources]
+        states = await states_of(self._storage, keys)
+        short = cids.short_keys(keys)
+        sizes = np.array([max(1, min(source.leaf_bytes, BLOCK_BYTES_MAX)) for source in sources], np.uint32)
+        return [
+            Listed(source.root, Leaves(short[at : at + 1], sizes[at : at + 1]), states[at : at + 1])
+            for at, source in enumerate(sources)
+        ]
+
+    async def walk(self, root: Root, *, strict: bool = False, bounds: Bounds = Bounds()) -> Dag:  # noqa: B008 - immutable
+        """Of a DAG whose blocks are in the store. `strict` for a DAG that others made: every dag-pb block is looked at; `bounds` for a
+        stranger's, which may lead to more leaves than there is memory. Raises NotFoundError when a block is missing, DagError when the
+        DAG is malformed."""
+        return await drive(enumerate_dag(root, bounds, strict=strict), self._storage.get_many)
+
+    def forget(self, root: Root) -> None:
+        """The source is gone, or its blocks have changed: what was known of it is dropped."""
+        self._cache.forget(root)
+
+    async def interior(self, source: Source) -> AsyncIterator[Sequence[Block]]:
+        """All interior nodes, depth first, each once. Raises NotFoundError if they are not all here."""
+        keys = (await self.dag(source)).interior
+        async with aclosing(groups(self._storage, keys, range(len(keys)), _no_size)) as read:
+            async for group in read:
+                if any(data is None for _, data in group):
+                    raise NotFoundError(f"an interior node of {cids.to_text(source.root)} is no longer here")
+                yield [Block(key, data) for key, data in group if data is not None]
+
+    async def _walk(self, root: Root, bounds: Bounds) -> Dag:
+        try:
+            dag = await drive(enumerate_dag(root, bounds), self._storage.get_many)
+        except DagError as error:
+            raise NotFoundError(f"the interior nodes of {cids.to_text(root)} are not all here: {error}") from error
+        found = len(dag.leaves), len(dag.interior)
+        if found != (bounds.leaf_count, bounds.interior_count):
+            raise NotFoundError(
+                f"the interior nodes of {cids.to_text(root)} are not all here: they lead to {found[0]} leaves and "
+                f"{found[1]} interior nodes, its record says {bounds.leaf_count} and {bounds.interior_count}"
+            )
+        return dag
+
+
+def portions(sources: Iterable[Source]) -> Iterator[list[Source]]:
+    """Divide files into groups whose listing holds up neither the event loop nor much memory."""
+    portion, leaf_count = list[Source](), 0
+    for source in sources:
+        if portion and (len(portion) == _PORTION_FILES or leaf_count + source.leaf_count > _PORTION_LEAVES):
+            yield portion
+            portion, leaf_count = [], 0
+        portion.append(source)
+        leaf_count += source.leaf_count
+    if portion:
+        yield portion
+
+
+def _read_roots(sources: Sequence[Source], blocks: Sequence[bytes | None]) -> tuple[_Plain, dict[Root, Dag]]:
+    """Read files from their root blocks alone. Leave out those that need more, or do not match their records."""
+    plain: _Plain = {}
+    dags = {}
+    for source, block in zip(sources, blocks, strict=True):
+        key = cids.to_key(source.root)
+        if block is None:
+            continue
+        if cids.codec_of(key) == cids.DAG_PB and (found := flat_leaves(block, source.leaf_count, source.leaf_bytes)):
+            plain[source.root] = (*found, source.leaf_bytes)
+            continue
+        with suppress(KeyError, DagError):
+            dag = run(enumerate_dag(source.root, bounds_of(source)), {key: block}.__getitem__)
+            if (len(dag.leaves), len(dag.interior)) == (source.leaf_count, 1):
+                dags[source.root] = dag
+    return plain, dags
+
+
+def _list_plain(files: _Plain, states: States) -> list[Listed]:
+    if not files:
+        return []
+    lists, chunks, totals = zip(*files.values(), strict=True)
+    counts, chunk_bytes = np.array([len(keys) for keys in lists]), np.array(chunks)
+    keys = np.frombuffer(b"".join([key[4:12] for each in lists for key in each]), ">u8").astype(np.uint64)
+    owners, sizes = np.repeat(np.arange(len(counts)), counts), np.repeat(chunk_bytes, counts).astype(np.uint32)
+    sizes[counts.cumsum() - 1] = np.array(totals) - (counts - 1) * chunk_bytes
+    order = np.lexsort((keys, owners))
+    order = order[np.append(True, (np.diff(keys[order]) != 0) | (np.diff(owners) != 0))]
+    keys, sizes, states, ends = keys[order], sizes[order], states[order], np.bincount(owners[order]).cumsum().tolist()
+    interior = cids.short_keys(files)
+    return [
+        Listed(root, Leaves(keys[start:end], sizes[start:end]), states[start:end], interior[at : at + 1])
+        for at, (root, (start, end)) in enumerate(zip(files, pairwise([0, *ends]), strict=True))
+    ]
+
+
+def untrusted_bounds(capacity_bytes: int) -> Bounds:
+    """Of a DAG that a stranger made: a few blocks that link to each other again and again could lead to more leaves than
+    there are atoms. Blocks of 128 KiB that fill the whole node, and a million more."""
+    count = (1 << 20) + capacity_bytes // (128 * KIB)
+    return Bounds(count, count, revisit_count=STRANGE_REVISITS_MAX)
+
+
+def bounds_of(source: Source) -> Bounds:
+    """What walking the source must come to."""
+    is_single = source.interior_count == 0 and source.leaf_count == 1
+    return Bounds(source.leaf_count, source.interior_count, source.leaf_bytes if is_single else None)
+
+
+def _no_size(_index: int) -> None:
+    """Interior nodes have no size on record; `groups` takes few at a time then."""

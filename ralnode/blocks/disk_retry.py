@@ -1,0 +1,34 @@
+"""Lets the node's background work wait while its store fails, so that a disk error does not end the node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+from ralnode.api import Storage, StorageError
+from ralnode.engine.placement.space_offer import has_failed
+
+T = TypeVar("T")
+
+_RETRY_SECONDS: Final = 1.0
+_RETRY_SECONDS_MAX: Final = 10.0
+
+
+async def outlast_outage(storage: Storage, attempt: Callable[[], Awaitable[T]]) -> T:
+    """Repeat a read for as long as it fails and the store reports a fault, which the status then names.
+
+    A StorageError that the store's usage does not explain is raised if it comes twice in a row, since nothing else
+    would tell the user of it.
+    """
+    pause_seconds, was_explained = _RETRY_SECONDS, True
+    while True:
+        try:
+            return await attempt()
+        except StorageError:
+            is_explained = has_failed(storage.usage())
+            if not is_explained and not was_explained:
+                raise
+            was_explained = is_explained
+        await asyncio.sleep(pause_seconds)
+        pause_seconds = min(2 * pause_seconds, _RETRY_SECONDS_MAX)

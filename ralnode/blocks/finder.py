@@ -1,0 +1,363 @@
+"""`BlockFinder`: verified blocks of the cluster by key, from the own store or from live nodes, several at once.
+
+A read asks nobody first: the request itself goes to the node that the plan names for a block. What is not there is asked of the
+next one, then of whoever added the file; only what is lacking then is looked for everywhere. What is read from others is not
+kept. Beside a node that is silent another is asked, since its machine may have been suspended. The same goes for a disk here
+that fails or is silent (hedged_read.py).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Mapping, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass, replace
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import (
+    BlockKey,
+    Held,
+    Keys,
+    LocalError,
+    NodeId,
+    Peer,
+    PeerError,
+    Source,
+    Storage,
+    StorageError,
+    Transport,
+    UnavailableError,
+)
+from ralnode.blocks.circuit_breaker import current_patience
+from ralnode.blocks.hedged_read import Blocks, FromOthers, FromStore, HedgedRead
+from ralnode.blocks.peer_streams import with_limits
+from ralnode.core.batcher import Batcher
+from ralnode.core.limits import AVOIDED_SECONDS, SILENCE_SECONDS_MAX
+from ralnode.dag import cid as cids
+from ralnode.engine.engine import Engine
+from ralnode.engine.health.headline import listed
+from ralnode.engine.replication.have import Answer, Question, decode_answer, encode_question
+from ralnode.namespace.service.folder_dags import Folders
+
+_ASKED_AT_ONCE_MAX: Final = 16
+"""Of the live peers, when the plan does not say who has a block. In a larger cluster the others follow if these do not."""
+_ASKED_SECONDS_MAX: Final = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class Wanted:
+    """Blocks of one file, or of none that is known (`source` None)."""
+
+    source: Source | None
+    keys: Sequence[BlockKey]
+    is_local_only: bool = False
+    """Nobody else is asked."""
+    path: str = ""
+    """Of the file that is read, for errors. The name of `source` may be that of another file with the same content."""
+
+
+@dataclass(slots=True, eq=False)
+class _Request:
+    """To one holder, under way."""
+
+    peer: Peer
+    keys: dict[BlockKey, None]
+    heard_at: float
+    """When it was asked, or blocks came last."""
+    received_count: int = 0
+
+    @property
+    def has_all(self) -> bool:
+        """Whether nothing but the end of the answer is still to come."""
+        return self.received_count == len(self.keys)
+
+
+class _Search:
+    """For some blocks: what has come, and who is left to be asked for each."""
+
+    def __init__(self, holders: Mapping[BlockKey, Sequence[Peer]]) -> None:
+        self.found: dict[BlockKey, bytes] = {}
+        self.holders = {key: list(peers) for key, peers in holders.items()}
+        self.requests: dict[asyncio.Task[None], _Request] = {}
+
+    @property
+    def lacking(self) -> list[BlockKey]:
+        return [key for key in self.holders if key not in self.found]
+
+
+class BlockFinder:
+    """`get` returns all blocks asked for or raises. The caller bounds how much it asks for at once."""
+
+    def __init__(
+        self,
+        storage: Storage,
+        transport: Transport,
+        engine: Engine,
+        folders: Folders,
+        silence_seconds: float = SILENCE_SECONDS_MAX,
+    ) -> None:
+        self._storage = storage
+        self._folders = folders
+        self._transport = transport
+        self._engine = engine
+        self._silence_seconds = silence_seconds
+        self._hedge = HedgedRead(silence_seconds)
+        self._turn = itertools.count()
+        self._avoided: dict[NodeId | None, float] = {}
+        """Nodes that fell silent, and until when others are asked before them."""
+        self._stored_together = Batcher(self._stored)
+        self._fetched_together = Batcher(self._files_from_others)
+
+    async def get(self, wanted: Wanted) -> list[bytes]:
+        """In the order of the keys. Raises UnavailableError when no live node has one of them."""
+        author = self._author_of(wanted.source)
+
+        async def from_others(keys: Sequence[BlockKey]) -> Blocks:
+            return {} if wanted.is_local_only else await self._from_others(dict.fromkeys(keys, author))
+
+        return await self._get(wanted, self._stored, from_others)
+
+    async def get_file(self, key: BlockKey, path: str = "") -> bytes:
+        """As `get`, for a file of one raw block. Readers that come together share the look into the store, and requests to peers."""
+
+        async def from_store(_keys: Sequence[BlockKey]) -> Sequence[bytes | None]:
+            try:
+                return [await self._stored_together.ask(key)]
+            except StorageError:  # the block of another reader may be the cause
+                return await self._stored([key])
+
+        async def from_others(_keys: Sequence[BlockKey]) -> Blocks:
+            return {key: await self._fetched_together.ask(key)}
+
+        return (await self._get(Wanted(None, [key], path=path), from_store, from_others, root=key))[0]
+
+    async def _get(
+        self, wanted: Wanted, from_store: FromStore, from_others: FromOthers, root: bytes = b""
+    ) -> list[bytes]:
+        found, failure = await self._hedge.read(wanted.keys, from_store, from_others)
+        if missing := [key for key in wanted.keys if found.get(key) is None]:
+            wanted = replace(wanted, source=self._engine.files.get(root)) if root else wanted
+            reason = self._out_of_reach(wanted, missing)
+            if failure is not None:
+                reason = f"{_cannot_read(wanted, missing)}: no other machine has sent it, and here {str(failure).rstrip('.')}"
+            raise UnavailableError(reason)
+        return [data for key in wanted.keys if (data := found[key]) is not None]
+
+    async def stored(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
+        """Return what this node has, or can make. While its disk fails, that is nothing."""
+        try:
+            return await self._stored(keys)
+        except StorageError:
+            return [None] * len(keys)
+
+    async def _stored(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
+        found = await self._storage.get_many(keys)
+        if None in found and await self._folders.restore(cids.short_keys(_lacking(keys, found))):
+            found = await self._storage.get_many(keys)
+        return found
+
+    async def are_here(self, keys: Sequence[BlockKey]) -> list[bool]:
+        """Tell for each block whether this node has it or can make it. While its disk fails, it has none."""
+        try:
+            held = await self._storage.held(keys)
+        except StorageError:
+            return [False] * len(keys)
+        made = self._folders.can_make(cids.short_keys(keys))
+        return [each is not Held.NO or bool(can) for each, can in zip(held, made, strict=True)]
+
+    async def holders(self, key: BlockKey) -> list[NodeId]:
+        """Live nodes that can send a block: this one or not, then some of the peers, who are all asked at once."""
+        short = cids.short_keys([key])
+        (is_here,) = await self.are_here([key])
+        there = await self.who_has(short)
+        here = [self._engine.me.id] if is_here else []
+        return here + [node for node, answer in there.items() if answer.there[0]]
+
+    async def peers_with(self, key: BlockKey) -> list[NodeId]:
+        """Return the peers that have a block in their store. Unlike `who_has`, this covers interior nodes."""
+
+        async def has_it(peer: Peer) -> bool:
+            try:
+                async with asyncio.timeout(_ASKED_SECONDS_MAX):
+                    return await self._transport.has_block(peer, key)
+            except (PeerError, UnavailableError, LocalError, TimeoutError):
+                return False
+
+        peers = self._everybody()
+        answers = await asyncio.gather(*map(has_it, peers))
+        return [peer.id for peer, is_there in zip(peers, answers, strict=True) if is_there and peer.id]
+
+    async def who_has(
+        self, keys: Keys, seen: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
+    ) -> Mapping[NodeId, Answer]:
+        """What each peer that answers in time has of these blocks. `keys` ascending. `seen`: only who knows as much may speak of copies."""
+        peers = _rotated(self._everybody(), next(self._turn))
+        peers = peers[:_ASKED_AT_ONCE_MAX] if seen is None else peers  # a count of copies needs every answer
+        answers = await asyncio.gather(*(self.ask_about(peer, keys, seen, is_urgent=is_urgent) for peer in peers))
+        return {peer.id: found for peer, found in zip(peers, answers, strict=True) if peer.id and found is not None}
+
+    async def ask_about(
+        self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None, *, is_urgent: bool = False
+    ) -> Answer | None:
+        """Ask one peer which of these blocks it has; None when it does not answer in time."""
+        patience, asked_at = current_patience(), _now()
+        if peer.id in patience.skipped(asked_at):
+            return None
+        try:
+            async with asyncio.timeout(_ASKED_SECONDS_MAX):
+                _, _, body = await self._transport.sync(peer, encode_question(Question(keys, seen, is_urgent)))
+            answer = decode_answer(body, len(keys))
+        except (PeerError, UnavailableError, LocalError, TimeoutError, ValueError):
+            patience.failed(peer.id, "have", asked_at, _now())
+            return None
+        patience.answered(peer.id, "have")
+        return answer
+
+    # --- from others ------------------------------------------------------------------------------------------------
+
+    def _author_of(self, source: Source | None) -> Peer | None:
+        return self._engine.author_of(source.root) if source else None
+
+    async def _files_from_others(self, keys: Sequence[BlockKey]) -> list[bytes | None]:
+        found = await self._from_others({key: self._engine.author_of(key) for key in keys})
+        return [found[key] for key in keys]
+
+    async def _from_others(self, lacking: Mapping[BlockKey, Peer | None]) -> Mapping[BlockKey, bytes | None]:
+        """`lacking`: each block with the node that added its file."""
+        found: dict[BlockKey, bytes | None] = dict.fromkeys(lacking)
+        named = self._engine.holders_of(cids.short_keys(lacking))
+        start = next(self._turn)
+        holders = {
+            key: [*_rotated(peers, start), *([author] if author is not None and author not in peers else [])]
+            for (key, author), peers in zip(lacking.items(), named, strict=True)
+        }
+        found.update(await self._search(_Search(holders)))
+        still = [key for key in lacking if found[key] is None]
+        if still:
+            found.update(await self._search(_Search(await self._look_everywhere(still))))
+        return found
+
+    async def _look_everywhere(self, keys: Sequence[BlockKey]) -> Mapping[BlockKey, Sequence[Peer]]:
+        """Return who may have each block. `have` tells only of leaves, so all who answer are named for what may be an interior node."""
+        short = np.unique(cids.short_keys(keys))
+        there = await self.who_has(short)
+        peers = {node: self._engine.peer(node) for node in there}
+        at = {key: int(np.searchsorted(short, cids.short_key(key))) for key in keys}
+        found = {key: [peers[node] for node, answer in there.items() if answer.there[at[key]]] for key in keys}
+        return {key: found[key] or ([] if cids.codec_of(key) == cids.RAW else list(peers.values())) for key in keys}
+
+    async def _search(self, search: _Search) -> Mapping[BlockKey, bytes]:
+        """One request per holder for all that it is asked for; what it lacks, or has not sent when it falls silent, is asked of the
+        next holder. Who is silent may go on, it may be the only one; who is dead may not."""
+        requests = search.requests
+        try:
+            while search.lacking:
+                self._assign(search)
+                if not requests:
+                    break
+                done, _ = await asyncio.wait(
+                    requests, timeout=self._silence_seconds / 4, return_when=asyncio.FIRST_COMPLETED
+                )
+                for task in done:
+                    del requests[task]
+                if search.lacking:  # no reader of a small file waits for the holder of another
+                    self._fetched_together.answer_early(search.found)
+                for task, request in requests.items():
+                    if self._is_silent(request) and request.peer.id not in self._engine.live():
+                        task.cancel()
+            if ending := [task for task, request in requests.items() if request.has_all]:
+                await asyncio.wait(ending, timeout=self._silence_seconds)  # its connection can be used again then
+        finally:
+            for task in requests:
+                task.cancel()
+            if requests:
+                await asyncio.wait(requests)
+        return search.found
+
+    def _assign(self, search: _Search) -> None:
+        """Each block that nobody is about to send, to the next of its holders."""
+        awaited = {key for request in search.requests.values() if not self._is_silent(request) for key in request.keys}
+        groups: dict[NodeId | None, tuple[Peer, dict[BlockKey, None]]] = {}
+        for key in search.lacking:
+            holders = search.holders[key]
+            if key not in awaited and holders:
+                peer = next((peer for peer in holders if not self._is_avoided(peer)), holders[0])
+                holders.remove(peer)
+                groups.setdefault(peer.id, (peer, {}))[1][key] = None
+        for peer, keys in groups.values():
+            request = _Request(peer, keys, _now())
+            search.requests[asyncio.create_task(self._receive(request, search.found))] = request
+
+    async def _receive(self, request: _Request, found: dict[BlockKey, bytes]) -> None:
+        """Takes what comes; a failure leaves the rest to others."""
+        patience = current_patience()
+        if request.peer.id in patience.skipped(_now()):
+            return
+        stream = with_limits(self._transport.fetch_blocks(request.peer, cids.short_keys(request.keys)))
+        try:
+            async with aclosing(stream) as batches:
+                async for batch in batches:
+                    request.heard_at = _now()
+                    request.received_count += len(batch)
+                    found.update({block.key: block.data for block in batch})
+        except (PeerError, UnavailableError, LocalError):
+            patience.failed(request.peer.id, "fetch", request.heard_at, _now())
+        else:
+            patience.answered(request.peer.id, "fetch")
+
+    def _is_silent(self, request: _Request) -> bool:
+        """Whether nothing has come for so long that others should be asked, also by the reads that follow."""
+        if _now() - request.heard_at < self._silence_seconds:
+            return False
+        self._avoided[request.peer.id] = _now() + AVOIDED_SECONDS
+        return True
+
+    def _is_avoided(self, peer: Peer) -> bool:
+        return self._avoided.get(peer.id, 0.0) > _now()
+
+    # --- words ------------------------------------------------------------------------------------------------------
+
+    def _out_of_reach(self, wanted: Wanted, missing: Sequence[BlockKey]) -> str:
+        source, block, what = wanted.source, f"block {cids.to_text(missing[0])}", _cannot_read(wanted, missing)
+        if wanted.is_local_only:
+            return f"{what}: {block} is not on this node, and no other was to be asked"
+        if names := self._engine.names_of_absent(cids.short_keys(missing)):
+            return (
+                f"{what}: part of it is on a machine that is offline: {listed(names, 'or')}. Switch it on and try again"
+            )
+        if skipped := current_patience().skipped(_now()):
+            names = [node.name for node in self._engine.nodes() if node.id in skipped]
+            return f"{what}: part of it may be on a machine that does not answer: {listed(names, 'or')}"
+        nobody = f"no machine that is online has {block}"
+        if source is None and not wanted.path:
+            return f"{nobody}. If you gave a CID, look for a typing mistake. `ralnode status` names the machines that are offline"
+        if len(self._engine.live()) == len(self._engine.nodes()):
+            return (
+                f"{what}: no machine can read {block} at present. Try again, or check the disks with `ralnode verify`"
+            )
+        return f"{what}: {nobody}. `ralnode status` names those that are offline"
+
+    def _everybody(self) -> Sequence[Peer]:
+        return [self._engine.peer(node) for node in self._engine.live() if node != self._engine.me.id]
+
+
+def _cannot_read(wanted: Wanted, missing: Sequence[BlockKey]) -> str:
+    name = wanted.source.name if wanted.source else f"block {cids.to_text(missing[0])}"
+    return f"cannot read {wanted.path or name}"
+
+
+def _lacking(keys: Sequence[BlockKey], found: Sequence[bytes | None]) -> list[BlockKey]:
+    return [key for key, data in zip(keys, found, strict=True) if data is None]
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+def _rotated(peers: Sequence[Peer], start: int) -> list[Peer]:
+    """So that equal holders share the work."""
+    cut = start % len(peers) if peers else 0
+    return [*peers[cut:], *peers[:cut]]

@@ -1,0 +1,78 @@
+"""`HedgedRead` reads blocks from this node's store, and turns to the peers when the store fails or is slow to answer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from ralnode.api import BlockKey, StorageError
+from ralnode.core.limits import AVOIDED_SECONDS
+
+Blocks: TypeAlias = Mapping[BlockKey, bytes | None]
+FromStore: TypeAlias = Callable[[Sequence[BlockKey]], Coroutine[Any, Any, Sequence[bytes | None]]]
+FromOthers: TypeAlias = Callable[[Sequence[BlockKey]], Coroutine[Any, Any, Blocks]]
+
+_SLOW_STORE_SECONDS: Final = 0.05
+"""If the store was slow recently, the peers are asked after this short wait instead of `silence_seconds`."""
+
+
+class Found(NamedTuple):
+    blocks: Blocks
+    failure: StorageError | None = None
+    """Why the store could not supply what is missing."""
+
+
+class HedgedRead:
+    """Asks the peers too if the store has not answered within `silence_seconds`. The first complete answer wins."""
+
+    def __init__(self, silence_seconds: float) -> None:
+        self._silence_seconds = silence_seconds
+        self._slow_until = float("-inf")
+
+    async def read(self, keys: Sequence[BlockKey], from_store: FromStore, from_others: FromOthers) -> Found:
+        """Return the blocks that the store or a peer has. A block that nobody has is absent or None."""
+        local = asyncio.create_task(_try_store(from_store, keys))
+        remote: asyncio.Task[Blocks] | None = None
+        try:
+            await self._give_head_start(local)
+            if not local.done():
+                remote = asyncio.create_task(from_others(keys))
+                await asyncio.wait([local, remote], return_when=asyncio.FIRST_COMPLETED)
+                if remote.done() and not _lacking(keys, remote.result()):
+                    return Found(remote.result())
+            found = await local
+            if lacking := _lacking(keys, found.blocks):
+                found = await _complete(found, lacking, remote or from_others(lacking))
+        finally:
+            for task in (local, remote):
+                if task is not None:
+                    task.cancel()
+        if found.failure is not None and 0 < len(lacking := _lacking(keys, found.blocks)) < len(keys):
+            # The store fails a request as a whole, but may be able to read the rest.
+            again = await _try_store(from_store, lacking)
+            return Found({**found.blocks, **again.blocks}, again.failure)
+        return found
+
+    async def _give_head_start(self, local: asyncio.Task[Found]) -> None:
+        now = asyncio.get_running_loop().time
+        was_slow = now() < self._slow_until
+        await asyncio.wait([local], timeout=_SLOW_STORE_SECONDS if was_slow else self._silence_seconds)
+        if not local.done() and not was_slow:
+            self._slow_until = now() + AVOIDED_SECONDS
+
+
+async def _try_store(from_store: FromStore, keys: Sequence[BlockKey]) -> Found:
+    try:
+        return Found(dict(zip(keys, await from_store(keys), strict=True)))
+    except StorageError as error:
+        return Found({}, error)
+
+
+async def _complete(found: Found, lacking: Sequence[BlockKey], answer: Awaitable[Blocks]) -> Found:
+    fetched = await answer
+    return Found({**found.blocks, **{key: fetched.get(key) for key in lacking}}, found.failure)
+
+
+def _lacking(keys: Sequence[BlockKey], blocks: Blocks) -> list[BlockKey]:
+    return [key for key in dict.fromkeys(keys) if blocks.get(key) is None]

@@ -1,0 +1,299 @@
+"""What the store has: interior nodes of files, which blocks are here and as what, blocks of no file, blocks that are lost."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import aclosing, suppress
+from functools import partial
+
+import numpy as np
+
+from ralnode.api import (
+    BadBlockError,
+    BlockKey,
+    Held,
+    Keys,
+    ListsHeld,
+    LocalError,
+    NodeId,
+    RalnodeError,
+    Root,
+    Source,
+    Storage,
+    StorageError,
+    Transport,
+)
+from ralnode.blocks.dag_index import DagIndex, portions
+from ralnode.blocks.disk_retry import outlast_outage
+from ralnode.blocks.gc_guard import GcGuard, Watch
+from ralnode.blocks.list_cache import RANGE_BLOCKS
+from ralnode.blocks.peer_streams import store_stream, with_limits
+from ralnode.blocks.writer import GroupWriter
+from ralnode.core.limits import (
+    DELETE_BLOCKS_MAX,
+    INTERIOR_BYTES_MARGIN,
+    INTERIOR_TASKS_MAX,
+    LIST_TASKS_MAX,
+    LOST_SECONDS,
+)
+from ralnode.core.loop.inbox import Inbox
+from ralnode.core.loop.tasks import Tasks
+from ralnode.dag import cid
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.blockmap.key_sets import distinct, key_ranges
+from ralnode.engine.events import (
+    BlocksDeleted,
+    BlocksGone,
+    BlocksKept,
+    BlocksListed,
+    CopiesListed,
+    DeleteBlocks,
+    EvictedFound,
+    FetchInterior,
+    FindEvicted,
+    InteriorFailed,
+    InteriorStored,
+    KeepBlocks,
+    LetGo,
+    LetGoEnded,
+    ListBlocks,
+    ListCopies,
+)
+
+_NONE = np.empty(0, np.uint64)
+_FOUND_AT_ONCE = 4096
+"""Keys in one question to the store, so that others come in between."""
+
+
+class LostBlocks:
+    """`Storage.open`'s on_lost, which may come before there is anybody to tell."""
+
+    def __init__(self) -> None:
+        self.news = asyncio.Event()
+        self._keys: list[BlockKey] = []
+        self._lost_count = 0
+
+    def add(self, keys: Sequence[BlockKey]) -> None:
+        self._lost_count += len(keys)
+        self.add_unlinked(keys)
+
+    def add_unlinked(self, keys: Sequence[BlockKey]) -> None:
+        """Add blocks whose links were dropped on purpose. The engine must hear of them, but they are no loss."""
+        self._keys += keys
+        self.news.set()
+
+    def take(self) -> tuple[Sequence[BlockKey], int]:
+        """Return the blocks that have gone since the last call, and how many of them were lost."""
+        taken = self._keys, self._lost_count
+        self._keys, self._lost_count = [], 0
+        self.news.clear()
+        return taken
+
+
+class Inventory:
+    def __init__(
+        self,
+        storage: Storage,
+        transport: Transport,
+        dag: DagIndex,
+        inbox: Inbox,
+        tasks: Tasks,
+        guard: GcGuard,
+        say: Callable[[str, str], None],
+        stored: Callable[[], None],
+        held: ListsHeld | None = None,
+    ) -> None:
+        """`say(level, text)` writes into the event log; `stored` is called whenever the use of the disk has changed."""
+        self._storage = storage
+        self._transport = transport
+        self._dag = dag
+        self._inbox = inbox
+        self._tasks = tasks
+        self._guard = guard
+        self._say = say
+        self._stored = stored
+        self._held = held
+        self._interior_slots = asyncio.Semaphore(INTERIOR_TASKS_MAX)
+        self._interiors: dict[asyncio.Task[None], FetchInterior] = {}
+        self._list_slots = asyncio.Semaphore(LIST_TASKS_MAX)
+        self._listings: set[asyncio.Task[None]] = set()
+
+    # --- interior nodes ---------------------------------------------------------------------------------------------
+
+    def begin_interior(self, effect: FetchInterior) -> None:
+        task = self._tasks.spawn("fetch metadata", self._interior(effect))
+        if task is not None:
+            self._interiors[task] = effect
+            task.add_done_callback(self._interior_ended)
+
+    def cancel_interior(self, peer: NodeId) -> None:
+        for task, effect in self._interiors.items():
+            if effect.peer.id == peer:
+                task.cancel()
+
+    def _interior_ended(self, task: asyncio.Task[None]) -> None:
+        effect = self._interiors.pop(task)
+        if task.cancelled():
+            assert effect.peer.id is not None
+            failed = InteriorFailed(_roots(effect.sources), effect.peer.id, "cancelled", peer_fault=False)
+            if not self._inbox.offer(failed):
+                self._tasks.spawn("metadata ended", self._inbox.put(failed))
+
+    async def _interior(self, effect: FetchInterior) -> None:
+        lacking: Sequence[Source] = effect.sources
+        peer, fault, reason = effect.peer.id, False, "the peer sent only a part of the interior nodes"
+        try:
+            async with self._interior_slots:
+                await self._fetch_interior(effect)
+                whole = await self._dag.with_interior(effect.sources)
+                lacking = [source for source in effect.sources if source.root not in whole]
+        except (RalnodeError, OSError) as error:
+            peer = None if isinstance(error, LocalError | OSError) else effect.peer.id
+            fault, reason = isinstance(error, BadBlockError), str(error) or type(error).__name__
+        self._stored()
+        missing = set(_roots(lacking))
+        if stored := tuple(root for root in _roots(effect.sources) if root not in missing):
+            await self._inbox.put(InteriorStored(stored))
+        if lacking:
+            await self._inbox.put(InteriorFailed(_roots(lacking), peer, reason, fault))
+
+    async def _fetch_interior(self, effect: FetchInterior) -> None:
+        """What came before a failure stays."""
+        sources, peer = effect.sources, effect.peer
+        size_bytes = sum(source.interior_bytes for source in sources)
+        reservation = await self._storage.reserve(size_bytes)
+        if len(sources) > 1:
+            stream = self._transport.fetch_blocks(peer, distinct(cid.short_keys(map(cid.to_key, _roots(sources)))))
+        else:
+            stream = self._transport.fetch_interior(peer, sources[0].root)
+        try:
+            guarded = with_limits(stream, size_bytes + INTERIOR_BYTES_MARGIN)
+            async with GroupWriter(self._storage, reservation) as writer, aclosing(guarded) as batches:
+                await store_stream(batches, writer)
+        finally:
+            await asyncio.shield(reservation.release())
+
+    # --- what is here -----------------------------------------------------------------------------------------------
+
+    def begin_list(self, effect: ListBlocks) -> None:
+        if task := self._tasks.spawn("list blocks", self._list(effect.sources)):
+            self._listings.add(task)
+            task.add_done_callback(self._listings.discard)
+
+    async def finish_listings(self) -> None:
+        """Wait until the listings that are under way now have been told to the engine."""
+        if self._listings:
+            await asyncio.wait(list(self._listings))
+
+    async def _list(self, sources: Sequence[Source]) -> None:
+        for portion in portions(sources):
+            async with self._list_slots:
+                found = await outlast_outage(self._storage, partial(self._dag.list_blocks, portion))
+            await self._inbox.put(BlocksListed(tuple(found)))
+
+    async def watch(self, lost: LostBlocks) -> None:
+        """Never returns. Tells the engine which blocks turned out to be damaged, or whose file has changed."""
+        while True:
+            await lost.news.wait()
+            await asyncio.sleep(LOST_SECONDS)
+            keys, lost_count = lost.take()
+            if lost_count:
+                blocks = "1 block here was" if lost_count == 1 else f"{lost_count:,} blocks here were"
+                self._say("warning", f"{blocks} lost (damaged, or their file has changed); fetching again")
+            self._stored()
+            await self._inbox.put(BlocksGone(cid.short_keys(keys)))
+
+    # --- copies and cache -------------------------------------------------------------------------------------------
+
+    def begin_keep(self, effect: KeepBlocks) -> None:
+        self._tasks.spawn("keep blocks", self._keep(effect))
+
+    async def _keep(self, effect: KeepBlocks) -> None:
+        """What cannot be kept counts as gone: it is fetched then, and the store says what is wrong with it."""
+        kept = _NONE
+        try:
+            keys = await outlast_outage(self._storage, partial(self._storage.find, effect.keys))
+            gone = set(await self._storage.keep(keys))
+            kept = np.unique(cid.short_keys(key for key in keys if key not in gone))
+        except StorageError as error:
+            self._say("warning", f"cached blocks could not be kept: {error}")
+        self._stored()
+        await self._inbox.put(BlocksKept(kept, np.setdiff1d(effect.keys, kept, assume_unique=True)))
+
+    def begin_evicted(self, effect: FindEvicted) -> None:
+        self._tasks.spawn("find evicted blocks", self._evicted(effect))
+
+    async def _evicted(self, effect: FindEvicted) -> None:
+        gone = [_NONE]
+        with suppress(LocalError, OSError):  # the store reports a failing disk itself
+            for start in range(0, len(effect.keys), _FOUND_AT_ONCE):
+                part = effect.keys[start : start + _FOUND_AT_ONCE]
+                gone.append(np.setdiff1d(part, cid.short_keys(await self._storage.find(part))))
+        await self._inbox.put(EvictedFound(np.concatenate(gone)))
+
+    def begin_let_go(self, effect: LetGo) -> None:
+        self._tasks.spawn("let go of blocks", self._let_go(effect, self._guard.watch()))
+
+    async def _let_go(self, effect: LetGo, watch: Watch) -> None:
+        keys: Keys = _NONE
+        found: Sequence[BlockKey] = ()
+        try:
+            found = await self._storage.find(effect.keys)
+            keys = effect.keys[watch.free(effect.keys)]
+            free = set(keys.tolist())
+            with self._guard.removing(keys):
+                await self._storage.release([key for key in found if cid.short_key(key) in free])
+        except StorageError as error:
+            keys = await self._no_copies(found)
+            self._say("warning", f"blocks that others have could not be let go of: {error}")
+        finally:
+            watch.end()
+        self._stored()
+        await self._inbox.put(LetGoEnded(effect.number, keys))
+
+    async def _no_copies(self, keys: Sequence[BlockKey]) -> Keys:
+        """Of a release that broke off: others must not be told that this is a copy when it is none any more."""
+        try:
+            held = await self._storage.held(keys)
+        except StorageError:
+            return _NONE
+        return np.sort(cid.short_keys([key for key, each in zip(keys, held, strict=True) if each is Held.CACHED]))
+
+    # --- blocks of no file ------------------------------------------------------------------------------------------
+
+    def begin_delete(self, effect: DeleteBlocks) -> None:
+        self._tasks.spawn("delete blocks", self._delete(effect, self._guard.watch()))
+
+    async def _delete(self, effect: DeleteBlocks, watch: Watch) -> None:
+        """In portions: what has been added meanwhile stays."""
+        count, keys = 0, _NONE
+        try:
+            for start in range(0, len(effect.keys), DELETE_BLOCKS_MAX):
+                found = await self._storage.find(effect.keys[start : start + DELETE_BLOCKS_MAX])
+                free = watch.free(cid.short_keys(found))
+                gone = [key for key, is_free in zip(found, free, strict=True) if is_free]
+                with self._guard.removing(cid.short_keys(gone)):
+                    count += await self._storage.delete(gone)
+                keys = np.concatenate([keys, cid.short_keys(gone)])
+        except StorageError as error:
+            self._say("warning", f"could not delete all blocks of what was removed ({count:,} are gone): {error}")
+        finally:
+            watch.end()
+        self._stored()
+        await self._inbox.put(BlocksDeleted(effect.number, distinct(keys)))
+
+    def begin_copies(self, _effect: ListCopies) -> None:
+        self._tasks.spawn("list copies", self._copies())
+
+    async def _copies(self) -> None:
+        if self._held is None:
+            await self._inbox.put(CopiesListed(await outlast_outage(self._storage, self._storage.copies)))
+            return
+        for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS):
+            keys, held = await outlast_outage(self._storage, partial(self._held.held_between, first, last))
+            await self._inbox.put(CopiesListed(keys[held == COPY]))
+
+
+def _roots(sources: Iterable[Source]) -> tuple[Root, ...]:
+    return tuple(source.root for source in sources)

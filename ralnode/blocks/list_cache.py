@@ -1,0 +1,121 @@
+"""`ListCache`: saves the block lists that the engine is told, and tells them again after a start."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Keys, ListsHeld, Root, Storage, StorageError
+from ralnode.blocks import list_file
+from ralnode.blocks.disk_retry import outlast_outage
+from ralnode.engine.blockmap.block_lists import BlockLists, Leaves
+from ralnode.engine.blockmap.key_sets import key_ranges
+from ralnode.engine.engine import Engine
+from ralnode.engine.events import BlocksListed, ContentsChanged, Event, HeldListed, ListsRecalled, NamesChanged
+
+FRAME_FILES: Final = 1000
+FRAME_LEAVES: Final = 50_000
+"""A frame is written when it has so many files or leaves. Fewer are walked again at a start, and small pools have no file."""
+RANGE_BLOCKS: Final = 32_768
+"""About so many blocks in one question to the store."""
+_WAITING_FRAMES_MAX: Final = 64
+
+
+class ListCache:
+    """Does nothing with a store that cannot list its blocks by range: saved lists have only short keys.
+
+    Nothing here fails: what is not saved is walked.
+    """
+
+    def __init__(self, folder: Path, storage: Storage, held: ListsHeld | None, engine: Engine) -> None:
+        self._path = folder / list_file.FILE
+        self._storage = storage
+        self._held = held
+        self._engine = engine
+        self._end = self._saved_count = 0
+        """Of the good frames in the file: where they end, and how many files they have."""
+        self._files: list[tuple[Root, Leaves, Keys]] = []
+        self._leaf_count = 0
+        self._frames: deque[BlockLists] = deque(maxlen=_WAITING_FRAMES_MAX)
+        self._news = asyncio.Event()
+
+    def exists(self) -> bool:
+        """Tell whether there is something to recall. Blocking."""
+        return self._held is not None and self._path.is_file()
+
+    async def recall(self, tell: Callable[[Event], None]) -> None:
+        """Tell the saved lists, and then which blocks the store has. Raises StorageError."""
+        if self._held is None:
+            return
+        async for lists, end in self._read():
+            self._end, self._saved_count = end, self._saved_count + len(lists.roots)
+            tell(ListsRecalled(lists))
+        for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS) if self._saved_count else ():
+            held = await outlast_outage(self._storage, partial(self._held.held_between, first, last))
+            tell(HeldListed(first, last, *held))
+
+    def watch(self, events: Sequence[Event]) -> None:
+        """Take note of the lists in events that the engine has handled."""
+        for event in events if self._held is not None else ():
+            is_change = isinstance(event, NamesChanged | ContentsChanged)
+            for each in event.blocks if is_change else event.files if isinstance(event, BlocksListed) else ():  # type: ignore[union-attr]
+                if each.leaves is not None:
+                    self._add(each.root, each.leaves, each.interior)
+
+    async def run(self) -> None:
+        """Never returns. Call it after `recall`."""
+        while True:
+            await self._news.wait()
+            self._news.clear()
+            with suppress(StorageError, OSError):
+                while self._frames:
+                    lists = self._frames.popleft()
+                    self._end = await self._write(self._path, self._end, lists)
+                    self._saved_count += len(lists.roots)
+                if self._saved_count > 2 * len(self._engine.files) + FRAME_FILES:
+                    await self._compact()
+
+    def _add(self, root: Root, leaves: Leaves, interior: Keys) -> None:
+        self._files.append((root, leaves, interior))
+        self._leaf_count += len(leaves.keys)
+        if len(self._files) >= FRAME_FILES or self._leaf_count >= FRAME_LEAVES:
+            self._frames.append(BlockLists.of(self._files))
+            self._files, self._leaf_count = [], 0
+            self._news.set()
+
+    async def _read(self) -> AsyncIterator[tuple[BlockLists, int]]:
+        end = 0
+        with suppress(OSError):
+            while (frame := await asyncio.to_thread(list_file.read_frame, self._path, end)) is not None:
+                end = frame[1]
+                yield frame
+
+    async def _write(self, path: Path, start: int, lists: BlockLists) -> int:
+        frame = list_file.encode(lists)
+        reservation = await self._storage.reserve(len(frame))
+        try:
+            return await asyncio.to_thread(list_file.write_frame, path, start, frame)
+        finally:
+            await asyncio.shield(reservation.release())
+
+    async def _compact(self) -> None:
+        """Write the file again without repeats and without contents that have gone."""
+        new, end, count, files = self._path.with_suffix(".new"), 0, 0, self._engine.files
+        are_due = files.known.flags.copy()
+        try:
+            async for lists, _ in self._read():
+                numbers = np.minimum(files.roots.numbers_of(lists.roots), len(are_due) - 1)
+                if len((kept := lists.only(are_due[numbers])).roots):
+                    end, count = await self._write(new, end, kept), count + len(kept.roots)
+                are_due[numbers] = False
+            await asyncio.to_thread(lambda: new.replace(self._path) if count else self._path.unlink(missing_ok=True))
+            self._end, self._saved_count = end, count
+        finally:
+            await asyncio.to_thread(new.unlink, missing_ok=True)

@@ -1,0 +1,40 @@
+"""Who has which parts of a file, for people who look: the machines are asked about some blocks of each stretch of it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Keys, NodeId
+from ralnode.blocks.finder import BlockFinder
+from ralnode.engine.blockmap.block_rows import ABSENT, COPY
+from ralnode.engine.engine import Engine
+from ralnode.engine.replication.have import Answer, Flags
+
+CELLS: Final = 32
+"""Stretches of a file: what fits a phone's width."""
+_EACH: Final = 256
+"""Blocks asked about in each: it tells tenths."""
+
+
+async def sample_map(finder: BlockFinder, engine: Engine, leaves: Keys) -> Mapping[NodeId, tuple[str, str]]:
+    """(copies, all that it can send) of each node that answers, this one too; a digit for each stretch, 0 none of it, 9 all."""
+    places = np.unique(np.linspace(0, len(leaves) - 1, min(len(leaves), CELLS * _EACH)).astype(np.int64))
+    if not len(leaves):
+        return {}
+    keys = leaves[places]
+    asked, at = np.unique(keys, return_inverse=True)
+    held = engine.table.held_of(asked)
+    answers = {engine.me.id: Answer(held == COPY, held != ABSENT), **await finder.who_has(asked)}
+    cells = places * CELLS // len(leaves) if len(leaves) > CELLS else np.arange(len(places))
+    return {
+        node: (_digits(found.copies[at], cells), _digits(found.there[at], cells)) for node, found in answers.items()
+    }
+
+
+def _digits(flags: Flags, cells: np.ndarray[tuple[int], np.dtype[np.int64]]) -> str:
+    total = np.bincount(cells)
+    there = np.bincount(cells, weights=flags)
+    return "".join("0" if not has else str(1 + int(8 * has // all_)) for has, all_ in zip(there, total, strict=True))

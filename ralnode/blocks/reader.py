@@ -1,0 +1,336 @@
+"""Reading files and folders of the cluster: by name, by CID, by a path below either; whole or a range, verified, in order."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from contextlib import aclosing, contextmanager
+from functools import partial
+from typing import Final
+
+from ralnode.api import Facts, Instant, Listed, NotFoundError, Reading, Root, Source, UnavailableError, UsageError
+from ralnode.api.filenames import escape_typed, unescape_name
+from ralnode.api.limits import MIB
+from ralnode.api.paths import path_argument
+from ralnode.blocks.fallbacks import Fallbacks
+from ralnode.blocks.finder import BlockFinder, Wanted
+from ralnode.blocks.recent_files import RecentFiles
+from ralnode.blocks.replica_counts import Copies
+from ralnode.core.config.parsing import suggest
+from ralnode.dag import cid as cids
+from ralnode.dag.drive import Get, drive, read_file, stream
+from ralnode.dag.errors import DagError, MissingBlockError, PathError
+from ralnode.dag.listing import list_directory
+from ralnode.dag.path import Resolved, resolve
+from ralnode.dag.unixfs import Kind as NodeKind
+from ralnode.engine.engine import Engine
+from ralnode.namespace.model.modes import mode_of
+from ralnode.namespace.model.rows import Kind, Row, decode_facts, folders_above, split
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.query.times import parse_time
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.service.path_resolver import dag_path, resolve_in_dag, resolve_path
+
+_PAGE: Final = 1000
+_FAR_READS_MAX: Final = 4
+_FAR_WINDOW_BYTES: Final = 8 * MIB
+_KINDS: Final = {NodeKind.DIRECTORY: "directory", NodeKind.SHARD: "directory", NodeKind.SYMLINK: "symlink"}
+
+
+class ReadAhead:
+    """How far reads fetch ahead: a few of them far, all others one block. Each holds two windows, also while its client takes nothing."""
+
+    def __init__(self) -> None:
+        self._far_count = 0
+
+    @contextmanager
+    def window_bytes(self) -> Iterator[int]:
+        """For as long as one read lasts."""
+        is_far = self._far_count < _FAR_READS_MAX
+        self._far_count += is_far
+        try:
+            yield _FAR_WINDOW_BYTES if is_far else MIB
+        finally:
+            self._far_count -= is_far
+
+
+class Reader:
+    """Opens what a reference names."""
+
+    def __init__(self, finder: BlockFinder, engine: Engine, keeper: NamespaceDb, clock: Callable[[], Instant]) -> None:
+        self._finder = finder
+        self._engine = engine
+        self._keeper = keeper
+        self._clock = clock
+        self._recent = RecentFiles()
+        self._ahead = ReadAhead()
+        self.fallbacks = Fallbacks(keeper, Copies(engine, finder))
+
+    async def open(self, reference: str) -> Reading:
+        """`NAME`, `NAME/path`, `NAME@TIME`, `CID`, `CID/path`; what exists as it is written goes first. Raises NotFoundError, UsageError,
+        UnavailableError when a block on the way is out of reach."""
+        path = reference.strip("/") if reference != "/" else ""
+        found = await self._named(await self.resolve(path))
+        if found is None and "@" in path:
+            found = await self._past(path)
+        return found or await self._by_cid(reference)
+
+    async def resolve(self, path: str, *, with_trash: bool = False) -> str:
+        """Return the stored spelling of a path that somebody typed."""
+        return await resolve_path(
+            self._keeper, lambda keys: self._finder.get(Wanted(None, keys)), path, with_trash=with_trash
+        )
+
+    async def resolve_new(self, path: str, *, replaces: bool) -> str:
+        """Resolve a path that is to be written. Its last name stays as it is, unless the user has asked to replace."""
+        folder, slash, name = path.rpartition("/")
+        return await self.resolve(path) if replaces else await self.resolve(folder) + slash + escape_typed(name)
+
+    async def _named(self, path: str) -> Reading | None:
+        """What the table has under this name, or what is in a folder that came by its CID."""
+        seen = await self._keeper.look(lambda looking: looking.stat(path))
+        if seen is not None:
+            return await self.opened(Present(self._keeper), seen)
+        for folder in reversed(folders_above(path)):
+            above = await self._keeper.look(partial(ReadTransaction.stat, path=folder))
+            if above is not None:
+                if above.row is not None and above.row.content.kind is Kind.DAG:
+                    return await self.dag(above.row.content.root, path[len(folder) + 1 :], path)
+                break
+        return None
+
+    async def _past(self, reference: str) -> Reading | None:
+        """`photos@yesterday`, `photos/a.jpg@2026-12-01`."""
+        path, _, when = reference.rpartition("@")
+        path = await self.resolve(path, with_trash=True)
+        time_ms = parse_time(when, self._clock().unix_ms)
+        rows = await self._keeper.look(lambda looking: looking.at(path, time_ms))
+        if not rows:
+            raise NotFoundError(
+                f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path_argument(path)}"
+            )
+        past = Past(rows)
+        return await self.opened(past, past.stat(path))
+
+    async def _by_cid(self, reference: str) -> Reading:
+        text, _, rest = cids.from_address(reference).partition("/")
+        try:
+            root = cids.parse(text)
+        except ValueError:
+            raise await self.unknown(reference) from None
+        try:
+            return await self.dag(root, rest, reference)
+        except UnavailableError as error:  # with the CID as it was typed, not as blocks are known
+            raise UnavailableError(str(error).replace(cids.to_text(cids.to_key(root)), text)) from error
+
+    async def unknown(self, reference: str) -> NotFoundError:
+        """Says what there is instead, as near as possible."""
+        path = await self.resolve(reference.strip("/"))
+        for missing in (*folders_above(path), path):
+            if await self._keeper.look(partial(ReadTransaction.stat, path=missing)) is None:
+                break
+        folder, name = split(missing)
+        seen = await self._keeper.look(partial(ReadTransaction.page, folder=folder))
+        near = suggest(name[:200], [each.name for each in seen]) if seen else ""
+        return NotFoundError(f"no file or folder is called {reference[:200]!r}{near} (`ralnode ls` shows all)")
+
+    async def opened(self, tree: Present | Past, seen: DirEntry) -> Reading:
+        row = seen.row
+        if row is None or row.content.kind is Kind.FOLDER:
+            return FolderReading(self, tree, seen)
+        facts = decode_facts(row.facts)
+        if row.content.kind is Kind.LINK:
+            return LinkReading(seen, facts)
+        found = await self.dag(row.content.root, "", seen.path, file=seen.path)
+        found.name, found.mode = seen.name, facts.mode
+        if row.facts:  # else what the file says itself
+            found.mtime_ms, found.is_executable = facts.mtime_ms, facts.is_executable
+        return found
+
+    async def content(self, root: Root, start: int, size_bytes: int, path: str = "") -> AsyncGenerator[bytes, None]:
+        """Read a range of a file. With its `path`, an UnavailableError names the last whole version."""
+        if cids.codec_of(root) == cids.RAW:
+            data = self._recent.get(root)
+            if data is None:
+                async with self.fallbacks.advising(path, root):
+                    data = await self._finder.get_file(root, path)
+                self._recent.put(root, data)
+            yield data[start : start + size_bytes]
+            return
+        file = await self.dag(root, "", cids.to_text(root), file=path)
+        async with aclosing(file.read(start, size_bytes)) as contents:
+            async for content in contents:
+                yield content
+
+    async def _get(self, path: str, root: Root, source: Source | None, keys: Sequence[bytes]) -> list[bytes]:
+        async with self.fallbacks.advising(path, root):
+            return await self._finder.get(Wanted(source, keys, path=path))
+
+    async def dag(self, root: Root, rest: str, reference: str, *, file: str = "") -> DagReading:
+        """Open the path `rest` in a DAG. `file` is the path of the file that has this root, if any."""
+        get = partial(self._get, file, root, self._source_of(root))
+        try:
+            path = dag_path(await resolve_in_dag(root, rest, get))
+            found = await drive(resolve(root, path), get)
+        except MissingBlockError as error:
+            raise UnavailableError(f"{reference!r} cannot be opened now: {error}") from error
+        except PathError as error:
+            raise NotFoundError(f"{reference!r}: {error}") from error
+        except DagError as error:
+            raise NotFoundError(f"{reference!r} is not a file or folder that ralnode can read: {error}") from error
+        return DagReading(
+            found, path[-1].decode("utf-8", "surrogateescape") if path else cids.to_text(root), get, self._ahead
+        )
+
+    def _source_of(self, root: Root) -> Source | None:
+        """Whichever version of its CID it was added or asked for with."""
+        forms = (root, cids.to_key(root), cids.to_v0(cids.to_key(root)))
+        return next((found for form in forms if form and (found := self._engine.files.get(form)) is not None), None)
+
+
+class Present:
+    """The tree as it is now."""
+
+    def __init__(self, keeper: NamespaceDb) -> None:
+        self._keeper = keeper
+
+    async def list(self, folder: str) -> AsyncIterator[DirEntry]:
+        start = ""
+        while True:
+            page = await self._keeper.look(partial(ReadTransaction.page, folder=folder, start=start, limit=_PAGE))
+            for seen in page:
+                yield seen
+            if len(page) < _PAGE:
+                return
+            start = page[-1].name + ("0" if page[-1].is_folder else "\x01")  # "0" comes after "/"
+
+
+class Past:
+    """The tree as it was."""
+
+    def __init__(self, rows: Sequence[Row]) -> None:
+        self._rows = {row.path: row for row in rows}
+        self._folders: dict[str, dict[str, None]] = {}
+        for path in self._rows:
+            for above in (*folders_above(path)[::-1], ""):
+                self._folders.setdefault(above, {})[path] = None
+                path = above
+
+    def stat(self, path: str) -> DirEntry:
+        return DirEntry(path, self._rows.get(path))
+
+    async def list(self, folder: str) -> AsyncIterator[DirEntry]:
+        for path in sorted(self._folders.get(folder, ())):
+            yield self.stat(path)
+
+
+class FolderReading:
+    """`Reading` of ralnode.api over the names in the table."""
+
+    kind = "directory"
+    cid = b""
+    size_bytes = 0
+    target = ""
+    mtime_ms = 0
+    is_executable = False
+
+    def __init__(self, reader: Reader, tree: Present | Past, seen: DirEntry) -> None:
+        self.name = seen.name
+        self.mode = mode_of(seen.row)
+        self._reader = reader
+        self._tree = tree
+        self._path = seen.path
+
+    def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
+        raise UsageError(f"{self._path!r} is a folder, it has no bytes to read")
+
+    async def entries(self) -> AsyncIterator[Listed]:
+        async for seen in self._tree.list(self._path):
+            content = seen.row.content if seen.row is not None else None
+            mtime_ms = decode_facts(seen.row.facts).mtime_ms if seen.row is not None else 0
+            size_bytes = content.size_bytes if content is not None else 0
+            yield Listed(seen.name, content.root if content else b"", size_bytes, seen.is_folder, mtime_ms, seen)
+
+    async def child(self, listed: Listed) -> Reading:
+        return await self._reader.opened(self._tree, listed.found)
+
+
+class LinkReading:
+    """`Reading` of a symbolic link."""
+
+    kind = "symlink"
+    cid = b""
+    size_bytes = 0
+    is_executable = False
+
+    def __init__(self, seen: DirEntry, facts: Facts) -> None:
+        self.name = seen.name
+        self.target = unescape_name(facts.target).decode("utf-8", "surrogateescape")
+        self.mtime_ms = facts.mtime_ms
+
+    def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
+        raise UsageError(f"{self.name!r} is a symbolic link, it has no bytes to read")
+
+    def entries(self) -> AsyncIterator[Listed]:
+        raise UsageError(f"{self.name!r} is a symbolic link, it has no entries")
+
+    async def child(self, listed: Listed) -> Reading:
+        raise UsageError(f"{self.name!r} is a symbolic link, it has no entries")
+
+
+class DagReading:
+    """`Reading` of ralnode.api over one opened node of a DAG."""
+
+    def __init__(self, found: Resolved, name: str, get: Get, ahead: ReadAhead) -> None:
+        node = found.node
+        self.name = name
+        self.cid = found.cid
+        self.kind = _KINDS.get(node.kind, "file")
+        self.size_bytes = node.size_bytes if node.is_file else 0
+        self.target = node.data.decode("utf-8", "surrogateescape") if node.kind == NodeKind.SYMLINK else ""
+        self.mtime_ms = node.mtime_ms
+        self.is_executable = node.is_executable
+        self.mode: int | None = None
+        self._found = found
+        self._get = get
+        self._ahead = ahead
+
+    async def read(self, offset: int = 0, length: int | None = None) -> AsyncGenerator[bytes, None]:
+        """See `Reading`. Raises UsageError for what is no file, or a negative range."""
+        if self.kind != "file":
+            raise UsageError(f"{self.name!r} is a {self.kind}, it has no bytes to read")
+        if offset < 0 or (length is not None and length < 0):
+            raise UsageError("offset and length must not be negative")
+        wanted = self.size_bytes if length is None else length
+        try:
+            with self._ahead.window_bytes() as window_bytes:
+                async with aclosing(read_file(self._found, offset, wanted, self._get, window_bytes)) as contents:
+                    async for content in contents:
+                        yield content
+        except MissingBlockError as error:
+            raise UnavailableError(f"the rest of {self.name!r} cannot be read: {error}") from error
+        except DagError as error:
+            raise NotFoundError(f"{self.name!r} is malformed: {error}") from error
+
+    async def entries(self) -> AsyncIterator[Listed]:
+        """See `Reading`. Names that are not UTF-8 come with surrogate escapes. Raises UsageError for what is no directory."""
+        if self.kind != "directory":
+            raise UsageError(f"{self.name!r} is a {self.kind}, it has no entries")
+        try:
+            async for batch in stream(list_directory(self._found.node), self._get):
+                for entry in batch.entries:
+                    yield Listed(entry.name.decode("utf-8", "surrogateescape"), entry.cid, entry.tsize)
+        except MissingBlockError as error:
+            raise UnavailableError(f"{self.name!r} cannot be listed now: {error}") from error
+        except DagError as error:
+            raise NotFoundError(f"{self.name!r} is malformed: {error}") from error
+
+    async def child(self, listed: Listed) -> DagReading:
+        """What `entries` has named, opened without walking the path again: for reading a whole tree."""
+        name = listed.name
+        try:
+            found = await drive(resolve(listed.cid, []), self._get)
+        except MissingBlockError as error:
+            raise UnavailableError(f"{name!r} cannot be opened now: {error}") from error
+        except DagError as error:
+            raise NotFoundError(f"{name!r} is not a file or folder that ralnode can read: {error}") from error
+        return DagReading(found, name, self._get, self._ahead)

@@ -1,0 +1,88 @@
+"""`Recoveries` updates the engine's block table after the store has restored quarantined blocks or rebuilt its index."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+
+import numpy as np
+
+from ralnode.api import BlockKey, Keys, Storage
+from ralnode.blocks.block_listing import states_of
+from ralnode.blocks.disk_retry import outlast_outage
+from ralnode.blocks.list_cache import RANGE_BLOCKS
+from ralnode.core.clock import clock
+from ralnode.core.limits import LOST_SECONDS
+from ralnode.core.loop.inbox import Inbox
+from ralnode.dag import cid
+from ralnode.engine.blockmap.block_rows import ABSENT, COPY
+from ralnode.engine.blockmap.block_table import BlockTable
+from ralnode.engine.blockmap.key_sets import distinct, key_ranges, within
+from ralnode.engine.engine import Engine
+from ralnode.engine.events import BlocksGone, BlocksRecovered
+
+
+class Recoveries:
+    """Give `note_blocks` and `note_rebuild` to a `RecoveringStorage`. They may be called before `run` has begun."""
+
+    def __init__(self) -> None:
+        self._keys: list[BlockKey] = []
+        self._is_rebuilt = False
+        self._news = asyncio.Event()
+
+    def note_blocks(self, keys: Sequence[BlockKey]) -> None:
+        self._keys += keys
+        self._news.set()
+
+    def note_rebuild(self) -> None:
+        self._is_rebuilt = True
+        self._news.set()
+
+    async def run(
+        self, storage: Storage, table: BlockTable, inbox: Inbox, listed: Callable[[], Awaitable[None]]
+    ) -> None:
+        """Never returns. `listed` waits for the listings under way, whose older answers must reach the engine first."""
+        while True:
+            await self._news.wait()
+            self._news.clear()
+            keys, is_rebuilt, self._keys, self._is_rebuilt = self._keys, self._is_rebuilt, [], False
+            await asyncio.sleep(2 * LOST_SECONDS if keys else 0)  # the engine must hear of the loss first
+            await listed()
+            for start in range(0, len(keys), RANGE_BLOCKS):
+                await outlast_outage(storage, partial(_tell_held, storage, inbox, keys[start : start + RANGE_BLOCKS]))
+            if is_rebuilt:
+                await outlast_outage(storage, partial(_compare_all, storage, table, inbox))
+
+
+def missed_blocks(engine: Engine, keys: Sequence[BlockKey]) -> list[BlockKey]:
+    """Return those of these absent blocks that the plan gives to this node, or that an unreadable file may need."""
+    if len(engine.damage(clock())):
+        return list(keys)
+    short = cid.short_keys(keys)
+    rows, _ = engine.table.lookup(distinct(short))
+    return [key for key, is_missed in zip(keys, within(short, rows.keys[rows.are_missing]), strict=True) if is_missed]
+
+
+async def _tell_held(storage: Storage, inbox: Inbox, keys: Sequence[BlockKey]) -> None:
+    held = await states_of(storage, keys)
+    await inbox.put(BlocksRecovered(cid.short_keys(keys)[held != ABSENT], held[held != ABSENT]))
+
+
+async def _compare_all(storage: Storage, table: BlockTable, inbox: Inbox) -> None:
+    """Tell which blocks a new index lacks, and which it holds that were absent or cache."""
+    for keys, _ in table.keys_where(lambda rows: np.ones(len(rows), bool)):
+        before = table.held_of(keys)
+        found = await storage.find(keys)
+        await _tell_gone(inbox, keys[before != ABSENT], found)
+        are_new = within(cid.short_keys(found), keys[before != COPY])
+        if new := [key for key, is_new in zip(found, are_new, strict=True) if is_new]:
+            await _tell_held(storage, inbox, new)
+    for first, last in key_ranges(len(table), RANGE_BLOCKS):
+        interior = distinct(table.interior_between(first, last).keys)
+        await _tell_gone(inbox, interior, await storage.find(interior))
+
+
+async def _tell_gone(inbox: Inbox, expected: Keys, found: Sequence[BlockKey]) -> None:
+    if len(gone := np.setdiff1d(expected, cid.short_keys(found))):
+        await inbox.put(BlocksGone(gone))

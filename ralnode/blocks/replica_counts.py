@@ -1,0 +1,91 @@
+"""On how many machines files are: the others are asked, since nobody keeps lists of what they have."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Keys, Root, UnavailableError
+from ralnode.api.limits import KEYS_MAX
+from ralnode.blocks.finder import BlockFinder
+from ralnode.core import limits
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.blockmap.key_sets import union
+from ralnode.engine.engine import Engine
+from ralnode.engine.placement.space_offer import has_failed
+
+_LOOKS: Final = 20
+"""For blocks that no machine says it has: one of them may be busy, or copies on their way."""
+
+
+class Copies:
+    def __init__(self, engine: Engine, finder: BlockFinder) -> None:
+        self._engine = engine
+        self._finder = finder
+
+    async def have_all_seen(self, seen: Mapping[bytes, int]) -> bool:
+        """Tell whether every peer that answers has merged these changes of names, and urge those that have not."""
+        answers = await self._finder.who_has(np.zeros(1, np.uint64), seen, is_urgent=True)
+        return not any(answer.is_behind for answer in answers.values())
+
+    async def of(
+        self, roots: Iterable[Root], seen: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
+    ) -> Mapping[Root, int]:
+        """Count the machines with a copy of each content's rarest block. Contents that are not known here are left out.
+
+        Only peers count that answer and have `seen` these changes of names: by default, all that this node has.
+        """
+        seen = self._engine.seen() if seen is None else seen
+        table = self._engine.table
+        leaves = {root: keys for root, keys in table.leaves_by_root(roots).items() if len(keys)}
+        if not leaves:
+            return {}
+        keys = union(*leaves.values())
+        counts = np.zeros(len(keys), np.int64)
+        for start in range(0, len(keys), KEYS_MAX):
+            part = keys[start : start + KEYS_MAX]
+            answers = await self._finder.who_has(part, seen, is_urgent=is_urgent)
+            has = {node: answer.copies for node, answer in answers.items()}
+            has[self._engine.me.id] = (table.held_of(part) == COPY) & (not has_failed(self._engine.usage))
+            counts[start : start + KEYS_MAX] = self._engine.machines().copies(has, len(part))
+        starts = np.cumsum([0, *(len(each) for each in leaves.values())])[:-1]
+        found = np.minimum.reduceat(counts[np.searchsorted(keys, np.concatenate(list(leaves.values())))], starts)
+        return dict(zip(leaves, found.tolist(), strict=True))
+
+    async def whole(self, roots: Iterable[Root]) -> set[Root]:
+        """Those of which every block is a copy on some machine."""
+        return {root for root, count in (await self.of(roots)).items() if count}
+
+    async def confirm(self, roots: Iterable[Root]) -> None:
+        """Of old versions that have got a name again: some machine that knows of it must have a copy of every block, since the old ones may
+        expire at any moment. Raises UnavailableError."""
+        left = set(roots)
+        for _ in range(_LOOKS):
+            left -= await self.whole(left)
+            if not left:
+                return
+            await asyncio.sleep(limits.ROOM_SECONDS)
+        raise UnavailableError(
+            f"it has its name again, but {len(left):,} of its files cannot be read now: their blocks are on no machine that is online. "
+            "See: ralnode status"
+        )
+
+    async def are_elsewhere(self, keys: Keys) -> bool:
+        """Whether parts that were published before have these blocks, and other machines that answer can send each of them."""
+        if not self._engine.table.has(keys).all():
+            return False
+        for start in range(0, len(keys), KEYS_MAX):
+            part = keys[start : start + KEYS_MAX]
+            there = np.zeros(len(part), bool)
+            for _ in range(_LOOKS):
+                for answer in (await self._finder.who_has(part)).values():
+                    there |= answer.there
+                if there.all():
+                    break
+                await asyncio.sleep(limits.ROOM_SECONDS)
+            else:
+                return False
+        return True

@@ -1,0 +1,36 @@
+"""Before a command changes something that cannot be taken back: what it means, and whether the user wants it."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+import typer
+
+from ralnode.api import RefusedError, UsageError
+from ralnode.cli.client import NodeClient
+from ralnode.cli.text import clean
+from ralnode.control.protocol.answers import ChangePreview
+
+
+def confirm(deed: str, more: str = "", *, yes: bool) -> None:
+    """`deed`: a small verb and what it is done to. Ends the program when the answer is no. Raises UsageError where there is
+    no terminal."""
+    if yes:
+        return
+    if not sys.stdin.isatty():
+        raise UsageError(f"this would {deed}; confirm with --yes. Nothing was changed")
+    if not typer.confirm(f"{deed[:1].upper()}{deed[1:]}?{more}", err=True):
+        typer.echo("Nothing was changed", err=True)
+        raise typer.Exit(1)
+
+
+def confirm_change(client: NodeClient, action: str, params: dict[str, Any], *, yes: bool) -> None:
+    """As `confirm`, after the node's own words for what it means. Raises RefusedError when it cannot be."""
+    found = client.ask(ChangePreview, "preview", {"action": action, **params})
+    if found.refusal:
+        way = " Add a machine or a disk, or say --one-copy." if found.one_copy_helps else ""
+        raise RefusedError(f"{found.refusal}{way} Nothing was changed")
+    for line in (*found.lines, *found.warnings):
+        typer.echo(clean(line), err=True)
+    confirm(f"{action} {clean(found.target)}", yes=yes)

@@ -1,0 +1,238 @@
+"""Writes a stream of frames to the disk: everything beside its place first, under its final name only when it is whole.
+
+The names in the stream may come from a stranger, so every step goes through open directories with names that
+hold no slash; nothing is followed, nothing is overwritten.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import secrets
+import shutil
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import TracebackType
+from typing import Final
+
+from ralnode.api import LocalError, PeerError, UnavailableError, UsageError
+from ralnode.cli.ownership import Owner, owner_for
+from ralnode.cli.sparse import append_sparse
+from ralnode.control.protocol.frames import Entry, Frame, Tag, Unreadable
+
+PART_SUFFIX: Final = ".ralnode-part"
+_CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_NO_MODES: Final = (errno.EPERM, errno.EACCES, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)
+"""How FAT, SMB and FUSE mounts refuse a chmod."""
+
+
+@dataclass(slots=True)
+class Tally:
+    """The files and links that were written whole, and the entries that the node could not read."""
+
+    file_count: int = 0
+    size_bytes: int = 0
+    unreadable: list[Unreadable] = field(default_factory=list)
+
+
+def unpack(
+    frames: Iterable[Frame],
+    target: Path,
+    advanced: Callable[[int], None],
+    *,
+    force: bool = False,
+    mode_refused: Callable[[str], None] = lambda _path: None,
+    tally: Tally | None = None,
+) -> Entry:
+    """Writes what the frames describe as `target`; `advanced(bytes)` for every piece written. Returns the top entry.
+
+    Raises UsageError when `target` exists (with `force` a file or link is replaced by a file or link), LocalError when
+    the disk fails. Whatever goes wrong, nothing is left behind. `mode_refused(path)` is called for each entry whose
+    permissions the file system does not keep. Under sudo, `owner_for` decides who owns the result.
+
+    Whoever asked the node to keep going passes a `tally`, and finds there what it could not read. The folder is then written
+    without those entries, or not at all if no file is left.
+    """
+    counted = tally or Tally()
+    check_target(target, force=force)
+    part = target.parent / f".{target.name[:60]}.{secrets.token_hex(4)}{PART_SUFFIX}"
+    try:
+        with Unpacker(part, advanced, mode_refused, counted, owner_for(target)) as unpacker:
+            for frame in frames:
+                unpacker.take(frame)
+            top = unpacker.whole()
+            unpacker.leave_folders()
+        if counted.unreadable and tally is None:
+            raise UnavailableError(counted.unreadable[0].reason)
+        check_target(target, force=force and top.kind != "directory")
+        if counted.file_count or not counted.unreadable:
+            part.rename(target)
+    except OSError as error:
+        raise LocalError(f"cannot write {target}: {error.strerror or error}. Nothing was left behind") from error
+    finally:
+        _remove(part)
+    return top
+
+
+def check_target(target: Path, *, force: bool) -> None:
+    """Raises UsageError when something that must not be replaced is there, LocalError when its folder is not."""
+    if not target.parent.is_dir():
+        raise LocalError(f"cannot write {target}: there is no folder {target.parent}")
+    is_folder = target.is_dir() and not target.is_symlink()
+    if os.path.lexists(target) and (is_folder or not force):
+        other = "remove it yourself: a folder is never replaced" if is_folder else "replace it with --force"
+        raise UsageError(f"{target} already exists. Nothing was written. Name another place with -o, or {other}")
+
+
+class Unpacker:
+    """Takes frames in order; keeps one open folder per level and at most one open file."""
+
+    def __init__(
+        self,
+        part: Path,
+        advanced: Callable[[int], None],
+        mode_refused: Callable[[str], None],
+        tally: Tally,
+        owner: Owner | None,
+    ) -> None:
+        self._owner = owner
+        self._tally = tally
+        self._part = part
+        self._mode_refused = mode_refused
+        self._folder_modes: dict[str, int | None] = {}
+        self._advanced = advanced
+        self._top: Entry | None = None
+        self._folders: list[tuple[str, int]] = []
+        """(path, descriptor) from the folder that holds `part` down to the innermost open one."""
+        self._file: int | None = None
+        self._name = ""
+        self._mtime_ns = 0
+        """Both of the open file, which is in the innermost folder."""
+
+    def __enter__(self) -> Unpacker:
+        self._folders.append(("", os.open(self._part.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)))
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if self._file is not None:
+            os.close(self._file)
+        for _, folder in reversed(self._folders):
+            os.close(folder)
+
+    def whole(self) -> Entry:
+        """The top entry. Raises PeerError when the stream held nothing, or ended within a file."""
+        if self._top is None or self._file is not None:
+            raise PeerError("the node closed the connection too early. Nothing was written. Try again")
+        return self._top
+
+    def leave_folders(self) -> None:
+        """Finish the folders that are still open."""
+        while len(self._folders) > 1:
+            self._leave_folder()
+
+    def take(self, frame: Frame) -> None:
+        """Raises PeerError for a stream that makes no sense, UsageError for names that are not plain."""
+        if frame.tag == Tag.ENTRY:
+            self._entry(Entry.decode(frame.payload))
+        elif frame.tag == Tag.DATA and self._file is not None:
+            self._write(frame.payload)
+        elif frame.tag == Tag.FILE_END and self._file is not None:
+            if self._mtime_ns:
+                os.utime(self._file, ns=(self._mtime_ns, self._mtime_ns))
+            self._hand_over(self._file)
+            self._tally.file_count += 1
+            self._tally.size_bytes += os.lseek(self._file, 0, os.SEEK_CUR)
+            os.close(self._file)
+            self._file = None
+        elif frame.tag == Tag.UNREADABLE and self._top is not None and self._top.kind == "directory":
+            self._leave_out(Unreadable.decode(frame.payload))
+        else:
+            raise PeerError(f"the node sent a malformed stream: {frame.tag.name} at the wrong place")
+
+    def _leave_out(self, entry: Unreadable) -> None:
+        """Remove what was written of the open file, if there is one, and note the entry."""
+        if self._file is not None:
+            file, self._file = self._file, None
+            os.close(file)
+            os.unlink(self._name, dir_fd=self._folders[-1][1])
+        self._tally.unreadable.append(entry)
+
+    def _entry(self, entry: Entry) -> None:
+        if self._file is not None or (self._top is not None) == (entry.path == ""):
+            raise PeerError("the node sent a malformed stream: an entry at the wrong place")
+        parent, name = self._place(entry.path)
+        self._top = self._top or entry
+        if entry.kind == "directory":
+            os.mkdir(name, 0o777 if entry.mode is None else 0o700, dir_fd=parent)
+            self._folder_modes[entry.path] = entry.mode
+            self._folders.append((entry.path, os.open(name, _FOLDER, dir_fd=parent)))
+        elif entry.kind == "symlink":
+            os.symlink(entry.target, name, dir_fd=parent)
+            self._hand_over(name, parent)
+            self._tally.file_count += 1
+        else:
+            usual = 0o777 if entry.is_executable else 0o666
+            self._file = os.open(name, _CREATE, usual if entry.mode is None else entry.mode & 0o777, dir_fd=parent)
+            self._set_mode(self._file, entry.path, entry.mode)
+            self._name, self._mtime_ns = name, entry.mtime_ns
+
+    def _place(self, path: str) -> tuple[int, str]:
+        """(open folder, name in it) of an entry. Folders that the stream has left are closed."""
+        if not path:
+            return self._folders[0][1], self._part.name
+        parent, _, name = path.rpartition("/")
+        while len(self._folders) > 2 and self._folders[-1][0] != parent:
+            self._leave_folder()
+        if len(self._folders) < 2 or self._folders[-1][0] != parent:
+            raise PeerError(f"the node sent a malformed stream: {path!r} is in no folder that is open")
+        return self._folders[-1][1], name
+
+    def _leave_folder(self) -> None:
+        """Close the innermost folder. It gets its mode only now, since that may forbid writing."""
+        path, folder = self._folders[-1]
+        self._set_mode(folder, path, self._folder_modes.pop(path))
+        self._hand_over(folder)
+        os.close(self._folders.pop()[1])
+
+    def _hand_over(self, entry: int | str, parent: int | None = None) -> None:
+        """Give a finished entry to its owner. The top folder comes last, so nobody can change the tree while it is written."""
+        if self._owner is not None:
+            self._owner.give(entry, dir_fd=parent)
+
+    def _set_mode(self, descriptor: int, path: str, mode: int | None) -> None:
+        if mode is None:
+            return
+        try:
+            os.fchmod(descriptor, mode & 0o777)
+        except OSError as error:
+            if error.errno not in _NO_MODES:
+                raise
+        if (os.fstat(descriptor).st_mode ^ mode) & 0o777:
+            self._mode_refused(path)
+
+    def _write(self, data: bytes) -> None:
+        assert self._file is not None
+        append_sparse(self._file, data)
+        self._advanced(len(data))
+
+
+def _remove(part: Path) -> None:
+    with contextlib.suppress(OSError):
+        part.unlink()
+        return
+    _make_writable(part)
+    for parent, names, _ in os.walk(part):
+        for name in names:
+            _make_writable(Path(parent, name))
+    shutil.rmtree(part, ignore_errors=True)
+
+
+def _make_writable(folder: Path) -> None:
+    with contextlib.suppress(OSError):
+        if not folder.is_symlink():
+            folder.chmod(0o700)

@@ -1,0 +1,81 @@
+"""Removes the originals of `add --move`, one by one and never recursively."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from ralnode.api import UsageError
+from ralnode.api.filesystem import file_system_type
+from ralnode.cli.upload_frames import batches
+from ralnode.control.protocol.answers import SkippedFile
+from ralnode.files.ingest.model import DIRECTORY, FILE, Item
+from ralnode.localfs.excludes import is_data_folder
+from ralnode.localfs.walk import local_item
+
+_GATEWAY_MOUNTS = frozenset({"fuse", "fuse.rclone", "fuse.s3fs", "fuse.gvfsd-fuse", "fuse.kio-fuse"})
+"""File system types that can reach a gateway; davfs2 calls itself only `fuse`."""
+
+
+def check_movable(path: Path) -> None:
+    """Raise UsageError for a path whose removal would reach further than the user may expect."""
+    if path.is_symlink():
+        raise UsageError(f"{path} is a link; with --move, name {path.resolve()} itself. Nothing was added")
+    if any(is_data_folder(os.fsencode(folder)) for folder in path.resolve().parents):
+        raise UsageError(f"{path} is in the data folder of a node, and cannot be moved. Nothing was added")
+
+
+class Originals:
+    """The entries of one add, depth first, once their copies are confirmed."""
+
+    def __init__(self, items: Sequence[Item]) -> None:
+        self.removed_count = 0
+        self.kept: list[SkippedFile] = []
+        self._items = items
+        self._unlinked: set[tuple[int, int]] = set()
+        self._file_systems: dict[int, str | None] = {}
+
+    def remove(self, are_stored: Callable[[Sequence[Item]], Sequence[bool]]) -> None:
+        """Remove the files that are unchanged and that the pool still has, then the folders that this has emptied."""
+        for batch in batches(item for item in self._items if item.kind != DIRECTORY):
+            for item, is_stored in zip(batch, are_stored(batch), strict=True):
+                self._attempt(item, is_stored=is_stored or item.kind != FILE)
+        for item in reversed(self._items):
+            if item.kind == DIRECTORY:
+                self._attempt(item, is_stored=True)
+
+    def _attempt(self, item: Item, *, is_stored: bool) -> None:
+        try:
+            reason = self._remove(item) if is_stored else "the node cannot confirm that it is still in the pool"
+        except OSError as error:
+            is_in_use = item.kind == DIRECTORY and (error.errno in (errno.ENOTEMPTY, errno.EBUSY) or not item.path)
+            reason = "" if is_in_use or error.errno == errno.ENOENT else error.strerror or str(error)
+        except UsageError:
+            reason = "it was replaced after it was read"
+        if reason:
+            self.kept.append(SkippedFile(item.pool_path, "failed", reason))
+
+    def _remove(self, item: Item) -> str:
+        """Remove one entry, or return why it stays."""
+        path = Path(item.origin)
+        found = path.lstat()
+        if found.st_dev not in self._file_systems:
+            self._file_systems[found.st_dev] = file_system_type(path.parent if item.target else path)
+        if self._file_systems[found.st_dev] in _GATEWAY_MOUNTS:
+            return "a WebDAV, S3 or rclone mount may be the pool itself"
+        if item.kind == DIRECTORY:
+            if not path.samefile("."):
+                path.rmdir()
+            return ""
+        now, inode = local_item(item.local_path, item.path, found), (found.st_dev, found.st_ino)
+        # Removing one hard link changes the ctime of the others.
+        stamp = now.stamp._replace(ctime_ns=item.stamp.ctime_ns) if inode in self._unlinked else now.stamp
+        if (now.kind, stamp, now.target) != (item.kind, item.stamp, item.target):
+            return "it changed after it was read"
+        path.unlink()
+        self.removed_count += 1
+        if found.st_nlink > 1:
+            self._unlinked.add(inode)
+        return ""

@@ -1,0 +1,104 @@
+"""Sends one local file or folder to the node on this machine, with a progress bar."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Any
+
+import typer
+
+from ralnode.api import NotFoundError
+from ralnode.cli.client import NodeClient
+from ralnode.cli.context import node_client
+from ralnode.cli.lazy import load
+from ralnode.cli.progress import Meter, results
+from ralnode.cli.upload_frames import LENT_BYTES_MIN, Offsets, Survey, pack, survey
+from ralnode.control.protocol.answers import AddedAnswer, SkippedFile
+from ralnode.files.ingest.model import SYMLINK, Item
+from ralnode.localfs.excludes import Excludes
+from ralnode.localfs.file_identity import with_lineage
+from ralnode.localfs.walk import Selection, pool_name, resolve, scan, text_of
+
+
+class Sender:
+    """One path, with the query of `/v1/add`. Raises NotFoundError if the path does not exist."""
+
+    def __init__(self, ctx: typer.Context, path: Path, params: Mapping[str, Any]) -> None:
+        self.stored: list[Item] = []
+        """The entries that `send` has stored, if it was given excludes; only the links unless it `lists_stored`."""
+        self._ctx = ctx
+        self._client = node_client(ctx)
+        self._top = resolve(path)
+        self._params = {"name": pool_name(self._top.name), **params, "origin": text_of(str(self._top))}
+
+    def send(
+        self, *, hidden: bool, link: bool, excludes: Excludes | None = None, lists_stored: bool = False
+    ) -> AddedAnswer:
+        """Add the path. With `excludes` the answer lists what cannot be stored; without, that raises RalnodeError."""
+        params = self._params | ({"link": True} if link else {})
+        offsets = _no_offsets if link else self._offsets
+        found = survey(self._top, offsets, hidden=hidden, selection=self._selection(excludes))
+        if not fits_unmeasured(self._client, asdict(found) | params):
+            params |= self._measure(found, offsets, excludes, hidden=hidden)
+        selection = self._selection(excludes, keeps_sent=lists_stored)
+        with self._client.lender() as lender, Meter(self._ctx, pool_name(self._top.name), found.content_bytes) as meter:
+            body = pack(
+                self._top,
+                offsets if found.here_bytes else _no_offsets,
+                lender.prove if link else lender.lend,  # by reference, lending proves that this user may read a file
+                hidden=hidden,
+                lent_bytes_min=0 if link else LENT_BYTES_MIN,
+                selection=selection,
+            )
+            lines = self._client.upload("/v1/add", asdict(found) | params, body)
+            answer = next(results(lines, lambda told: meter.at(told.bytes_done, told.bytes_total or None)))
+        if selection is None:
+            return answer
+        left_out = {each.path: each for each in (*answer.left_out, *selection.left_out)}
+        self.stored = [item for item in selection.sent if not left_out or item.pool_path not in left_out]
+        links = [
+            SkippedFile(item.pool_path, "link", "only the link is stored, not what it points to")
+            for item in self.stored
+            if item.kind == SYMLINK and not Path(os.path.realpath(item.origin)).is_relative_to(self._top)
+        ]
+        return replace(answer, left_out=(*left_out.values(), *links))
+
+    def _measure(self, found: Survey, offsets: Offsets, excludes: Excludes | None, *, hidden: bool) -> dict[str, int]:
+        measuring = load("ralnode.cli.source_measurement")
+        items = with_lineage(scan(self._top, hidden=hidden, selection=self._selection(excludes)))
+        with Meter(self._ctx, f"measuring {pool_name(self._top.name)}", found.content_bytes) as meter:
+            blocks = measuring.file_blocks(items, offsets, self._params, meter.advance)
+            return dict(measuring.measure(self._client, self._params, blocks))
+
+    def are_stored(self, items: Sequence[Item]) -> Sequence[bool]:
+        """Ask whether the content that was read of each file is live and whole in the pool."""
+        return [each is True for each in self._ask(items, confirm=True)["stored"]]
+
+    def _offsets(self, items: Sequence[Item]) -> Sequence[int]:
+        return [int(offset) for offset in self._ask(items)["offsets"]]
+
+    def _ask(self, items: Sequence[Item], **more: bool) -> Any:
+        body = {
+            "files": [[item.origin, item.stamp.size_bytes, item.stamp.mtime_ns] for item in items],
+            "stamps": [[item.wire_path, item.stamp.inode, item.stamp.ctime_ns, item.lineage] for item in items],
+        }
+        return self._client.post("/v1/add-offsets", self._params | more, body)
+
+    def _selection(self, excludes: Excludes | None, *, keeps_sent: bool = False) -> Selection | None:
+        destination = f"{self._params.get('to', '')}/{self._params['name']}/".lstrip("/")
+        return None if excludes is None else Selection(excludes, len(os.fsencode(destination)), keeps_sent=keeps_sent)
+
+
+def fits_unmeasured(client: NodeClient, params: Mapping[str, Any]) -> bool:
+    """Ask whether a write can be sent without being hashed first. A node before 0.3.0 takes no measurement."""
+    try:
+        return bool(client.post("/v1/add-room", params, {})["fits"])
+    except NotFoundError:
+        return True
+
+
+def _no_offsets(items: Sequence[Item]) -> Sequence[int]:
+    return [0] * len(items)

@@ -1,0 +1,68 @@
+"""The first add under a name that came from data format 1.
+
+That format stored a folder as one CID, and kept both when a name was added twice. Scripts that add a folder every night
+must go on working, and must not replace files that may have come from somewhere else.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+
+from ralnode.api import RefusedError, Root, UnavailableError, numbered_paths, with_remark
+from ralnode.compat.format1.rows import UNKNOWN_ORIGIN
+from ralnode.dag.profile import PROFILES
+from ralnode.files.ingest.model import Added
+from ralnode.files.ingest.publish import new_files
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.namespace.model.rows import Kind
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.service.folder_dags import root_of
+from ralnode.namespace.write.add_rules import NewFile, is_same_origin
+from ralnode.namespace.write.batch import WriteBatch
+
+
+async def make_way(namespace: NamespaceAccess, added: Added, log_event: Callable[[str, str], None]) -> None:
+    """Let the add continue the old entry if both have the same origin or content; else rename the old entry."""
+    place = added.place
+    if "/" in place.path or place.replaces or place.keeps_both or not place.origin:
+        return
+    seen, origin = await namespace.look(lambda looking: (looking.stat(place.path), looking.origin(place.path)))
+    old = seen.row.content if seen and seen.row else None
+    is_dag = old is not None and old.kind is Kind.DAG
+    is_known = is_dag and is_same_origin(origin, place.origin)
+    if seen is None or not (is_known or origin == UNKNOWN_ORIGIN):
+        return
+    files = await asyncio.to_thread(new_files, added.files)
+    single = files[0].content.root if len(files) == 1 and not files[0].path else b""
+    if old is None or not old.root:  # the folder has become rows since
+        is_known = await namespace.look(partial(_has_same_files, folder=place.path, files=files))
+    elif not is_known:
+        is_known = old.root in ({single} if single else await asyncio.to_thread(_roots, files))
+    if is_known:
+        with suppress(RefusedError, UnavailableError):  # it has names that no row can have, or cannot be listed now
+            if not single:
+                await namespace.expander.above(f"{place.path}/")
+            await namespace.change(lambda writing: writing.set_origin(place.path, place.origin))
+            return
+    new = await namespace.change(partial(_rename, path=place.path))
+    log_event("info", f"{place.path} was added again; the one from before the upgrade is now called {new}")
+
+
+def _has_same_files(looking: ReadTransaction, folder: str, files: Sequence[NewFile]) -> bool:
+    there = {path: row.content.root for path, row in looking.everything(folder) if row.content.root}
+    return there == {f"{folder}/{file.path}": file.content.root for file in files if file.content.root}
+
+
+def _roots(files: Sequence[NewFile]) -> set[Root]:
+    """Return the folder's CID under each profile: format 1 did not record which one was used."""
+    return {root_of(files, profile) for profile in PROFILES.values()}
+
+
+def _rename(writing: WriteBatch, path: str) -> str:
+    looking = ReadTransaction(writing.table)
+    new = next(each for each in numbered_paths(with_remark(path, "before upgrade")) if looking.stat(each) is None)
+    writing.move(path, new)
+    return new

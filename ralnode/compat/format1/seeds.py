@@ -1,0 +1,105 @@
+"""What 5bd0c8b and 636bb0d remembered of their watched folder: one state document, `node/seed/NAME`, per top-level entry.
+
+They are read until the folder has an index of its files, and stay for an owner who goes back to 636bb0d.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import NodeInfo, RalnodeError, Storage
+from ralnode.api.workers import Workers
+from ralnode.files.ingest.file_index import IndexEntry
+from ralnode.files.ingest.model import DIRECTORY, AddOptions
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.localfs.walk import pool_name, scan, text_of
+from ralnode.namespace.model.rows import Kind
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.add_rules import machine_mark
+
+PREFIX: Final = b"node/seed/"
+
+
+@dataclass(frozen=True, slots=True)
+class Seeded:
+    signature: str
+    path: str
+    """In the pool: not its own name if something else had that."""
+
+    def encode(self) -> bytes:
+        return json.dumps({"signature": self.signature, "path": self.path}).encode()
+
+
+@dataclass(frozen=True, slots=True)
+class Untouched:
+    """Top-level entries that are on disk as they were published, and have no rows to be compared with.
+
+    The user has removed them from the pool, or format 1 stored them as one CID. They are indexed, not published again.
+    """
+
+    names: set[bytes]
+    checked_ns: int
+
+    @classmethod
+    async def find(
+        cls, seeds: Mapping[str, Seeded], folder: Path, namespace: NamespaceAccess, disk: Workers
+    ) -> Untouched:
+        def without_rows(names: ReadTransaction) -> list[str]:
+            table = names.table
+            if not table.seen():  # the table was lost: nobody has removed anything
+                return []
+            return [
+                name
+                for name, seed in seeds.items()
+                if table.kind_at(seed.path) is Kind.DAG or not table.exists(seed.path)
+            ]
+
+        checked_ns, asked = time.time_ns(), await namespace.look(without_rows)
+        same = await disk.run(lambda: [name for name in asked if signature_of(folder / name) == seeds[name].signature])
+        return cls(set(map(os.fsencode, same)), checked_ns)
+
+    def has(self, entry: IndexEntry) -> bool:
+        is_covered = bool(self.names) and entry.path.partition(b"/")[0] in self.names and b"/." not in entry.path
+        return is_covered and entry.stamp.ctime_ns < self.checked_ns
+
+
+async def load_seeds(storage: Storage) -> dict[str, Seeded]:
+    """Return the readable documents, by the name on disk."""
+    found = {}
+    for key, document in (await storage.load_state(PREFIX)).items():
+        with suppress(ValueError, TypeError, KeyError):
+            table = json.loads(document)
+            found[os.fsdecode(key.removeprefix(PREFIX))] = Seeded(str(table["signature"]), str(table["path"]))
+    return found
+
+
+def renamed_tops(seeds: Mapping[str, Seeded]) -> dict[str, str]:
+    """Return the name in the pool of each entry that had to take another than its own."""
+    return {pool_name(name): seed.path for name, seed in seeds.items() if seed.path != name == text_of(name)}
+
+
+def origin_of(node: NodeInfo, folder: Path, name: str) -> str:
+    """Return the origin of a watched entry. The same path on another machine is another origin."""
+    return AddOptions(origin=f"{machine_mark(node)}{folder}/{text_of(name)}").place.origin
+
+
+def signature_of(path: Path) -> str:
+    """Hash the names, sizes, dates and inodes in an entry as those releases did; empty if it cannot be read. Blocking."""
+    digest = hashlib.sha256()
+    try:
+        for item in scan(path.resolve(strict=True), hidden=False):
+            stamp = (
+                "None" if item.kind == DIRECTORY else "Stamp(size_bytes={}, mtime_ns={}, inode={})".format(*item.stamp)
+            )
+            digest.update(f"({item.path!r}, {item.kind!r}, {stamp}, {item.target!r})".encode())
+    except (OSError, RuntimeError, RalnodeError):
+        return ""
+    return digest.hexdigest()

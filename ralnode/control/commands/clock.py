@@ -1,0 +1,40 @@
+"""The command `clock`: tells how far this machine's clock is trusted, and lets the owner confirm it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from ralnode.api import RefusedError
+from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
+from ralnode.control.protocol.clock_answers import ClockAnswer, ClockParams
+from ralnode.core.clock import clock
+from ralnode.namespace.write import date_repair
+from ralnode.node.node import Node
+
+
+async def show_or_confirm(node: Node, params: ClockParams) -> ClockAnswer:
+    """Describe the clock, after confirming it if asked to. Raises RefusedError if the time cannot be right."""
+    before = await _describe(node)
+    if not params.confirm:
+        return before
+    now = clock()
+    if objection := node.engine.clocks.why_unconfirmable(now):
+        raise RefusedError(f"{objection} Nothing was changed")
+    if params.unix_ms and abs(now.unix_ms - params.unix_ms) > CLOCK_AHEAD_MS_MAX:
+        raise RefusedError("this machine's clock no longer shows the time that you confirmed. Nothing was changed")
+    await node.confirm_time()
+    node.say("info", "the owner has confirmed this machine's clock")
+    return replace(await _describe(node), future_count=before.future_count, expiring_count=before.expiring_count)
+
+
+async def _describe(node: Node) -> ClockAnswer:
+    clocks, now = node.engine.clocks, clock()
+    clocks.follow(now)
+    fault, jump = clocks.fault(now), clocks.describe_jump(now)
+    state = "wrong" if fault else "jumped" if jump else "confirmed" if clocks.is_confirmed(now) else "unconfirmed"
+    limit_ms, nodes = max(now.unix_ms + CLOCK_AHEAD_MS_MAX, clocks.ages(now).shared_until_ms), clocks.own_nodes()
+
+    counts = await node.keeper.look(lambda looking: date_repair.effects(looking.table, now.unix_ms, limit_ms, nodes))
+    return ClockAnswer(
+        node.engine.me.name, now.unix_ms, state, fault or jump, not clocks.why_unconfirmable(now), *counts
+    )

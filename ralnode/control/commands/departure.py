@@ -1,0 +1,135 @@
+"""Commands that take disk away from the pool, or move it: less capacity, drain, replace. Nothing is let go of before others have it."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from dataclasses import asdict
+from typing import Final
+
+from ralnode.api import Liveness, NodeId, NodeInfo, RefusedError, UnavailableError
+from ralnode.api.quantities import format_size
+from ralnode.blocks.capacity import refusal
+from ralnode.control.commands.lookup import find_node
+from ralnode.control.protocol import answers
+from ralnode.control.protocol.params import CapacityParams, DrainParams, ReplaceParams
+from ralnode.control.protocol.wire import decode_answer, encode
+from ralnode.dag import cid
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.engine import Engine
+from ralnode.engine.placement.space_offer import lacking_bytes
+from ralnode.node.node import Node
+
+_PLAN_WAIT_SECONDS: Final = 10.0
+"""How long `replace` waits for the old machine to plan with a new one that has only just joined."""
+_PLAN_POLL_SECONDS: Final = 0.25
+
+
+async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer:
+    """Shows it, or changes it. What is too much then moves to other machines; until they have it, this one keeps it."""
+    before, new_bytes = await node.storage.measure(), params.capacity_bytes
+    if new_bytes is None:
+        return _capacity(node, None)
+    name = node.engine.me.name
+    if reason := refusal(before, new_bytes):
+        raise RefusedError(
+            f"cannot set the capacity of {name} to {format_size(new_bytes)}: {reason}. Nothing was changed"
+        )
+    if new_bytes < before.capacity_bytes:
+        less_bytes = before.capacity_bytes - new_bytes
+        check_room(node.engine, max(0, node.engine.me.room_bytes - less_bytes), one_copy=params.one_copy)
+    if params.one_copy or not node.engine.me.draining:
+        await node.accept_one_copy(params.one_copy)
+    await node.set_capacity(new_bytes)
+    return _capacity(node, before.capacity_bytes)
+
+
+async def drain(node: Node, params: DrainParams) -> answers.DrainAnswer:
+    """Begins, ends or shows it. The node serves on, and lets go of what others have."""
+    engine = node.engine
+    if params.draining and not engine.me.draining:
+        if not any(info.id != engine.me.id and not info.draining for info in live_nodes(engine)):
+            raise RefusedError(
+                f"cannot drain {engine.me.name}: no other machine is online to take its files. Nothing was changed"
+            )
+        check_room(engine, 0, one_copy=params.one_copy)
+        await node.accept_one_copy(params.one_copy)
+        await node.set_draining(True)
+    elif params.draining and params.one_copy:
+        await node.accept_one_copy(True)
+    elif params.draining is False and engine.me.draining:
+        await node.set_draining(False)
+        await node.accept_one_copy(False)
+    draining = engine.me.draining if params.draining is None else params.draining
+    left = (engine.table.count(COPY), engine.table.figures().copy_bytes) if draining else (0, 0)
+    return answers.DrainAnswer(engine.me.name, draining, *left, draining and engine.is_drained)
+
+
+async def replace(node: Node, params: ReplaceParams) -> answers.ReplacedAnswer:
+    """Give this node the share of another one, and drain that one if it is online. Raises RefusedError as `drain` does."""
+    engine = node.engine
+    old = find_node(engine.nodes(), params.node)
+    if old.id == engine.me.id:
+        raise RefusedError(f"{old.name} cannot replace itself: run this on the new machine. Nothing was changed")
+    is_live = engine.liveness(old.id) in (Liveness.ALIVE, Liveness.SUSPECT)
+    if is_live:
+        await _drain_replaced(node, old.id, one_copy=params.one_copy)
+    await node.take_over(old.id)
+    return answers.ReplacedAnswer(engine.me.name, old.name, cid.peer_id(old.id), is_live)
+
+
+async def _drain_replaced(node: Node, old: NodeId, *, one_copy: bool) -> None:
+    """Ask the old node to drain. It checks the room itself, because a new node may not know the pool's files yet.
+
+    Its refusal is final once both nodes have the same plan. Before that, it may not have counted this node's room.
+    """
+    engine, deadline = node.engine, time.monotonic() + _PLAN_WAIT_SECONDS
+    request = encode("drain", {"draining": True, "one_copy": one_copy})
+    while True:
+        info, plan = engine.node(old), engine.made
+        has_same_plan = info is not None and plan is not None and info.report.digest == plan.digest
+        try:
+            decode_answer(await node.transport.command(engine.peer(old), request))
+            return
+        except RefusedError:
+            if has_same_plan or time.monotonic() >= deadline:
+                raise
+        await asyncio.sleep(_PLAN_POLL_SECONDS)
+
+
+def live_nodes(engine: Engine) -> list[NodeInfo]:
+    """This node among them."""
+    return [info for info in engine.nodes() if engine.liveness(info.id) in (Liveness.ALIVE, Liveness.SUSPECT)]
+
+
+def check_room(engine: Engine, room_bytes: int, *, one_copy: bool) -> None:
+    """Raises RefusedError when copies that have a place now would have none if this node had only so much room."""
+    reason, is_one_left = lacking_room(engine, room_bytes)
+    if reason and not (one_copy and is_one_left):
+        way = ", or say --one-copy" if is_one_left else ""
+        raise RefusedError(f"{reason}. Add a machine or a disk{way}. Nothing was changed")
+
+
+def lacking_room(engine: Engine, room_bytes: int) -> tuple[str, bool]:
+    """(what would have no place then; empty when all copies have one, whether at least one copy of everything has)."""
+    made = engine.made
+    if engine.is_loading:
+        raise UnavailableError(
+            f"{engine.me.name} is still loading its list of files. Nothing was changed; try again in a minute"
+        )
+    if made is None:
+        return "", True
+    rooms = {holder: node.room_bytes for holder, node in zip(made.holders, made.view.nodes, strict=True)}
+    before, after = map(engine.machines().rooms, (rooms, rooms | {engine.me.id: room_bytes}))
+    demand = engine.table.demand
+    block_bytes, copy_bytes = demand.wanted_bytes(1), demand.wanted_bytes(min(2, len(before)))
+    lacking = lacking_bytes(after, block_bytes, copy_bytes)
+    if lacking <= lacking_bytes(before, block_bytes, copy_bytes):
+        return "", True
+    if (homeless := block_bytes - sum(after)) > 0:
+        return f"{format_size(homeless)} would have no place: the other machines have no room for it", False
+    return f"{format_size(lacking)} would be on one machine only: the others have no room for it", True
+
+
+def _capacity(node: Node, before_bytes: int | None) -> answers.CapacityAnswer:
+    return answers.CapacityAnswer(**asdict(node.storage.usage()), node=node.engine.me.name, before_bytes=before_bytes)

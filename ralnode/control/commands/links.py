@@ -1,0 +1,68 @@
+"""`link_add`, `link_list` and `link_remove`: links that share one file or folder through the page of every machine."""
+
+from __future__ import annotations
+
+import ipaddress
+from typing import Final
+from urllib.parse import urlsplit
+
+from ralnode.api import RefusedError
+from ralnode.control.commands.mutations import page_of
+from ralnode.control.protocol.link_answers import (
+    AddLinkParams,
+    LinkLine,
+    LinksAnswer,
+    NewLinkAnswer,
+    RemovedLinkAnswer,
+    RemoveLinkParams,
+)
+from ralnode.control.protocol.params import Nothing
+from ralnode.core.clock import clock
+from ralnode.files.tree.shared_links import SharedLinks
+from ralnode.node.node import Node
+
+_LOOPBACK: Final = (
+    "This link works only on this machine, because the status page listens only there. To open the page to your network, "
+    "run `ralnode password`, and check that no listen_host in the configuration names a loopback address. "
+    "Then put this machine's address into the link in place of {host}."
+)
+
+
+def links_of(node: Node) -> SharedLinks:
+    return SharedLinks(node.identity, node.keeper, node.namespace, clock)
+
+
+async def add(node: Node, params: AddLinkParams) -> NewLinkAnswer:
+    page_url: str = getattr(page_of(node), "url", "")
+    if not page_url:
+        raise RefusedError(
+            "this node has no status page to serve a link. Nothing was changed. "
+            "Run this on another machine, or see [use] ui in the configuration"
+        )
+    link, secret = await links_of(node).add(params.path, params.expires_seconds)
+    node.say("info", f"the link {link.id} shares {link.path}")
+    host = urlsplit(page_url).hostname or ""
+    warning = _LOOPBACK.format(host=host) if _is_loopback(host) else ""
+    return NewLinkAnswer(link.id, link.path, link.expires_unix_ms, f"{page_url.rstrip('/')}/s/{secret}", warning)
+
+
+async def list_links(node: Node, _params: Nothing) -> LinksAnswer:
+    return LinksAnswer(
+        tuple(
+            LinkLine(link.id, link.path, link.created_unix_ms, link.expires_unix_ms, is_there)
+            for link, is_there in await links_of(node).all()
+        )
+    )
+
+
+async def remove(node: Node, params: RemoveLinkParams) -> RemovedLinkAnswer:
+    link = await links_of(node).remove(params.link)
+    node.say("info", f"the link {link.id} to {link.path} was revoked")
+    return RemovedLinkAnswer(link.id, link.path)
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

@@ -1,0 +1,39 @@
+"""Finds the source or the node that a user's word means; says what there is when it means none or several."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from ralnode.api import Liveness, NodeInfo, NotFoundError, RefusedError, UsageError
+from ralnode.core.config.parsing import suggest
+from ralnode.dag import cid
+from ralnode.engine.engine import Engine
+
+_WORD_SHOWN_MAX: Final = 200
+
+
+def find_node(nodes: Sequence[NodeInfo], word: str) -> NodeInfo:
+    """By name, else by peer id. Raises NotFoundError, or UsageError when several have the name."""
+    named = [node for node in nodes if node.name == word]
+    if len(named) > 1:
+        listed = ", ".join(cid.peer_id(node.id) for node in named[:5])
+        raise UsageError(f"{len(named)} machines are called {_quoted(word)}; use the id instead: {listed}")
+    for node in named or nodes:
+        if named or cid.peer_id(node.id) == word:
+            return node
+    raise NotFoundError(f"no machine is called {_quoted(word)}{suggest(word, [n.name for n in nodes[:1000]])}")
+
+
+def find_dead_node(engine: Engine, word: str) -> NodeInfo:
+    """As `find_node`, but a dead node comes before its live successor of the same name. Raises RefusedError when it lives."""
+    nodes = engine.nodes()
+    dead = [node for node in nodes if engine.liveness(node.id) in (Liveness.DEAD, Liveness.LEFT)]
+    found = find_node([node for node in dead if word in (node.name, cid.peer_id(node.id))] or nodes, word)
+    if found not in dead:
+        raise RefusedError(f"{found.name} is online: drain and stop it first. Nothing was changed")
+    return found
+
+
+def _quoted(word: str) -> str:
+    return repr(word if len(word) <= _WORD_SHOWN_MAX else word[:_WORD_SHOWN_MAX] + "…")

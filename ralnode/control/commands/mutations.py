@@ -1,0 +1,186 @@
+"""Commands that change something: remove a file, stop, forget, tell of a peer, invite, verify, sign-in. See also departure.py."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from dataclasses import asdict
+from typing import Final
+
+from ralnode.api import (
+    Address,
+    Liveness,
+    ManagedUi,
+    NodeInfo,
+    NotFoundError,
+    RefusedError,
+    UnavailableError,
+    UsageError,
+)
+from ralnode.control.commands.lookup import find_dead_node, find_node
+from ralnode.control.protocol import answers
+from ralnode.control.protocol.jsonable import from_jsonable, to_jsonable
+from ralnode.control.protocol.params import (
+    HintParams,
+    NodeParams,
+    Nothing,
+    PageParams,
+    RotateParams,
+    SecretParams,
+    ShareParams,
+    StopParams,
+    VerifyParams,
+)
+from ralnode.control.protocol.wire import decode_answer, encode
+from ralnode.dag import cid
+from ralnode.engine.engine import Engine
+from ralnode.engine.health.headline import listed
+from ralnode.identity.identity import SECRET_BYTES
+from ralnode.identity.join_code import JoinCode
+from ralnode.node.node import Node
+
+_HEARD_LOOKS: Final = 50
+"""Within five seconds machines that are online have heard what was decided."""
+
+
+async def stop(node: Node, params: StopParams) -> answers.StopAnswer:
+    away_seconds = None if params.away_minutes is None else params.away_minutes * 60
+    await node.stop_soon(away_seconds)
+    return answers.StopAnswer(node.engine.me.name, away_seconds, os.getpid())
+
+
+async def forget(node: Node, params: NodeParams) -> answers.ForgottenAnswer:
+    """Raises RefusedError for a node that lives."""
+    found = find_dead_node(node.engine, params.node)
+    await node.forget(found.id)
+    return answers.ForgottenAnswer(found.name, cid.peer_id(found.id))
+
+
+async def share(node: Node, params: ShareParams) -> answers.ShareAnswer:
+    """Shows who may read files without a password, or changes it for the whole cluster."""
+    if params.readers is not None:
+        await node.share(params.readers)
+        for _ in range(_HEARD_LOOKS):
+            if set(node.engine.live()).isdisjoint(node.engine.unaware_of_sharing()):
+                break
+            await asyncio.sleep(0.1)
+    is_own = node.config.node.readers is not None
+    port = next((each.port for each in node.open_gateways() if each.port), 0)
+    url = f"http://{Address(node.engine.me.addresses[0].host, port)}" if port else ""
+    return answers.ShareAnswer(
+        node.engine.readers, node.engine.me.name, node.readers(), is_own, url, _unheard(node.engine)
+    )
+
+
+def _unheard(engine: Engine) -> str:
+    names = sorted(info.name for info in map(engine.node, engine.unaware_of_sharing()) if info is not None)
+    if not names:
+        return ""
+    is_one = len(names) == 1
+    stay = "files stay readable there" if engine.readers == "members" else "other devices cannot read files there"
+    return (
+        f"{listed(names, 'and')} {'is' if is_one else 'are'} offline and {'has' if is_one else 'have'} not heard of this yet: {stay} until "
+        f"{'it has' if is_one else 'they have'}."
+    )
+
+
+async def rotate(node: Node, params: RotateParams) -> answers.RotatedAnswer:
+    """Raises UnavailableError, nothing changed, when one of the named nodes is off or does not take the secret."""
+    engine = node.engine
+    named = {found.id: found for found in (find_node(engine.nodes(), word) for word in params.nodes)}
+    named.pop(engine.me.id, None)
+    alive = {info.id for info in engine.nodes() if engine.liveness(info.id) is Liveness.ALIVE}
+    for found in named.values():
+        if found.id not in alive:
+            raise UnavailableError(
+                f"cannot change the pool's secret: {found.name} is offline. Nothing was changed. Leave it out, and let "
+                "it join again with the new code"
+            )
+
+    async def give(found: NodeInfo, secret: bytes) -> None:
+        answer = await node.transport.command(engine.peer(found.id), encode("keep_secret", {"secret": secret.hex()}))
+        decode_answer(answer)
+
+    secret = await node.rotation.begin(tuple(named.values()), give)
+    others = [info for info in engine.nodes() if info.id != engine.me.id and info.id not in named]
+    return answers.RotatedAnswer(
+        code=JoinCode(secret, engine.me.addresses).encode(),
+        nodes=(engine.me.name, *(found.name for found in named.values())),
+        offline=tuple(info.name for info in others if info.id not in alive),
+        left_out=tuple(info.name for info in others if info.id in alive),
+    )
+
+
+async def keep_secret(node: Node, params: SecretParams) -> answers.DoneAnswer:
+    """From the node that runs `rotate`."""
+    try:
+        secret = bytes.fromhex(params.secret)
+    except ValueError:
+        secret = b""
+    if len(secret) != SECRET_BYTES:
+        raise UsageError("this is not a pool's secret. Nothing was changed")
+    await node.rotation.keep(secret)
+    return answers.DoneAnswer(node.engine.me.name)
+
+
+def page_of(node: Node) -> ManagedUi | None:
+    """Its status page, if that has sign-in."""
+    return next((each.service for each in node.pages if isinstance(each.service, ManagedUi)), None)
+
+
+async def page(node: Node, params: PageParams) -> answers.PageAnswer:
+    """Who may sign in to this node's status page. Only over the socket, for the owners of the machine."""
+    page = page_of(node)
+    if page is None:
+        raise NotFoundError("this node has no status page with sign-in; see [use] ui in the configuration")
+    table = await page.administer(params.action, asdict(params))
+    await node.tell_page_url()
+    return from_jsonable(answers.PageAnswer, to_jsonable({**table, "page_url": getattr(page, "url", "")}))
+
+
+async def hint_peer(node: Node, params: HintParams) -> answers.DoneAnswer:
+    await node.hint(params.addresses)
+    return answers.DoneAnswer(node.engine.me.name)
+
+
+def join_code(node: Node) -> str:
+    """With the addresses where this node's transport listens."""
+    return JoinCode(node.identity.cluster_secret, node.engine.me.addresses).encode()
+
+
+async def invite(node: Node, _params: Nothing) -> answers.InviteAnswer:
+    return answers.InviteAnswer(join_code(node), node.config.node.group)
+
+
+async def verify(node: Node, params: VerifyParams) -> answers.VerifyAnswer:
+    """Starts, stops or shows the one verification of this node."""
+    job = node.verify_job
+    if params.action == "start":
+        await job.start(params.bytes_per_second)
+    elif params.action == "stop":
+        await job.stop()
+    elif params.action == "pause":
+        job.pause()
+    elif params.action == "resume":
+        job.resume()
+    elif params.action == "accept-loss":
+        if not node.engine.files.is_lost and not node.engine.files.differing_count:
+            raise RefusedError(f"no names are missing on {node.engine.me.name}. Nothing was changed")
+        await node.keeper.accept_loss()
+        node.say("warning", "the owner has accepted the loss of names: blocks of no known file may now be freed")
+    state = job.state
+    return answers.VerifyAnswer(
+        node=node.engine.me.name,
+        state=state.state,
+        checked_count=state.progress.checked_count,
+        total_count=state.progress.total_count,
+        checked_bytes=state.progress.checked_bytes,
+        bad=tuple(map(cid.to_text, state.bad)),
+        bad_count=state.bad_count,
+        reason=state.reason,
+        ended_unix_ms=state.ended_unix_ms,
+        due_unix_ms=state.due_unix_ms,
+        names=state.names,
+        quarantined_count=len(state.progress.quarantined),
+        recovered_count=state.progress.recovered_count,
+    )

@@ -1,0 +1,159 @@
+"""Commands about the plan: what it gives this node of each file, what is here, and why one block is where it is."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+import numpy as np
+
+from ralnode.api import Entry, ExplainingPlanner, UnavailableError, UsageError
+from ralnode.api.measures import host_rooms
+from ralnode.control.protocol import answers
+from ralnode.control.protocol.params import Nothing, WhyParams
+from ralnode.dag import cid
+from ralnode.engine.blockmap.block_rows import COPY, Rows
+from ralnode.engine.blockmap.key_sets import distinct
+from ralnode.engine.engine import Engine
+from ralnode.engine.placement.plan_scheduler import Made
+from ralnode.node.node import Node
+
+
+async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:
+    engine, made = node.engine, _plan_in_force(node.engine)
+    share, status = _share(made), node.status()
+    return answers.PlanAnswer(
+        node=engine.me.name,
+        planner=status.planner,
+        digest=made.digest.hex(),
+        agreement=status.plan_agreement,
+        share=share,
+        node_count=len(made.holders),
+        entries=tuple(
+            _line(entry, counts, share, len(host_rooms(made.view.nodes)))
+            for entry, counts in await _count_by_entry(engine)
+        ),
+    )
+
+
+async def plan_why(node: Node, params: WhyParams) -> answers.WhyAnswer:
+    engine, made = node.engine, _plan_in_force(node.engine)
+    seen = await node.namespace.stat(params.path)
+    source = engine.files.get(seen.row.content.root) if seen.row is not None else None
+    if source is None:
+        raise UsageError(f"{seen.path} is a folder; name one file in it")
+    if not 0 <= params.index < source.leaf_count:
+        raise UsageError(f"{seen.path} has the blocks 0 to {source.leaf_count - 1}; there is no block {params.index}")
+    key = cid.short_keys([(await node.dag.leaf_keys(source))[params.index]])
+    rows, _ = engine.table.lookup(key)
+    found = await node.finder.who_has(key)
+    names = {info.id: info.name for info in engine.nodes()}
+    is_copy = bool((rows.held == COPY).any())
+    return answers.WhyAnswer(
+        node=engine.me.name,
+        root=cid.to_text(source.root),
+        name=seen.path,
+        index=params.index,
+        leaf_count=source.leaf_count,
+        planner=engine.me.planner,
+        lines=await _explain(node, made, rows),
+        wanted_here=bool(rows.rank.any()),
+        stored_here=is_copy,
+        holders=(
+            *((engine.me.name,) if is_copy else ()),
+            *(names.get(peer, "") for peer, answer in found.items() if answer.copies[0]),
+        ),
+        there=tuple(names.get(peer, "") for peer, answer in found.items() if answer.there[0] and not answer.copies[0]),
+    )
+
+
+async def plan_view(node: Node, _params: Nothing) -> answers.ViewAnswer:
+    engine, made = node.engine, _plan_in_force(node.engine)
+    names = {info.id: info.name for info in engine.nodes()}
+    held_by = tuple(names.get(holder, "") for holder in made.holders)
+    return answers.ViewAnswer(engine.me.planner, made.view.nodes, held_by, tuple(engine.files.all()))
+
+
+def _plan_in_force(engine: Engine) -> Made:
+    if engine.made is None:
+        raise UnavailableError(
+            "there is no plan yet: the node has just started, or its planner failed (ralnode status)"
+        )
+    return engine.made
+
+
+async def _count_by_entry(engine: Engine) -> list[tuple[Entry, list[int]]]:
+    """Count for each file and folder at the top its blocks, those planned here, their bytes, the missing and the extra ones."""
+    entries = [entry for _, entry in sorted(engine.files.entries.items())]
+    positions, sums = {entry.name: at for at, entry in enumerate(entries)}, np.zeros((len(entries), 5), np.int64)
+    for part in engine.table.parts():
+        places, files = engine.table.users_of(part)
+        at, owners = engine.files.by_entry(files, positions)
+        pairs = distinct(places[at] << 32 | owners)
+        rows = part[pairs >> 32]
+        planned, is_copy = rows.rank > 0, rows.held == COPY
+        for column, weights in enumerate((None, planned, rows.sizes * planned, planned & ~is_copy, ~planned & is_copy)):
+            sums[:, column] += np.bincount(pairs & 0xFFFFFFFF, weights, len(entries)).astype(np.int64)
+        await asyncio.sleep(0)
+    return list(zip(entries, sums.tolist(), strict=True))
+
+
+def _line(entry: Entry, counts: list[int], share: float, node_count: int) -> answers.PlanLine:
+    leaf_count, planned_count, planned_bytes, missing_count, extra_count = counts
+    return answers.PlanLine(
+        name=entry.name,
+        leaf_count=leaf_count,
+        copies=entry.copies,
+        planned_count=planned_count,
+        planned_bytes=planned_bytes,
+        missing_count=missing_count,
+        extra_count=extra_count,
+        why=_reason(entry, planned_count, leaf_count, share, node_count),
+    )
+
+
+def _reason(entry: Entry, planned_count: int, block_count: int, share: float, node_count: int) -> str:
+    """In a sentence what the count comes from; why single blocks went here is `plan_why`."""
+    copies = min(entry.copies, node_count)
+    whole = copies * block_count
+    text = f"{planned_count:,} of {copies} × {block_count:,} copies"
+    if whole:
+        text += f" ({planned_count / whole:.0%}); this node offers {share:.0%} of the room of {_machines(node_count)}"
+    if copies < entry.copies:
+        text += f"; {entry.copies} copies were asked for, but only {_machines(node_count)} can take one each"
+    return text
+
+
+def _machines(count: int) -> str:
+    return "1 machine" if count == 1 else f"{count:,} machines"
+
+
+def _share(made: Made) -> float:
+    """This node's part of the planned room."""
+    total = sum(node.room_bytes for node in made.view.nodes)
+    mine = sum(node.room_bytes for node in made.view.nodes if node.id == made.view.me)
+    return mine / total if total else 0.0
+
+
+async def _explain(node: Node, made: Made, rows: Rows) -> tuple[str, ...]:
+    """In a thread: explaining may cost as much as planning, up to seconds."""
+    planner, view = made.rule.planner if made.rule else node.planner, made.view
+    if not isinstance(planner, ExplainingPlanner) or not len(rows):
+        return ()
+    if made.rule is not None:
+        view = replace(view, blocks=rows.blocks) if (*rows.copies, *rows.priority) in made.demand.size_bytes else view
+    elif len(view.blocks) < made.demand.block_count:
+        view = replace(view, blocks=await asyncio.to_thread(node.engine.table.snapshot().blocks))
+    row = int(np.searchsorted(view.blocks.keys, rows.keys[0]))
+    if view.blocks.keys[row : row + 1].tolist() != rows.keys.tolist():
+        return ()
+    lines = await asyncio.to_thread(planner.explain, view, row)
+    names = {cid.peer_id(info.id): info.name for info in node.engine.nodes()}
+    return tuple(_named(line, names) for line in lines)
+
+
+def _named(line: str, names: dict[str, str]) -> str:
+    """Planners know nodes by id alone; people know their names."""
+    for peer_id, name in names.items():
+        line = line.replace(peer_id, name)
+    return line

@@ -1,0 +1,118 @@
+"""What can be lost by a change, and whether it would be refused. Changes nothing.
+
+Asked of the node that would be changed, since only that node knows what its store uses.
+"""
+
+from __future__ import annotations
+
+from ralnode.api import RefusedError, Usage, UsageError
+from ralnode.api.policy_text import undo_sentence
+from ralnode.api.quantities import format_duration, format_size
+from ralnode.blocks.capacity import refusal as capacity_refusal
+from ralnode.control.commands.departure import lacking_room, live_nodes
+from ralnode.control.commands.lookup import find_dead_node
+from ralnode.control.protocol.answers import ChangePreview
+from ralnode.control.protocol.params import PreviewParams
+from ralnode.engine.engine import Engine
+from ralnode.namespace.query import totals
+from ralnode.node.node import Node
+
+
+async def preview(node: Node, params: PreviewParams) -> ChangePreview:
+    match params.action:
+        case "remove":
+            return await _remove(node, params.path.strip("/"), now=params.now)
+        case "capacity":
+            return _capacity(node.engine, await node.storage.measure(), params)
+        case "drain":
+            return _drain(node.engine, one_copy=params.one_copy)
+        case "stop":
+            return _stop(node.engine, params.away_minutes)
+        case _:
+            return _forget(node.engine, params.node)
+
+
+async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
+    path = await node.namespace.reader.resolve(path, with_trash=now)
+    is_in_dag = await node.namespace.expander.is_within(path)
+    if is_in_dag and now:
+        return ChangePreview(path, (f"Deletes {path} from all machines, at once.",), ("This cannot be undone.",))
+    if now:  # also what is in the trash already
+        count, size_bytes = await node.namespace.look(lambda names: totals.version_totals(names.table, path))
+        if not count:
+            await node.namespace.stat(path)  # raises, unless it is an empty folder
+        line = f"Deletes {path} with all its versions ({format_size(size_bytes)}) from all machines, at once."
+        return ChangePreview(path, (line,), ("This cannot be undone.",))
+    what = path
+    if not is_in_dag:
+        await node.namespace.stat(path)
+        _, size_bytes = await node.namespace.look(lambda names: totals.shown_totals(names.table, path))
+        what = f"{path} ({format_size(size_bytes)})"
+    kept = await node.namespace.look(lambda names: totals.keep_times(names.table, path))
+    if not min(kept):
+        return ChangePreview(path, (f"Deletes {what}.",), (undo_sentence(kept),))
+    return ChangePreview(path, (f"Moves {what} to the trash. {undo_sentence(kept)}",))
+
+
+def _capacity(engine: Engine, usage: Usage, params: PreviewParams) -> ChangePreview:
+    name, capacity_bytes = engine.me.name, params.capacity_bytes
+    if capacity_bytes is None:
+        raise UsageError("a preview of a new capacity needs the capacity. Nothing was changed")
+    reason = capacity_refusal(usage, capacity_bytes)
+    line = f"{name} shares {format_size(usage.capacity_bytes)} now."
+    if not reason and capacity_bytes < usage.capacity_bytes:
+        less_bytes = usage.capacity_bytes - capacity_bytes
+        if capacity_bytes < usage.used_bytes - usage.cache_bytes:
+            line += " Other machines take over what no longer fits. It stays here until they have it."
+        return _room(engine, (line,), max(0, engine.me.room_bytes - less_bytes), one_copy=params.one_copy)
+    return ChangePreview(name, (line,), refusal=f"It cannot: {reason}." if reason else "")
+
+
+def _drain(engine: Engine, *, one_copy: bool) -> ChangePreview:
+    name = engine.me.name
+    lines = (
+        f"The other machines copy everything that {name} has. It stays online, and you can undo this.",
+        f"Then you can switch {name} off without losing anything.",
+    )
+    if not any(info.id != engine.me.id and not info.draining for info in live_nodes(engine)):
+        return ChangePreview(name, lines, refusal="No other machine is online to take its files.")
+    return _room(engine, lines, 0, one_copy=one_copy)
+
+
+def _room(engine: Engine, lines: tuple[str, ...], room_bytes: int, *, one_copy: bool) -> ChangePreview:
+    """Whether the others have room for what this node would let go of."""
+    reason, is_one_left = lacking_room(engine, room_bytes)
+    if not reason:
+        return ChangePreview(engine.me.name, lines)
+    if one_copy and is_one_left:
+        return ChangePreview(engine.me.name, lines, (f"{reason}.",))
+    return ChangePreview(engine.me.name, lines, refusal=f"{reason}.", one_copy_helps=is_one_left)
+
+
+def _stop(engine: Engine, away_minutes: float) -> ChangePreview:
+    """Nobody asks for it but people, so what would be out of reach is told in general: the status names it once it is off."""
+    me = engine.me
+    wait = format_duration(60 * away_minutes) if away_minutes else "a minute"
+    lines = (
+        f"{me.name} stops. You can start it again only on the machine itself.",
+        f"If it is not back after {wait}, the other machines replace its copies.",
+    )
+    others = [info for info in live_nodes(engine) if info.id != me.id]
+    is_alone = me.copy_bytes > 0 and (not others or not engine.copies().is_whole)
+    return ChangePreview(me.name, lines, _only_here(me.name) if is_alone and not engine.is_drained else ())
+
+
+def _forget(engine: Engine, word: str) -> ChangePreview:
+    try:
+        found = find_dead_node(engine, word)
+    except RefusedError as error:
+        return ChangePreview(word, (), refusal=str(error).removesuffix(" Nothing was changed"))
+    lines = (
+        f"The other machines replace the copies that were on {found.name} at once.",
+        "If it comes back, it is a member again, with everything on its disk.",
+    )
+    return ChangePreview(found.name, lines, () if engine.copies().is_whole else _only_here(found.name))
+
+
+def _only_here(name: str) -> tuple[str, ...]:
+    return (f"Some files do not have all their copies yet: without {name} some of them may not open.",)

@@ -1,0 +1,31 @@
+"""Commands that only look: status, nodes, sources, plugins, configuration."""
+
+from __future__ import annotations
+
+from ralnode.api import ClusterStatus
+from ralnode.control.protocol import answers
+from ralnode.control.protocol.params import Nothing
+from ralnode.core.plugins.host import PluginsAnswer
+from ralnode.core.plugins.selection import effective
+from ralnode.node.node import Node
+
+
+async def status(node: Node, _params: Nothing) -> ClusterStatus:
+    return node.status()
+
+
+async def nodes(node: Node, _params: Nothing) -> answers.NodesAnswer:
+    return answers.NodesAnswer(node.status().nodes)
+
+
+async def plugins(node: Node, _params: Nothing) -> PluginsAnswer:
+    return node.plugins.report(node.chosen.active)
+
+
+async def config(node: Node, _params: Nothing) -> answers.ConfigAnswer:
+    found = node.config
+    rows = tuple(
+        answers.ConfigRow(key, answers.format_value(value), origin)
+        for key, value, origin in effective(found, node.chosen)
+    )
+    return answers.ConfigAnswer(rows, str(found.path or ""), found.warnings)

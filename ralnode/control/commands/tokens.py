@@ -1,0 +1,69 @@
+"""`token`: what programs sign in with. Some are for the status page of one machine, which keeps them, and some for the gateways of all machines."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from ralnode.api import Door, ManagedUi, NotFoundError, ProgramKey, UsageError
+from ralnode.control.commands.mutations import page_of
+from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
+from ralnode.control.protocol.params import TokenParams
+from ralnode.files.tree.keys import SCOPES
+from ralnode.node.node import Node
+
+_NO_PAGE: Final = "this node has no status page with sign-in; see [use] ui in the configuration"
+
+
+async def token(node: Node, params: TokenParams) -> TokensAnswer:
+    page = page_of(node)
+    if params.action == "remove":
+        await _remove(node, page, params.name)
+    if params.action != "add":
+        return await _answer(node, page)
+    if all(each.name != params.name for each in (await _answer(node, page)).tokens):
+        return await _add(node, page, params)
+    raise UsageError(f"there is a key {params.name!r} already. Nothing was changed. To replace it, remove it first")
+
+
+async def _add(node: Node, page: ManagedUi | None, params: TokenParams) -> TokensAnswer:
+    if set(params.scopes).isdisjoint(SCOPES):
+        if params.folder:
+            raise UsageError("only keys with the scope read or write can be for one folder. Nothing was changed")
+        node.check_clock()  # the key expires by this date
+        return await _answer(node, page, await _tell(page, "add_token", params))
+    if not set(params.scopes) <= set(SCOPES):
+        raise UsageError("read and write cannot be combined with other scopes. Nothing was changed")
+    if params.days != TokenParams().days:  # the command line sends the default with every key
+        raise UsageError("a key with the scope read or write cannot expire; leave the days out. Nothing was changed")
+    key = await node.program_keys.add(params.name, "write" if "write" in params.scopes else "read", params.folder)
+    return await _answer(node, page, key=key)
+
+
+async def _remove(node: Node, page: ManagedUi | None, name: str) -> None:
+    if name in node.program_keys.all():
+        await node.program_keys.remove(name)
+    elif page is None:
+        raise NotFoundError(f"there is no key {name[:80]!r}; see: ralnode key list")
+    else:
+        await _tell(page, "remove_token", TokenParams(name=name))
+
+
+async def _tell(page: ManagedUi | None, action: str, params: TokenParams) -> Any:
+    if page is None:
+        raise NotFoundError(_NO_PAGE)
+    return await page.administer(action, {"name": params.name, "scopes": params.scopes, "days": params.days})
+
+
+async def _answer(node: Node, page: ManagedUi | None, table: Any = None, key: ProgramKey | None = None) -> TokensAnswer:
+    table = table or (await page.administer("show", {}) if page is not None else {})
+    tokens = [
+        TokenLine(each["name"], tuple(each["scopes"]), each["expires_unix_ms"]) for each in table.get("tokens", ())
+    ]
+    tokens += [TokenLine(each.name, (each.scope,), folder=each.folder) for each in node.program_keys.all().values()]
+    doors = [each.service for each in node.gateways if isinstance(each.service, Door)] if key else []
+    return TokensAnswer(
+        page_url=getattr(page, "url", ""),
+        tokens=tuple(tokens),
+        secret=key.secret if key else table.get("token", ""),
+        sign_in=tuple(SignInLines(*door.sign_in(node.engine.me.addresses[0].host, key)) for door in doors if key),
+    )

@@ -1,0 +1,44 @@
+"""The command `uploads`, which lists or ends the unfinished uploads of all machines that are online."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import asdict, replace
+from typing import Final
+
+from ralnode.api import NodeInfo, NotFoundError, RalnodeError
+from ralnode.control.protocol.jsonable import from_jsonable
+from ralnode.control.protocol.upload_answers import UploadsAnswer, UploadsParams
+from ralnode.control.protocol.wire import decode_answer, encode
+from ralnode.node.node import Node
+
+_ANSWER_SECONDS: Final = 10.0
+"""A peer that has just gone offline holds up `du` and `rm` for no longer."""
+
+
+async def uploads(node: Node, params: UploadsParams, *, asks_all: bool = True) -> UploadsAnswer:
+    """List or end the uploads here and on the peers.
+
+    Without `asks_all`, only the peers that have announced paused uploads are asked, so a slow peer without any costs no time.
+    """
+    engine, path = node.engine, await node.tree.resolve(params.path.strip("/"))
+    own = await node.writes.end_unfinished(path) if params.end else node.writes.unfinished(path)
+    online = [each for each in engine.nodes() if each.id != engine.me.id and each.id in engine.live()]
+    peers = [each for each in online if asks_all or each.upload_bytes]
+    passed_on = replace(params, path=path, only_here=True)
+    answers = [] if params.only_here else await asyncio.gather(*(_ask(node, peer, passed_on) for peer in peers))
+    return UploadsAnswer(
+        (*own, *(upload for answer in answers for upload in answer.uploads)),
+        tuple(name for answer in answers for name in answer.unanswered),
+    )
+
+
+async def _ask(node: Node, peer: NodeInfo, params: UploadsParams) -> UploadsAnswer:
+    try:
+        async with asyncio.timeout(_ANSWER_SECONDS):
+            answer = await node.transport.command(node.engine.peer(peer.id), encode("uploads", asdict(params)))
+        return from_jsonable(UploadsAnswer, decode_answer(answer))
+    except NotFoundError:  # a release before 0.3.0 lacks the command
+        return UploadsAnswer(unanswered=(f"{peer.name} (it needs a newer ralnode)",))
+    except (RalnodeError, TimeoutError):
+        return UploadsAnswer(unanswered=(peer.name,))

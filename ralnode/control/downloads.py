@@ -1,0 +1,183 @@
+"""`GET /v1/read`, `/v1/list`, `/v1/watch`: files, folders and the status, streamed with bounded memory."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+
+from ralnode.api import Listed, Reading, UnavailableError, UsageError
+from ralnode.api.finding import FolderSize
+from ralnode.api.tree_answers import ListingLine
+from ralnode.blocks.circuit_breaker import bulk_read
+from ralnode.control.commands.registry import run
+from ralnode.control.protocol.frames import MEDIA_TYPE, Entry, Frame, Tag
+from ralnode.control.protocol.jsonable import to_jsonable
+from ralnode.control.streams import NDJSON, Answer
+from ralnode.control.tree_frames import TreeWriter, entry_of
+from ralnode.core.config.parsing import parse_query
+from ralnode.dag import cid
+from ralnode.engine.cluster.node_records import PREFIX
+from ralnode.files.tree.name_finder import line_of
+from ralnode.namespace.integrity.repair_state import has_holes
+from ralnode.namespace.model.rows import joined
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.node.node import Node
+from ralnode_backup.archive import pack
+from ralnode_backup.collector import Origin, collect, incomplete_names
+from ralnode_import.car_export import car_of
+
+PIECE_BYTES = 256 * 1024
+_SIZED_AT_ONCE = 500
+
+
+@dataclass(frozen=True, slots=True)
+class ReadQuery:
+    ref: str
+    """NAME, NAME/path, CID or CID/path."""
+    offset: int = 0
+    length: int | None = None
+    keep_going: bool = False
+    """Report what cannot be read inside a folder, and send the rest."""
+
+    def __post_init__(self) -> None:
+        if self.offset < 0 or (self.length is not None and self.length < 0):
+            raise ValueError("offset and length must not be negative")
+
+
+@dataclass(frozen=True, slots=True)
+class ListQuery:
+    ref: str
+
+
+@dataclass(frozen=True, slots=True)
+class ExportQuery:
+    ref: str = ""
+    """As of ListQuery; empty: everything, as one folder."""
+
+
+@dataclass(frozen=True, slots=True)
+class WatchQuery:
+    old_keys: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class Nothing:
+    pass
+
+
+class Downloads:
+    """The routes that read."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+
+    async def read(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
+        """Frames of a file, folder or symlink; a range only of a file."""
+        asked = parse_query(ReadQuery, query, "read")
+        top = await self._node.api.open(asked.ref)
+        if (asked.offset or asked.length is not None) and top.kind != "file":
+            raise UsageError(f"{asked.ref!r} is a {top.kind}; only files have ranges. Leave --offset and --length out")
+        await answer.begin(MEDIA_TYPE)
+        async with TreeWriter(answer, keeps_going=asked.keep_going) as writer:
+            await writer.entry(top, "", asked.offset, asked.length)
+            if top.kind == "directory":
+                with bulk_read():
+                    await writer.below(top)
+
+    async def list(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
+        """A line with the thing itself, then one per entry of a folder, in the order of the DAG."""
+        asked = parse_query(ListQuery, query, "list")
+        try:
+            top = await self._node.api.open(asked.ref)
+        except UnavailableError:  # opening a small file reads it, and its name alone says enough
+            if (line := await self._lost_file(asked.ref)) is None:
+                raise
+            await answer.begin(NDJSON)
+            await answer.line(to_jsonable(line))
+            await answer.end()
+            return
+        damaged = await self._node.namespace.damaged.paths()
+        path = await self._node.namespace.reader.resolve(asked.ref.strip("/")) if damaged.files else ""
+
+        def mark(path: str, root: bytes) -> dict[str, int]:
+            """The root counts for earlier versions and CIDs, which have no path among the present names."""
+            count = damaged.count(path) or int(root in damaged.roots)
+            return {"unreadable_count": count} if count else {}
+
+        await answer.begin(NDJSON)
+        old_keys = {"ticket": ""}  # of 5bd0c8b, always empty
+        await answer.line(to_jsonable(entry_of(top, top.name)) | old_keys | mark(path, top.cid))
+        if top.kind == "directory":
+            async for listed, size in self._with_sizes(asked.ref, top):
+                kind = "" if listed.is_folder is None else "directory" if listed.is_folder else "file"
+                root = cid.to_text(listed.cid) if listed.cid else ""
+                facts = {"mtime_unix_ms": listed.mtime_ms, "kind": kind} | mark(joined(path, listed.name), listed.cid)
+                facts |= {"file_count": size.file_count, "total_bytes": size.size_bytes} if size else {}
+                await answer.line({"path": listed.name, "cid": root, "size_bytes": listed.size_bytes, **facts})
+        await answer.end()
+
+    async def _with_sizes(self, reference: str, folder: Reading) -> AsyncIterator[tuple[Listed, FolderSize | None]]:
+        """Yield the entries of a folder, its subfolders with their sizes. What came by a CID has its own."""
+        if folder.cid:
+            async for listed in folder.entries():
+                yield listed, None
+            return
+        top, time_ms = await self._node.tree.locate(reference)
+        entries = folder.entries()
+        while batch := [each for _ in range(_SIZED_AT_ONCE) if (each := await anext(entries, None))]:
+            paths = [joined(top.path, each.name) for each in batch if each.is_folder and not each.cid]
+            sizes = await self._node.tree.folder_sizes(paths, time_ms)
+            for listed in batch:
+                yield listed, sizes.get(joined(top.path, listed.name))
+
+    async def _lost_file(self, reference: str) -> ListingLine | None:
+        namespace = self._node.namespace
+        path = await namespace.reader.resolve(reference.strip("/"))
+        seen = await namespace.look(partial(ReadTransaction.stat, path=path))
+        return None if seen is None or seen.is_folder else replace(line_of(seen), unreadable_count=1)
+
+    async def watch(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
+        """The status now and after every change, a line each, until the client hangs up."""
+        asked = parse_query(WatchQuery, query, "watch")
+        await answer.begin(NDJSON)
+        await answer.line(await run(self._node, "status", {}, old_keys=asked.old_keys))
+        async for _ in self._node.api.changes():
+            await answer.line(await run(self._node, "status", {}, old_keys=asked.old_keys))
+        await answer.end()
+
+    async def export(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
+        """As `read` would a file: the bytes of a CARv1 with the root that the ENTRY names, or with that of everything."""
+        asked = parse_query(ExportQuery, query, "export")
+        found = await self._node.api.open(asked.ref)
+        roots = [
+            found.cid
+            or await self._node.folders.cid_of(await self._node.namespace.reader.resolve(asked.ref.strip("/")))
+        ]
+        await answer.begin(MEDIA_TYPE)
+        async with TreeWriter(answer) as writer:
+            await writer.frame(Entry("", "file", cid=cid.to_text(roots[0]) if len(roots) == 1 else "").encode())
+            async with self._node.namespace.reader.fallbacks.advising(asked.ref.strip("/"), found.cid):
+                async for piece in car_of(self._node.api, roots):
+                    await writer.data(piece)
+            await writer.frame(Frame(Tag.FILE_END))
+
+    async def backup(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
+        """What of this node cannot be had again, as frames of one file. Whoever may ask this can be this node afterwards: like the
+        join code it is for those who own the machine, and only on the socket."""
+        parse_query(Nothing, query, "backup")
+        node = self._node
+        if node.engine.files.is_lost and await node.keeper.look(lambda looking: has_holes(looking.table)):
+            raise incomplete_names()
+        state = await node.storage.load_state(PREFIX)
+        names = await node.keeper.news_for({})
+        contents = await asyncio.to_thread(collect, Origin(node.identity, node.data.path, node.config), state, names)
+        archive = await asyncio.to_thread(pack, contents)
+        node.say("info", "a backup of this node's identity and catalogue was made")
+        await answer.begin(MEDIA_TYPE)
+        async with TreeWriter(answer) as writer:
+            await writer.frame(Entry("", "file", len(archive)).encode())
+            for at in range(0, len(archive), PIECE_BYTES):
+                await writer.data(archive[at : at + PIECE_BYTES])
+            await writer.frame(Frame(Tag.FILE_END))

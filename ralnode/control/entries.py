@@ -1,0 +1,98 @@
+"""The frames of an upload as the entries that the ingest takes: pulled piece by piece, so that a slow disk slows the client.
+Files that the client has lent are read by the ingest itself."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from typing import TypeAlias
+
+from ralnode.api import UsageError
+from ralnode.control.protocol.frames import Entry, Frame, FrameReader, Tag
+from ralnode.files.ingest.model import PassedFile, UploadEntry, WithdrawnError
+
+Take: TypeAlias = Callable[[bytes], PassedFile | None]
+"""The file that was lent with a token."""
+
+
+class UploadStream:
+    """One upload. The chunks of an entry are read before the next entry, or not at all."""
+
+    def __init__(self, body: AsyncIterator[bytes], take: Take) -> None:
+        self._frames = _frames(body)
+        self._take = take
+        self._in_file = False
+        self.left_out: set[str] = set()
+        self.accepts_partial = False
+        """Both are known once all entries have been read."""
+
+    async def entries(self) -> AsyncIterator[UploadEntry]:
+        """Raises UsageError for a malformed stream, or one that ends without its END."""
+        while True:
+            frame = await self._next()
+            if self._in_file:
+                self._in_file = frame.tag != Tag.FILE_END
+                continue
+            if frame.tag in (Tag.LEFT_OUT, Tag.END):
+                self.left_out.update(filter(None, frame.payload.decode("utf-8", "replace").split("\0")))
+            if frame.tag == Tag.LEFT_OUT:
+                continue
+            if frame.tag == Tag.END:
+                self.accepts_partial = bool(frame.payload)
+                await anext(self._frames, None)  # at the end of the body it is noticed when the client hangs up
+                return
+            if frame.tag != Tag.ENTRY:
+                raise UsageError(f"malformed upload: {frame.tag.name} at the wrong place")
+            entry = Entry.decode(frame.payload)
+            self._in_file = entry.kind == "file"
+            yield UploadEntry(
+                path=entry.path,
+                kind=entry.kind,
+                size_bytes=entry.size_bytes,
+                target=entry.target,
+                origin=entry.origin,
+                mtime_ns=entry.mtime_ns,
+                is_executable=entry.is_executable,
+                offset=entry.offset,
+                mode=entry.mode,
+                inode=entry.inode,
+                ctime_ns=entry.ctime_ns,
+                lineage=entry.lineage,
+                since_ms=entry.since_ms,
+                birth_ns=entry.birth_ns,
+                chunks=self._chunks() if entry.kind == "file" else None,
+                lent=self._lent(entry.token) if entry.token else None,
+            )
+
+    def _lent(self, token: str) -> PassedFile:
+        try:
+            lent = self._take(bytes.fromhex(token))
+        except ValueError:
+            lent = None
+        if lent is None:
+            raise UsageError("the upload names a file that the node did not receive. Nothing was added; try again")
+        return lent
+
+    async def _chunks(self) -> AsyncIterator[bytes]:
+        while self._in_file:
+            frame = await self._next()
+            if frame.tag == Tag.FILE_END:
+                self._in_file = False
+                if frame.payload:
+                    raise WithdrawnError("the file could not be read to its end. Nothing was added")
+            elif frame.tag == Tag.DATA:
+                yield frame.payload
+            else:
+                raise UsageError(f"malformed upload: {frame.tag.name} in the middle of a file")
+
+    async def _next(self) -> Frame:
+        frame = await anext(self._frames, None)
+        if frame is None:
+            raise UsageError("the upload was cut off. Nothing was added; run the same command again to resume")
+        return frame
+
+
+async def _frames(body: AsyncIterator[bytes]) -> AsyncIterator[Frame]:
+    reader = FrameReader()
+    async for piece in body:
+        for frame in reader.feed(piece):
+            yield frame

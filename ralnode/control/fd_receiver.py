@@ -1,0 +1,100 @@
+"""`FdReceiver`: a second unix socket, beside the control socket, over which a client hands open files to the node.
+
+The node then reads them itself instead of being sent their content, which costs more than hashing it. It reads with the
+rights of the client, who has opened the file: it is never asked to open anything by name.
+
+A client sends 16 bytes of its own choice, a *token*, with one descriptor; the answer is one byte, TAKEN or REFUSED. The
+entry of an upload then names the token. A file is lent until the client hangs up: whatever is not closed by then is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from pathlib import Path
+from typing import Final
+from weakref import WeakSet
+
+from ralnode.api.serve import BACKLOG
+from ralnode.control.protocol.socket_path import REFUSED, TAKEN, TOKEN_BYTES, lending_path
+from ralnode.control.server import CONNECTIONS_MAX, bind
+from ralnode.files.ingest.model import PassedFile
+
+LENT_MAX: Final = 128
+"""Open at once. Beyond it clients are refused, and send the content."""
+_FLAGS: Final = getattr(socket, "MSG_CMSG_CLOEXEC", 0)
+
+
+class FdReceiver:
+    """`async with FdReceiver(control_socket):`; the socket is gone afterwards. Without a path short enough for one nothing
+    is lent."""
+
+    def __init__(self, control_socket: Path) -> None:
+        self._path = lending_path(control_socket)
+        self._listener: socket.socket | None = None
+        self._lent: dict[socket.socket, WeakSet[PassedFile]] = {}
+        """By connection: what is open."""
+        self._waiting: dict[bytes, PassedFile] = {}
+        """By token: not asked for yet."""
+
+    async def __aenter__(self) -> FdReceiver:
+        """Raises LocalError when the socket cannot be made."""
+        if self._path is not None:
+            self._listener = bind(self._path)
+            self._listener.listen(BACKLOG)
+            asyncio.get_running_loop().add_reader(self._listener, self._accept)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        for connection in list(self._lent):
+            self._hang_up(connection)
+        if self._listener is not None and self._path is not None:
+            asyncio.get_running_loop().remove_reader(self._listener)
+            self._listener.close()
+            self._listener = None
+            with contextlib.suppress(OSError):
+                self._path.unlink()
+
+    def take(self, token: bytes) -> PassedFile | None:
+        """The file that came with this token, once; it is the caller's now."""
+        return self._waiting.pop(token, None)
+
+    def _accept(self) -> None:
+        assert self._listener is not None
+        with contextlib.suppress(OSError):  # it has hung up already
+            connection, _ = self._listener.accept()
+            if len(self._lent) == CONNECTIONS_MAX:
+                connection.close()
+                return
+            connection.setblocking(False)
+            self._lent[connection] = WeakSet()
+            asyncio.get_running_loop().add_reader(connection, self._receive, connection)
+
+    def _receive(self, connection: socket.socket) -> None:
+        try:
+            token, descriptors, _, _ = socket.recv_fds(connection, TOKEN_BYTES, 1, _FLAGS)
+            lent = [PassedFile(descriptor) for descriptor in descriptors]
+            if len(token) == TOKEN_BYTES:
+                connection.send(TAKEN if self._keep(connection, token, lent) else REFUSED)
+            else:  # it has hung up, or speaks another language
+                self._hang_up(connection)
+        except BlockingIOError:
+            return
+        except OSError:
+            self._hang_up(connection)
+
+    def _keep(self, connection: socket.socket, token: bytes, lent: list[PassedFile]) -> bool:
+        if len(lent) != 1 or token in self._waiting or sum(map(len, self._lent.values())) >= LENT_MAX:
+            return False
+        self._waiting[token] = lent[0]
+        self._lent[connection].add(lent[0])
+        return True
+
+    def _hang_up(self, connection: socket.socket) -> None:
+        asyncio.get_running_loop().remove_reader(connection)
+        connection.close()
+        lent = self._lent.pop(connection)
+        self._waiting = {token: each for token, each in self._waiting.items() if each not in lent}
+        for each in lent:
+            each.close()

@@ -1,0 +1,1 @@
+"""The messages of the control socket, which the node and the command line share."""

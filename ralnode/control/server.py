@@ -1,0 +1,87 @@
+"""The control socket: bound with the owner's rights, an ASGI app behind it, closed within a stated time. No TCP."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import stat
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api import ConfigError, LocalError
+from ralnode.api.serve import AsgiServer, Limits
+from ralnode.control.peer_user import PeerUserProtocol
+
+CONNECTIONS_MAX: Final = 64
+"""At once; each holds at most a few MiB."""
+
+CLOSE_SECONDS: Final = 2.0
+"""For answers under way, of the 8 s that the whole node has to stop."""
+
+OWNER_AND_GROUP: Final = 0o660
+OWNER: Final = 0o600
+
+
+@contextlib.asynccontextmanager
+async def serve_control(app: Any, path: Path) -> AsyncIterator[None]:
+    """The socket is gone afterwards. Raises LocalError when another node listens there or the folder cannot be written."""
+    limits = Limits(CONNECTIONS_MAX, CLOSE_SECONDS, idle_seconds=5)
+    server = AsgiServer(app, limits, PeerUserProtocol)  # its clients are programs of the owner
+    await server.listen(bind(path))
+    try:
+        yield
+    finally:
+        with contextlib.suppress(OSError):
+            path.unlink()  # noqa: ASYNC240 - of one socket
+        await server.close()
+
+
+def bind(path: Path) -> socket.socket:
+    """A listening socket at `path` for its owner, and for its group if the folder lets the group in and no others.
+    A stale socket is removed first. Raises LocalError, ConfigError."""
+    _remove_stale(path)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    before = os.umask(0o177)  # from the first instant only the owner may connect
+    try:
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        listener.bind(str(path))
+    except OSError as error:
+        listener.close()
+        raise LocalError(
+            f"cannot make the control socket {path}: {error.strerror or error}. Choose another place with --socket PATH "
+            "or RALNODE_SOCKET"
+        ) from error
+    finally:
+        os.umask(before)
+    path.chmod(_mode(path))
+    listener.setblocking(False)
+    return listener
+
+
+def _mode(path: Path) -> int:
+    """The group may use the socket if the folder is open to the group only (systemd's RuntimeDirectoryMode=0750). A folder
+    that is open to all users does not show whom its owner trusts."""
+    return OWNER_AND_GROUP if path.parent.stat().st_mode & (stat.S_IXGRP | stat.S_IXOTH) == stat.S_IXGRP else OWNER
+
+
+def _remove_stale(path: Path) -> None:
+    try:
+        if not stat.S_ISSOCK(path.lstat().st_mode):
+            raise ConfigError(
+                f"cannot make the control socket {path}: there is a file that is not a socket. Move it away"
+            )
+    except FileNotFoundError:
+        return
+    except OSError as error:
+        raise LocalError(
+            f"cannot look at the control socket {path}: {error.strerror}. Choose another place with --socket PATH"
+        ) from error
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
+        try:
+            probe.connect(str(path))
+        except OSError:
+            path.unlink(missing_ok=True)
+            return
+    raise LocalError(f"another node is running with the control socket {path}; stop it first (ralnode stop)")

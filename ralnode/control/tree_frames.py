@@ -1,0 +1,179 @@
+"""A file or a whole folder of the cluster as frames, gathered so that 10,000 small files are not 30,000 small writes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Final, TypeAlias
+
+from ralnode.api import Listed, RalnodeError, Reading, RefusedError, UsageError
+from ralnode.api.filenames import unescape_name
+from ralnode.api.limits import READ_DEPTH_MAX
+from ralnode.control.protocol.frames import (
+    FRAME_BYTES_MAX,
+    Entry,
+    Frame,
+    Tag,
+    Unreadable,
+    check_path,
+    encode,
+    failure,
+    head,
+)
+from ralnode.control.streams import Answer
+from ralnode.dag import cid
+
+GATHER_BYTES: Final = 64 * 1024
+"""Sent at once when this much has come together."""
+
+OPENED_AHEAD: Final = 8
+"""Files of one block opened at once; each holds that block, 2 MiB at most."""
+
+_Child: TypeAlias = tuple[Listed, Reading | RalnodeError]
+
+
+class TreeWriter:
+    """Use as `async with`: leaving it sends END, or FAILURE when a RalnodeError leaves it (which ends there).
+
+    With `keeps_going`, what cannot be read inside a folder becomes an UNREADABLE frame instead.
+    """
+
+    def __init__(self, answer: Answer, *, keeps_going: bool = False) -> None:
+        self._keeps_going = keeps_going
+        self._answer = answer
+        self._gathered = bytearray()
+
+    async def __aenter__(self) -> TreeWriter:
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> bool:
+        if error is not None and not isinstance(error, RalnodeError):
+            return False
+        last = Frame(Tag.END) if error is None else failure(error)
+        self._gathered += encode(last)
+        await self._answer.end(bytes(self._gathered))
+        return True
+
+    async def frame(self, frame: Frame) -> None:
+        self._gathered += encode(frame)
+        if len(self._gathered) >= GATHER_BYTES:
+            await self._flush()
+
+    async def data(self, piece: bytes) -> None:
+        """Content, in as many frames as it takes."""
+        for start in range(0, len(piece), FRAME_BYTES_MAX):
+            part = piece[start : start + FRAME_BYTES_MAX] if len(piece) > FRAME_BYTES_MAX else piece
+            if len(part) >= GATHER_BYTES:  # gathering would copy it once more
+                await self._flush()
+                await self._answer.send(head(Tag.DATA, len(part)) + part)
+            else:
+                await self.frame(Frame(Tag.DATA, part))
+
+    async def entry(self, found: Reading, path: str, offset: int = 0, length: int | None = None) -> None:
+        """One entry with its content."""
+        await self.frame(entry_of(found, path).encode())
+        if found.kind == "file":
+            async for piece in found.read(offset, length):
+                await self.data(piece)
+            await self.frame(Frame(Tag.FILE_END))
+
+    async def below(self, top: Reading) -> None:
+        """All entries of a folder, depth first without recursion. Raises RefusedError for what no disk can hold."""
+        waiting = [("", _children(top))]
+        while waiting:
+            path, children = waiting[-1]
+            try:
+                found = await anext(children, None)
+            except RalnodeError as error:
+                await self._leave_out(path, error, is_folder=True)
+                found = None
+            if found is None:
+                waiting.pop()
+                continue
+            listed, child = found
+            name = _disk_name(listed)
+            inner = f"{path}/{name}".lstrip("/")
+            _check_name(name, inner)
+            if isinstance(child, RalnodeError):
+                await self._leave_out(inner, child, is_folder=bool(listed.is_folder))
+                continue
+            try:
+                await self.entry(child, inner)
+            except RalnodeError as error:
+                await self._leave_out(inner, error)
+            if child.kind == "directory":
+                if len(waiting) >= READ_DEPTH_MAX:
+                    raise RefusedError(f"the folder is more than {READ_DEPTH_MAX} levels deep at {inner[:80]!r}")
+                waiting.append((inner, _children(child)))
+
+    async def _leave_out(self, path: str, error: RalnodeError, *, is_folder: bool = False) -> None:
+        """Report an entry as unreadable; raise its error if the client wants all or nothing."""
+        if not self._keeps_going:
+            raise error
+        await self.frame(Unreadable(path, str(error), is_folder).encode())
+
+    async def _flush(self) -> None:
+        if self._gathered:
+            data = bytes(self._gathered)
+            self._gathered.clear()
+            await self._answer.send(data)
+
+
+def entry_of(found: Reading, path: str) -> Entry:
+    size = found.size_bytes if found.kind == "file" else 0
+    return Entry(
+        path, found.kind, size, found.target if found.kind == "symlink" else "", found.mtime_ms * 1_000_000,
+        found.is_executable, cid.to_text(found.cid) if found.cid else "", mode=getattr(found, "mode", None),
+    )  # fmt: skip
+
+
+async def _children(folder: Reading) -> AsyncIterator[_Child]:
+    """All entries, opened; those of one block several at a time. None is held open while a folder is gone into.
+
+    If the folder cannot be listed to its end, that is raised after the entries that could be.
+    """
+    batch: list[Listed] = []
+    fault: RalnodeError | None = None
+    try:
+        async for listed in folder.entries():
+            is_single = bool(listed.cid) and cid.codec_of(listed.cid) == cid.RAW
+            if batch and (not is_single or len(batch) == OPENED_AHEAD):
+                for child in await _open_all(folder, batch):
+                    yield child
+                batch = []
+            if is_single:
+                batch.append(listed)
+            else:
+                yield await _open(folder, listed)
+    except RalnodeError as error:
+        fault = error
+    for child in await _open_all(folder, batch):
+        yield child
+    if fault:
+        raise fault
+
+
+async def _open_all(folder: Reading, batch: list[Listed]) -> list[_Child]:
+    return await asyncio.gather(*(_open(folder, listed) for listed in batch))
+
+
+async def _open(folder: Reading, listed: Listed) -> _Child:
+    try:
+        return listed, await folder.child(listed)
+    except RalnodeError as error:
+        return listed, error
+
+
+def _disk_name(listed: Listed) -> str:
+    """Return the name that an entry had on its disk. Only rows are escaped: a DAG holds the bytes themselves."""
+    return listed.name if listed.found is None else unescape_name(listed.name).decode("utf-8", "surrogateescape")
+
+
+def _check_name(name: str, path: str) -> None:
+    """A folder made by somebody else may hold names that no file system takes, or that lead out of it."""
+    try:
+        if not name or "/" in name:
+            raise UsageError(f"{name!r} is no name")
+        check_path(path)
+    except UsageError as error:
+        raise RefusedError(f"the folder holds an entry that cannot be written to a disk: {error}") from error

@@ -1,0 +1,342 @@
+"""`POST /v1/add`, `/v1/add-offsets`, `/v1/add-from`, `/v1/import`: content in, NDJSON progress and the result out.
+
+With `/v1/add-room` and `/v1/add-blocks`, a client measures its source first if the node is short of room.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api import RalnodeError, UsageError
+from ralnode.api.limits import BLOCK_BYTES_MAX, COPIES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
+from ralnode.compat.node.added import describe_added
+from ralnode.control.entries import Take, UploadStream
+from ralnode.control.protocol.answers import AddedAnswer, AddProgress, RenamedFile, SkippedFile
+from ralnode.control.protocol.jsonable import to_jsonable
+from ralnode.control.protocol.wire import error_table
+from ralnode.control.streams import JSON, NDJSON, Answer
+from ralnode.core.config.parsing import parse_query
+from ralnode.dag import cid
+from ralnode.dag.errors import DagError
+from ralnode.dag.profile import V1_2025, choose
+from ralnode.files.ingest import Added, AddOptions, Progress, UploadEntry, UploadFile
+from ralnode.files.ingest.ingest import uploaded_totals, upper_bound
+from ralnode.files.ingest.model import DIRECTORY, Report
+from ralnode.files.write.sizes import Measurement
+from ralnode.localfs.measurement import BLOCKS_ASKED_MAX
+from ralnode.localfs.walk import brief_reason
+from ralnode.namespace.write.add_rules import Outcome, machine_mark
+from ralnode.node.node import Node
+from ralnode_import.car_import import CarImport, car_bound
+
+PROGRESS_SECONDS: Final = 0.2
+"""Between two lines of progress."""
+
+OFFSETS_BYTES_MAX: Final = 4 << 20
+"""256 files with paths of 4 KiB, escaped."""
+
+FILES_ASKED_MAX: Final = 1024
+
+
+@dataclass(frozen=True, slots=True)
+class AddQuery:
+    """What all ways of adding can be told."""
+
+    name: str = ""
+    copies: int | None = None
+    priority: int | None = None
+    profile: str = V1_2025.name
+    chunk_size: str | None = None
+    max_links: int | None = None
+    raw_leaves: bool | None = None
+    content_bytes: int = 0
+    here_bytes: int = 0
+    """Of `content_bytes`, what is here of an earlier, interrupted upload."""
+    entry_count: int = 0
+    link: bool = False
+    """By reference; every file is lent, as a proof that the client may read it."""
+    places: tuple[str, ...] = ()
+    """Where to pull `cid` from; see `NodeApi.pull`."""
+    cid: str = ""
+    insecure: bool = False
+    """Take any certificate."""
+    to: str = ""
+    """The folder that it goes into."""
+    origin: str = ""
+    """Where it lies, for the next time."""
+    replace: bool = False
+    mirror: bool = False
+    keep_both: bool = False
+    checksum: bool = False
+    confirm: bool = False
+    """Of `add-offsets`: ask which files are stored, before their originals are removed."""
+    is_car: bool = False
+    """Of `add-room`: the source is a CAR file."""
+    new_bytes: int | None = None
+    changed_bytes: int = 0
+    """The `Measurement` of a client that has hashed its source."""
+
+    def __post_init__(self) -> None:
+        if self.keep_both and (self.replace or self.mirror):
+            raise ValueError("keep_both contradicts replace and mirror")
+        if self.copies is not None and not 1 <= self.copies <= COPIES_MAX:
+            raise ValueError(f"copies = {self.copies}: from 1 to {COPIES_MAX} copies can be kept")
+        if self.priority is not None and abs(self.priority) > PRIORITY_MAX:
+            raise ValueError(f"priority = {self.priority}: from -{PRIORITY_MAX} to {PRIORITY_MAX} are possible")
+        if min(self.content_bytes, self.here_bytes, self.entry_count, self.new_bytes or 0, self.changed_bytes) < 0:
+            raise ValueError("sizes must not be negative")
+        if FORBIDDEN_IN_NAMES.search(self.name) or len(self.name.encode("utf-8", "replace")) > 1024:
+            raise ValueError(f"name = {self.name[:80]!r}: must be printable and at most 1,024 bytes")
+
+    @property
+    def measurement(self) -> Measurement | None:
+        return None if self.new_bytes is None else Measurement(self.new_bytes, self.changed_bytes)
+
+    def options(self, machine: str = "") -> AddOptions:
+        """`machine`: where the client runs, so that equal paths on two are told apart. Raises UsageError for parameters of the cut that make
+        no sense."""
+        cut = {"chunk_size": self.chunk_size, "max_links": self.max_links, "raw_leaves": self.raw_leaves}
+        try:
+            profile = choose(self.profile, **cut)  # type: ignore[arg-type]
+        except DagError as error:
+            raise UsageError(str(error)) from error
+        return AddOptions(
+            self.name, profile, self.link, to=self.to, origin=f"{machine}{self.origin}" if self.origin else "",
+            replaces=self.replace, mirrors=self.mirror, keeps_both=self.keep_both, rereads=self.checksum,
+            is_explicit=True, skips_failed=True,
+            asked={name: value for name in ("copies", "priority") if (value := getattr(self, name)) is not None},
+        )  # fmt: skip
+
+
+class Uploads:
+    """The routes that add: content becomes durable first, then it is published."""
+
+    def __init__(self, node: Node, take: Take) -> None:
+        self._node = node
+        self._take = take
+
+    async def _options(self, asked: AddQuery) -> AddOptions:
+        options = asked.options(machine_mark(self._node.engine.me))
+        return options.at(await self._node.namespace.reader.resolve_new(options.place.path, replaces=asked.replace))
+
+    async def add(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
+        """Frames in (see control/protocol/frames.py)."""
+        asked = parse_query(AddQuery, query, "add")
+        options = await self._options(asked)
+        announced = uploaded_totals(asked.content_bytes, asked.entry_count, options.profile, asked.here_bytes)
+        name, stream = options.name or "upload", UploadStream(body, self._take)
+
+        entries = self._not_ours(stream.entries()) if asked.link else stream.entries()
+
+        ingest, earlier = self._node.ingest, self._node.ingest.earlier(options)
+
+        async def work(report: Report) -> list[Added]:
+            added = await ingest.add_tree(
+                name,
+                entries,
+                announced,
+                options,
+                report,
+                spool_folder=self._node.data.path,
+                measurement=asked.measurement,
+            )
+            assert added.transaction is not None
+            async with added.transaction:
+                if added.failed and not (stream.accepts_partial and added.files):
+                    raise next(iter(added.failed.values()))
+                left_out = frozenset(stream.left_out).union(item.pool_path for item in added.failed)
+                return [replace(added, place=replace(added.place, left_out=left_out), earlier=earlier)]
+
+        await self._tell(answer, work)
+
+    async def _not_ours(self, entries: AsyncIterator[UploadEntry]) -> AsyncIterator[UploadEntry]:
+        """Raises UsageError for a file of the node's own data folder: keys, and segments that change."""
+        async for entry in entries:
+            if await asyncio.to_thread(_lies_in, entry.origin, self._node.data.path):
+                raise UsageError(
+                    f"{entry.origin} belongs to the node itself and cannot be added by reference. Nothing was added"
+                )
+            yield entry
+
+    async def import_car(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
+        """The bytes of a CARv1 or CARv2 in; `content_bytes` is the size of the file."""
+        asked = parse_query(AddQuery, query, "import")
+        options = await self._options(asked)
+
+        def work(report: Report) -> Awaitable[list[Added]]:
+            return CarImport(self._node.writes, options, asked.content_bytes, report, asked.measurement).run(body)
+
+        await self._tell(answer, work)
+
+    async def add_from(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
+        """Pulls `cid` from `places`. What has come when it fails stays, and the same request goes on from there."""
+        asked = parse_query(AddQuery, query, "add-from")
+        options = await self._options(asked)
+        try:
+            root = cid.parse(cid.from_address(asked.cid))
+        except ValueError as error:
+            raise UsageError(f"add-from: {error}") from None
+
+        def work(report: Report) -> Awaitable[list[Added]]:
+            return _listed(self._node.puller.pull(root, asked.places, options, report, insecure=asked.insecure))
+
+        await self._tell(answer, work)
+
+    async def offsets(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
+        """`{"files": [[origin, size, mtime_ns], …]}` in, `{"offsets": […]}` out: what of each file is here already.
+
+        Only with `"stamps": [[path, inode, ctime_ns, lineage], …]` can a file count as unchanged since an earlier add.
+        With `confirm`, the answer is `{"stored": [true, …]}`.
+        """
+        asked = parse_query(AddQuery, query, "add-offsets")
+        files = _files(await _whole(body))
+        ingest, options = self._node.ingest, await self._options(asked)
+        found = await (ingest.release(files, options) if asked.confirm else ingest.resume_offsets(files, options))
+        await answer.begin(JSON)
+        await answer.end(json.dumps({"stored" if asked.confirm else "offsets": found}).encode())
+
+    async def room(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
+        """Answer `{"fits": true}` if the write with this query fits even if all of it is new. Else the client measures it."""
+        asked, writes = parse_query(AddQuery, query, "add-room"), self._node.writes
+        await _whole(body)
+        options = await self._options(asked)
+        totals = uploaded_totals(asked.content_bytes, asked.entry_count, options.profile, asked.here_bytes)
+        size = car_bound(asked.content_bytes) if asked.is_car else upper_bound(totals, is_linked=asked.link)
+        fits = await writes.fits_unmeasured(await writes.destinations.resolve(options.place), size)
+        await answer.begin(JSON)
+        await answer.end(json.dumps({"fits": fits}).encode())
+
+    async def blocks(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
+        """Take `{"blocks": [[short key, size], …]}`, and answer `{"new_bytes": […]}` with the room that each would need."""
+        asked, writes = parse_query(AddQuery, query, "add-blocks"), self._node.writes
+        keys, sizes = _blocks(await _whole(body))
+        destination = await writes.destinations.resolve((await self._options(asked)).place)
+        found = await writes.admission.measure_blocks(keys, sizes, destination.policy.copies)
+        await answer.begin(JSON)
+        await answer.end(json.dumps({"new_bytes": found}).encode())
+
+    async def _tell(self, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]]) -> None:
+        """Runs the work; a line of progress now and then, at last one per source, or one with the error."""
+        self._node.check_clock()  # not only when all of it has been stored
+        latest = Progress()
+
+        def report(progress: Progress) -> None:
+            nonlocal latest
+            latest = progress
+
+        await answer.begin(NDJSON)
+        await self._follow(answer, asyncio.ensure_future(work(report)), lambda: latest)
+        await answer.end()
+
+    async def _follow(
+        self,
+        answer: Answer,
+        job: asyncio.Future[list[Added]],
+        progress: Callable[[], Progress],
+    ) -> None:
+        try:
+            told: Progress | None = None
+            while not job.done():
+                if progress() != told:
+                    told = progress()
+                    await answer.line({"progress": _progress(told)})
+                await asyncio.wait([job], timeout=PROGRESS_SECONDS)
+            adds = job.result()
+            for added, outcome in zip(adds, await self._node.publish_all(adds), strict=True):
+                await answer.line({"result": describe_added(self._answer_of(added, outcome))})
+        except RalnodeError as error:
+            await answer.line(error_table(error))
+        except (OSError, ValueError, TypeError, LookupError, ArithmeticError) as error:
+            fault = RalnodeError(f"this is a bug in ralnode ({type(error).__name__}: {error}); see the node's log")
+            await answer.line(error_table(fault))
+            raise
+        finally:
+            job.cancel()
+            await asyncio.gather(job, return_exceptions=True)
+
+    def _answer_of(self, added: Added, outcome: Outcome) -> AddedAnswer:
+        assert added.transaction is not None
+        top = added.files[0] if added.files else None
+        is_folder = top is None or top.item.kind == DIRECTORY
+        return AddedAnswer(
+            path=outcome.path,
+            size_bytes=added.size_bytes,
+            file_count=added.sums.file_count,
+            leaf_count=added.leaf_count,
+            copies=added.transaction.destination.policy.copies,
+            is_folder=is_folder,
+            is_linked=added.is_linked,
+            root=cid.to_text(top.built.cid) if top is not None and top.built and not top.item.path else "",
+            new_count=outcome.new_count,
+            changed_count=outcome.changed_count,
+            same_count=outcome.same_count,
+            missing_count=outcome.missing_count,
+            removed_count=outcome.removed_count,
+            reused_bytes=added.reused_bytes,
+            machine_count=self._node.writes.copies.machine_count(),
+            lacking_bytes=self._node.writes.admission.unplaced_bytes(),
+            left_out=tuple(
+                SkippedFile(item.pool_path, "failed", brief_reason(error, item.display_name))
+                for item, error in added.failed.items()
+            ),
+            moved_aside=tuple(RenamedFile(*each) for each in outcome.moved_aside.items()),
+            stored_as=tuple(RenamedFile(*each) for each in outcome.stored_as.items()),
+        )
+
+
+def _lies_in(path: str, folder: Path) -> bool:
+    return Path(path).resolve().is_relative_to(folder.resolve())
+
+
+async def _listed(work: Awaitable[Added]) -> list[Added]:
+    return [await work]
+
+
+def _progress(progress: Progress) -> dict[str, Any]:
+    return dict(to_jsonable(AddProgress(progress.bytes_done, progress.bytes_total, progress.files_done)))
+
+
+async def _whole(body: AsyncIterator[bytes]) -> bytes:
+    data = bytearray()
+    async for piece in body:
+        data += piece
+        if len(data) > OFFSETS_BYTES_MAX:
+            raise UsageError(f"the request has more than {OFFSETS_BYTES_MAX} bytes")
+    return bytes(data)
+
+
+def _files(data: bytes) -> list[UploadFile]:
+    try:
+        table = json.loads(data)
+        rows = zip(table["files"], table.get("stamps") or [()] * len(table["files"]), strict=True)
+        files = [UploadFile(origin, size_bytes, mtime_ns, *more) for (origin, size_bytes, mtime_ns), more in rows]
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
+        raise UsageError(f"add-offsets: malformed: {error}") from error
+    if len(files) > FILES_ASKED_MAX or not all(_is_plain(file) for file in files):
+        raise UsageError(f"add-offsets: malformed, or more than {FILES_ASKED_MAX} files")
+    return files
+
+
+def _blocks(data: bytes) -> tuple[list[int], list[int]]:
+    try:
+        pairs = [(key, size_bytes) for key, size_bytes in json.loads(data)["blocks"]]
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
+        raise UsageError(f"add-blocks: malformed: {error}") from error
+    are_plain = all(
+        type(key) is type(size) is int and 0 <= key < 1 << 64 and 0 <= size <= BLOCK_BYTES_MAX for key, size in pairs
+    )
+    if len(pairs) > BLOCKS_ASKED_MAX or not are_plain:
+        raise UsageError(f"add-blocks: malformed, or more than {BLOCKS_ASKED_MAX} blocks")
+    return [key for key, _ in pairs], [size for _, size in pairs]
+
+
+def _is_plain(file: UploadFile) -> bool:
+    numbers_fit = all(
+        type(number) is int for number in (file.size_bytes, file.mtime_ns, file.inode, file.ctime_ns, file.lineage)
+    )
+    return isinstance(file.origin, str) and isinstance(file.path, str) and numbers_fit and file.size_bytes >= 0

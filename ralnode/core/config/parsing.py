@@ -1,0 +1,248 @@
+"""A TOML table becomes a frozen dataclass, strictly: an unknown key or a wrong type is an error that names it.
+
+Known types: int, float, str, bool, Path, enums, Literal, Optional, list and tuple, nested dataclasses, and classes with
+`parse(text)`. A field `x_bytes` also takes a text like "500 GB", a field `x_seconds` one like "10min"; such a text may
+stand under the bare key `x`. Where values come from (files, environment, flags) is effective.py's business.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import difflib
+import math
+import types
+from collections.abc import Callable, Iterable, Mapping
+from enum import Enum
+from functools import lru_cache
+from pathlib import Path
+from typing import Any, Final, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
+
+from ralnode.api import ConfigError, UsageError
+from ralnode.api.quantities import parse_duration, parse_size
+from ralnode.api.typed_text import tidy
+from ralnode.engine.encoding.fields import INT_MAX
+
+T = TypeVar("T")
+SUGGESTED_MAX = 40
+"""Names in one message: all options of a section, not all files of a pool."""
+
+_HIGHEST: Final = {"port": 65535, "_seconds": 100 * 366 * 86400, "_minutes": 100 * 366 * 1440}
+"""By the end of the name; a century, since timers and dates overflow far below INT_MAX. Narrower bounds, and that 0 makes no
+sense, are said by the dataclass of the options."""
+
+_CURES: Final[Mapping[tuple[str, type], str]] = {
+    ("a list", str): '; write it as ["a", "b"]',
+    ("a text", int): "; put it in quotes",
+    ("true or false", str): "; write one of them without quotes",
+}
+"""By what was expected and what was found."""
+
+_hints_of: Final[Callable[[type], Mapping[str, Any]]] = lru_cache(maxsize=256)(get_type_hints)
+"""Evaluating annotations takes longer than most requests do."""
+
+
+def parse(cls: type[T], table: Mapping[str, Any], where: str, lines: Mapping[str, int] | None = None) -> T:
+    """An instance of the dataclass `cls`. `where` begins every message, e.g. `[gossip.swim] in FILE`. Raises ConfigError."""
+    hints = _hints_of(cls)
+    values: dict[str, Any] = {}
+    for key, value in table.items():
+        place = with_line(where, lines, key)
+        name = field_of(cls, key, value, place)
+        if name in values:
+            raise ConfigError(f"{place}: {name!r} is given twice (also as {key!r}); keep one of them")
+        values[name] = convert(value, hints[name], name, place)
+    try:
+        return cls(**values)
+    except (TypeError, ValueError) as error:
+        raise ConfigError(f"{where}: {error}") from error
+
+
+def with_line(where: str, lines: Mapping[str, int] | None, key: str) -> str:
+    """Add the line of a key, if it is known, to the beginning of a message."""
+    return f"{where}, line {lines[key]}" if lines and key in lines else where
+
+
+def parse_request(cls: type[T], params: Mapping[str, Any], what: str) -> T:
+    """As `parse`, for what a running node is asked. Raises UsageError."""
+    for field in dataclasses.fields(cls):  # type: ignore[arg-type]
+        if field.default is field.default_factory is dataclasses.MISSING and field.name not in params:
+            raise UsageError(f"{what}: the parameter {field.name!r} is missing")
+    try:
+        return parse(cls, params, what)
+    except ConfigError as error:
+        raise UsageError(str(error)) from error
+
+
+def parse_query(cls: type[T], query: Mapping[str, str], what: str) -> T:
+    """As `parse_request`, for the query of a URL, where each value is a text."""
+    hints = _hints_of(cls)
+    return parse_request(cls, {name: _from_text(text, hints.get(name, str)) for name, text in query.items()}, what)
+
+
+def field_of(cls: type, key: str, value: Any, where: str) -> str:
+    """The field that a key names; the unit may be left out of the key when the text says it. Raises ConfigError."""
+    names = [field.name for field in dataclasses.fields(cls) if field.init]
+    if key in names:
+        return key
+    for name, unit in ((f"{key}_bytes", "GB"), (f"{key}_seconds", "min")):
+        if name in names:
+            if type(value) in (int, float) and value:
+                raise ConfigError(
+                    f'{where}: {key} = {value} has no unit; write, for example, {key} = "{value} {unit}" or {name} = {value}'
+                )
+            return name
+    raise ConfigError(f"{where}: unknown key {key[:80]!r}{suggest(key[:80], names)}")
+
+
+def suggest(word: str, known: Iterable[str]) -> str:
+    """The end of an error message: what was probably meant, or what there is."""
+    names = sorted(known)
+    near = difflib.get_close_matches(word, names, n=1) or difflib.get_close_matches(word.lower(), names, n=1)
+    if near:
+        return f"; did you mean {near[0]!r}?"
+    if len(names) > SUGGESTED_MAX:
+        return f"; there are {len(names):,}, such as {', '.join(names[:3])}"
+    return f"; there are: {', '.join(names)}" if names else "; there are none"
+
+
+def convert(value: Any, annotation: Any, name: str, where: str) -> Any:
+    """One TOML value as the type of its field. Raises ConfigError that names the key and the value."""
+    try:
+        return _convert(value, annotation, name, where)
+    except ValueError as error:
+        raise ConfigError(f"{where}: {name} = {value!r}: {error}") from error
+
+
+def convert_text(text: str, annotation: Any, name: str, where: str) -> Any:
+    """As `convert`, from an environment variable or a flag: numbers and truth are spelt, lists are split at commas."""
+    return convert(_from_text(text, annotation), annotation, name, where)
+
+
+def _convert(value: Any, annotation: Any, name: str, where: str) -> Any:
+    origin = get_origin(annotation)
+    if origin in (Union, types.UnionType):
+        return _convert_optional(value, annotation, name, where)
+    if origin is Literal:
+        return _one_of(value, get_args(annotation))
+    if origin in (list, tuple):
+        return _convert_list(value, annotation, name, where)
+    if dataclasses.is_dataclass(annotation) and isinstance(annotation, type):
+        return parse(annotation, _of_type(value, Mapping, "a table"), f"{where}, {name}")
+    return _convert_plain(value, annotation, name)
+
+
+def _convert_optional(value: Any, annotation: Any, name: str, where: str) -> Any:
+    """TOML has no null, so `X | None` in a file is always an X; unions of several types are not options."""
+    if value is None:
+        return None
+    (inner,) = [each for each in get_args(annotation) if each is not type(None)]
+    return None if inner is Path and _is_blank(value) else _convert(value, inner, name, where)
+
+
+def _convert_list(value: Any, annotation: Any, name: str, where: str) -> Any:
+    inner, *rest = get_args(annotation) or (str,)
+    if rest and rest != [Ellipsis]:
+        raise TypeError(f"{name}: tuples of fixed length are no options")
+    several = getattr(inner, "parse_several", None)
+    items = [value] if several and isinstance(value, str) else _of_type(value, (list, tuple), "a list")
+    made: list[Any] = []
+    for item in items:
+        made += several(item) if several and isinstance(item, str) else [_convert(item, inner, name, where)]
+    return made if get_origin(annotation) is list else tuple(made)
+
+
+def _convert_plain(value: Any, annotation: Any, name: str) -> Any:
+    if annotation is Any:
+        return value
+    if annotation is bool:
+        return _of_type(value, bool, "true or false")
+    if annotation in (int, float):
+        return _number(value, annotation, name)
+    if annotation is str:
+        return _of_type(value, str, "a text")
+    if annotation is Path:
+        return _path(_of_type(value, (str, Path), "a path"))
+    if isinstance(annotation, type) and issubclass(annotation, Enum):
+        return annotation(_one_of(value, [each.value for each in annotation]))
+    if hasattr(annotation, "parse"):
+        return value if isinstance(value, annotation) else annotation.parse(_of_type(value, str, "a text"))
+    raise TypeError(f"{name}: options cannot be of type {annotation}")
+
+
+def _path(value: str | Path) -> Path:
+    if _is_blank(value) or "\0" in str(value):
+        raise ValueError("must name a file or folder")
+    try:
+        return Path(value).expanduser()
+    except RuntimeError:
+        rest = str(value)[1:]
+        raise ValueError(
+            f"there is no home of a user {rest.partition('/')[0]!r}; write {'~/' + rest!r} or the whole path"
+        ) from None
+
+
+def _is_blank(value: Any) -> bool:
+    return isinstance(value, str) and not value.strip()
+
+
+def _number(value: Any, annotation: type, name: str) -> Any:
+    has_unit = name.endswith(("_bytes", "_seconds"))
+    if isinstance(value, str) and has_unit:
+        value = parse_size(value) if name.endswith("_bytes") else parse_duration(value)
+        if annotation is int and value != int(value):
+            raise ValueError("must be whole seconds")
+    if isinstance(value, bool) or not isinstance(value, (int, float) if annotation is float or has_unit else int):
+        cure = "; leave out the quotes" if isinstance(value, str) and value.isdecimal() else ""
+        raise ValueError(f"must be a {'whole ' if annotation is int else ''}number, not {_kind(value)}{cure}")
+    if isinstance(value, float) and not math.isfinite(value):
+        raise ValueError("must be finite")
+    if value < 0:
+        raise ValueError("must not be negative")
+    if annotation is int and value != int(value):
+        raise ValueError("must be a whole number")
+    if name.endswith("_max") and value < 1:
+        raise ValueError("must be at least 1")
+    high = next((high for end, high in _HIGHEST.items() if name.endswith(end)), INT_MAX)
+    if value > high:
+        raise ValueError(f"is too large: at most {high:,}")
+    return annotation(value)
+
+
+def _one_of(value: Any, known: Iterable[Any]) -> Any:
+    names = list(known)
+    if isinstance(value, str) and value not in names:
+        value = next((name for name in names if isinstance(name, str) and name.lower() == tidy(value).lower()), value)
+    if value not in names or isinstance(value, bool) != isinstance(names[0], bool):
+        raise ValueError(f"must be one of {', '.join(map(repr, names))}")
+    return value
+
+
+def _of_type(value: Any, kind: Any, words: str) -> Any:
+    if not isinstance(value, kind):
+        cure = _CURES.get((words, type(value)), "")
+        raise ValueError(f"must be {words}, not {_kind(value)}{cure}")
+    return value
+
+
+def _kind(value: Any) -> str:
+    names = {bool: "true or false", int: "a whole number", float: "a number", str: "a text", list: "a list"}
+    return names.get(type(value), "a table" if isinstance(value, Mapping) else f"a {type(value).__name__}")
+
+
+def _from_text(text: str, annotation: Any) -> Any:
+    """What TOML would have said; a text that does not fit is handed on and refused with its own words."""
+    if get_origin(annotation) in (Union, types.UnionType):
+        (annotation,) = [each for each in get_args(annotation) if each is not type(None)]
+    if get_origin(annotation) in (list, tuple):
+        inner = (get_args(annotation) or (str,))[0]
+        return [_from_text(part.strip(), inner) for part in text.split(",") if part.strip()]
+    if annotation is bool:
+        return {"1": True, "true": True, "yes": True, "0": False, "false": False, "no": False}.get(
+            tidy(text).lower(), text
+        )
+    if annotation in (int, float):
+        try:
+            return annotation(tidy(text))
+        except ValueError:
+            return text
+    return text

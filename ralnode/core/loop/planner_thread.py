@@ -1,0 +1,120 @@
+"""Runs the planner in a thread and guards the node against it: its time, its exceptions, its answer's type."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+from collections.abc import Callable
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Plan, Planner, View
+from ralnode.core.limits import PLAN_SECONDS_BUDGET, PLAN_SECONDS_MAX
+from ralnode.core.loop.inbox import Inbox
+from ralnode.core.loop.tasks import Tasks
+from ralnode.engine.events import ComputePlan, PlanComputed
+from ralnode.engine.placement.plan_computation import place
+
+_BUDGET_BLOCKS: Final = 1_000_000
+"""The budget of time is for so many blocks, and grows with more."""
+
+
+class Planning:
+    """One plan at a time; a thread that does not end is left behind and no second one is begun beside it."""
+
+    def __init__(
+        self,
+        planner: Planner,
+        inbox: Inbox,
+        tasks: Tasks,
+        say: Callable[[str, str], None],
+        *,
+        budget_seconds: float = PLAN_SECONDS_BUDGET,
+        seconds_max: float = PLAN_SECONDS_MAX,
+    ) -> None:
+        self._planner = planner
+        self._inbox = inbox
+        self._tasks = tasks
+        self._say = say
+        self._budget_seconds = budget_seconds
+        self._seconds_max = seconds_max
+        self._thread: threading.Thread | None = None
+
+    def begin(self, effect: ComputePlan) -> None:
+        self._tasks.spawn("plan", self._plan(effect))
+
+    async def _plan(self, effect: ComputePlan) -> None:
+        if self._thread is not None and self._thread.is_alive():
+            reason = "it is still busy with an earlier view"
+            await self._inbox.put(PlanComputed(effect.epoch, None, 0.0, reason))
+            return
+        try:
+            async with asyncio.timeout(self._seconds_max):
+                outcome = await self._in_thread(effect)
+            self._thread = None  # it has answered, but may stay alive for a moment
+        except TimeoutError:
+            outcome = PlanComputed(effect.epoch, None, self._seconds_max, f"no plan within {self._seconds_max:.0f} s")
+        budget_seconds = self._budget_seconds * max(1, effect.task.snapshot.demand.block_count / _BUDGET_BLOCKS)
+        if outcome.outcome is not None and outcome.seconds > budget_seconds:
+            self._say("warning", f"the planner took {outcome.seconds:.1f} s of the {budget_seconds:.0f} s it may take")
+        await self._inbox.put(outcome)
+
+    def _in_thread(self, effect: ComputePlan) -> asyncio.Future[PlanComputed]:
+        """A daemon thread of its own: one from a pool would keep the process from ending when a planner hangs."""
+        loop = asyncio.get_running_loop()
+        done: asyncio.Future[PlanComputed] = loop.create_future()
+
+        def work() -> None:
+            outcome = _call(self._planner, effect)
+            try:
+                loop.call_soon_threadsafe(_settle, done, outcome)
+            except RuntimeError:  # the loop is closed: the node has stopped without us
+                return
+
+        self._thread = threading.Thread(target=work, name="planner", daemon=True)
+        self._thread.start()
+        return done
+
+
+def _settle(done: asyncio.Future[PlanComputed], outcome: PlanComputed) -> None:
+    if not done.done():
+        done.set_result(outcome)
+
+
+class _BadPlanError(Exception):
+    """The planner's answer cannot be used."""
+
+
+def _call(planner: Planner, effect: ComputePlan) -> PlanComputed:
+    def checked(which: Planner, view: View) -> Plan:
+        plan = which.plan(view)
+        if reason := _fault(plan, view):
+            raise _BadPlanError(reason)
+        return plan
+
+    began = time.monotonic()
+    try:
+        outcome = place(planner, effect.view, effect.task, checked)
+    except BaseException as error:  # a planner may call sys.exit(); the node lives on
+        reason = str(error) if isinstance(error, _BadPlanError) else f"{type(error).__name__}: {error}"
+        return PlanComputed(effect.epoch, None, time.monotonic() - began, reason)
+    return PlanComputed(effect.epoch, outcome, time.monotonic() - began)
+
+
+def _fault(plan: object, view: View) -> str:
+    """What is wrong with a planner's answer; empty when it can be used."""
+    if not isinstance(plan, Plan):
+        return f"it returned a {type(plan).__name__}, not a Plan"
+    count = len(view.blocks)
+    if not isinstance(plan.mine, np.ndarray) or plan.mine.shape != (count,) or plan.mine.dtype.kind not in "bu":
+        return f"its `mine` is no array of {count:,} small numbers, one for each block"
+    owners = plan.owners
+    if owners is None:
+        return ""
+    if not isinstance(owners, np.ndarray) or owners.dtype.kind != "i" or owners.ndim != 2 or owners.shape[1] != count:
+        return "its `owners` is no table with a column for each block"
+    if owners.size and (owners.min() < -1 or owners.max() >= len(view.nodes)):
+        return "its `owners` name nodes that there are not"
+    return ""

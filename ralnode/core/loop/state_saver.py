@@ -1,0 +1,67 @@
+"""State documents become durable here, in the order in which the engine asked. Saves that come while one is under way are joined into one
+transaction."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from ralnode.api import Storage, StorageError, StorageFullError
+from ralnode.core.limits import SAVE_RETRY_SECONDS
+from ralnode.engine.events import SaveState
+from ralnode.engine.placement.space_offer import has_failed
+
+
+class Saver:
+    """`run` is an essential service."""
+
+    def __init__(
+        self, storage: Storage, say: Callable[[str, str], None], retry_seconds: float = SAVE_RETRY_SECONDS
+    ) -> None:
+        self._storage = storage
+        self._say = say
+        self._retry_seconds = retry_seconds
+        self._items: dict[bytes, bytes | None] = {}
+        self._trouble = ""
+        self._news = asyncio.Event()
+        self._idle = asyncio.Event()
+        self._idle.set()
+
+    def save(self, effect: SaveState) -> None:
+        self._items.update(effect.items)
+        self._idle.clear()
+        self._news.set()
+
+    async def flush(self) -> None:
+        """Waits until all that was asked for is durable; at once when the disk refuses writes."""
+        await self._idle.wait()
+
+    async def run(self) -> None:
+        """Never returns. Raises StorageError when the store fails in a way that is not a state (full, read-only)."""
+        while True:
+            await self._news.wait()
+            self._news.clear()
+            await self._save()
+            if not self._items or self._trouble:
+                self._idle.set()
+            if self._trouble:
+                await asyncio.sleep(self._retry_seconds)
+                self._news.set()
+
+    async def _save(self) -> None:
+        """Full and read-only are states: the documents are kept for the next attempt."""
+        items, self._items = self._items, {}
+        try:
+            if items:
+                await self._storage.save_state(items)
+        except StorageError as error:
+            if not isinstance(error, StorageFullError) and not has_failed(self._storage.usage()):
+                raise
+            if not self._trouble:
+                self._say("error", f"state cannot be saved, trying again every {self._retry_seconds:.0f} s: {error}")
+            self._trouble = str(error)
+            self._items = items | self._items
+            return
+        if self._trouble:
+            self._trouble = ""
+            self._say("info", "state can be saved again")

@@ -1,0 +1,68 @@
+"""Tells the engine how full the disk is: soon after something was stored, and now and then in any case."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+
+from ralnode.api import Storage, Usage
+from ralnode.core.limits import FAULT_SECONDS, USAGE_SECONDS_MAX, USAGE_SECONDS_MIN
+from ralnode.core.loop.inbox import Inbox
+from ralnode.engine.events import UsageMeasured
+from ralnode.engine.placement.space_offer import has_failed
+
+
+class UsageWatch:
+    """`changed` may be called as often as one likes. `at_rest` is awaited at each look without changes or faults."""
+
+    def __init__(self, storage: Storage, inbox: Inbox, at_rest: Callable[[], Awaitable[None]]) -> None:
+        self._storage = storage
+        self._inbox = inbox
+        self._at_rest = at_rest
+        self._news = asyncio.Event()
+
+    def changed(self) -> None:
+        self._news.set()
+
+    async def run(self, seconds_min: float = USAGE_SECONDS_MIN, seconds_max: float = USAGE_SECONDS_MAX) -> None:
+        """Never returns."""
+        while True:
+            await asyncio.sleep(seconds_min)
+            is_busy = await self._changed_within(max(0.0, seconds_max - seconds_min))
+            await self._inbox.put(UsageMeasured(await self._storage.measure()))
+            if not is_busy and not has_failed(self._storage.usage()):
+                await self._at_rest()
+
+    async def watch_faults(self, say: Callable[[str, str], None], every_seconds: float = FAULT_SECONDS) -> None:
+        """Tell the engine and the log when the disk fails or recovers. Never returns.
+
+        Unlike `run`, this never touches the disk, so it goes on while the disk hangs.
+        """
+        told = ("", "", "")
+        while True:
+            await asyncio.sleep(every_seconds)
+            usage = self._storage.usage()
+            reasons = (usage.unreadable_reason, usage.read_only_reason, usage.full_reason)
+            if reasons != told:
+                told = reasons
+                say("error" if any(reasons) else "info", _describe_faults(usage))
+                await self._inbox.put(UsageMeasured(usage))
+
+    async def _changed_within(self, seconds: float) -> bool:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._news.wait()
+        is_changed = self._news.is_set()
+        self._news.clear()
+        return is_changed
+
+
+def _describe_faults(usage: Usage) -> str:
+    if usage.unreadable_reason:
+        return f"the disk cannot be read: {usage.unreadable_reason}"
+    if usage.read_only_reason:
+        return f"the disk refuses writes: {usage.read_only_reason}"
+    if usage.full_reason:
+        return f"the disk is full: {usage.full_reason}"
+    return "the disk works again"

@@ -1,0 +1,1 @@
+"""Finds plugins, loads them, selects a provider for each role and constructs it."""

@@ -1,0 +1,129 @@
+"""From the chosen providers to role objects: options parsed, `build` called, the result looked at. No IO, but in `check_certificate`."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, Final, Generic, TypeVar
+
+from ralnode.api import (
+    ConfigError,
+    Context,
+    Discovery,
+    Gateway,
+    Gossip,
+    Planner,
+    PluginError,
+    RalnodeError,
+    Service,
+    Storage,
+    Transport,
+    Ui,
+    UnavailableError,
+)
+from ralnode.api.serve import load_tls
+from ralnode.compat.api.plugins import adapt, adapt_context, check_supported
+from ralnode.core.config.effective import Config
+from ralnode.core.plugins.host import Offer, PluginSet
+
+T = TypeVar("T")
+
+_PROTOCOLS: Final[dict[str, type]] = {
+    "storage": Storage,
+    "transport": Transport,
+    "discovery": Discovery,
+    "gossip": Gossip,
+    "planner": Planner,
+    "gateway": Gateway,
+    "ui": Ui,
+    "service": Service,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Named(Generic[T]):
+    """A service with the name for its log lines and the status, e.g. `discovery mdns`."""
+
+    name: str
+    service: T
+
+
+def check_options(plugins: PluginSet, config: Config) -> None:
+    """Parses every table of the configuration, those of providers that are not chosen too: a typo is a typo. Raises
+    ConfigError."""
+    for offer in plugins.offers:
+        if offer.provider.name in config.tables.get(offer.role, {}):
+            config.provider_options(offer.role, offer.provider.name, offer.provider.options)
+
+
+def check_certificate(config: Config) -> None:
+    """Raise ConfigError if the certificate of `[node]` cannot be used: listeners would go without TLS. Reads its files."""
+    if config.node.tls_certificate is not None:
+        try:
+            load_tls(config.node.tls_certificate, config.node.tls_key)
+        except OSError as error:
+            raise ConfigError(f"[node] tls_certificate: {error}. Nothing was started") from error
+
+
+class NoNode:
+    """Stands in for the `NodeApi` where a plugin is built without a running node."""
+
+    def __getattr__(self, name: str) -> Any:
+        raise UnavailableError("no node is running here")
+
+
+def role_name(offer: Offer) -> str:
+    """For its log lines and the status, e.g. `discovery mdns`."""
+    return f"{offer.role} {offer.provider.name}"
+
+
+def build_one(offer: Offer, config: Config, context: Context) -> Any:
+    """One role object, with its options from the configuration. Raises PluginError, ConfigError."""
+    provider = offer.provider
+    options = config.provider_options(offer.role, provider.name, provider.options) if offer.is_loaded else None
+    build: Callable[[Context, Any], Any] = provider.build
+    if offer.module:
+        with _naming(offer):
+            context = adapt_context(offer.role, context, offer.module)
+    try:
+        made = build(context, options)
+    except RalnodeError:
+        raise
+    except Exception as error:
+        raise PluginError(
+            f"cannot build the {offer.role} {provider.name!r} of plugin {offer.plugin} ({offer.origin}): "
+            f"{type(error).__name__}: {error}. Nothing was started"
+        ) from error
+    with _naming(offer):
+        check_supported(offer.role, made)
+    # Statically: a property such as `port` may raise before the start.
+    lacking = [each for each in _members(_PROTOCOLS[offer.role]) if inspect.getattr_static(made, each, None) is None]
+    if lacking:
+        raise PluginError(
+            f"the {offer.role} {provider.name!r} of plugin {offer.plugin} ({offer.origin}) lacks "
+            f"{', '.join(lacking)}. Nothing was started"
+        )
+    return adapt(offer.role, made)
+
+
+@contextmanager
+def _naming(offer: Offer) -> Iterator[None]:
+    """Add to a PluginError which plugin is refused."""
+    try:
+        yield
+    except PluginError as error:
+        raise PluginError(
+            f"cannot use the {offer.role} {offer.provider.name!r} of plugin {offer.plugin} ({offer.origin}): {error}. "
+            "Nothing was started"
+        ) from None
+
+
+def _members(protocol: type) -> list[str]:
+    """Public methods, properties and attributes that a protocol asks for."""
+    found: dict[str, None] = {}
+    for base in protocol.__mro__:
+        if base.__module__ == protocol.__module__:
+            found |= dict.fromkeys([*vars(base), *vars(base).get("__annotations__", {})])
+    return sorted(name for name in found if not name.startswith("_"))

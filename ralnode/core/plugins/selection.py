@@ -1,0 +1,107 @@
+"""Chooses providers by `[use]`, else by the defaults, else refuses to guess. No plugin is named here.
+
+A role without a plugin is no error until `Chosen.one` is asked for it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, NoReturn
+
+from ralnode.api import Context, PluginError, Provider
+from ralnode.core.config.effective import Config
+from ralnode.core.config.parsing import suggest
+from ralnode.core.plugins.host import Offer, PluginSet
+from ralnode.core.plugins.roles import DEFAULTS, EXCLUSIVE, MISSING_ROLE_EFFECT, ROLES
+
+
+@dataclass(frozen=True, slots=True)
+class Chosen:
+    """The providers of this node by role, in the order of `[use]`; an exclusive role has at most one."""
+
+    by_role: dict[str, tuple[Offer, ...]]
+
+    def one(self, role: str) -> Offer:
+        """Of an exclusive role. Raises PluginError when no plugin has it."""
+        if not self.by_role[role]:
+            raise PluginError(
+                f"no plugin provides a {role}: {MISSING_ROLE_EFFECT[role]}. Nothing was started. See `ralnode plugins` for what was "
+                "refused and why"
+            )
+        return self.by_role[role][0]
+
+    @property
+    def active(self) -> frozenset[tuple[str, str]]:
+        """(role, provider name) of everything chosen, for `PluginSet.rows`."""
+        return frozenset((role, offer.provider.name) for role, offers in self.by_role.items() for offer in offers)
+
+
+def choose(plugins: PluginSet, config: Config) -> Chosen:
+    """Raises PluginError: a name that is not there, or several to choose from and no choice made."""
+    if plugins.missing:
+        reasons = [f"{each.name}: {each.reason}" for each in plugins.refused if each.name in plugins.missing]
+        raise PluginError(
+            f"RALNODE_PLUGINS names plugins that were not loaded: {'; '.join(reasons or plugins.missing)}"
+        )
+    return Chosen({role: _of_role(role, plugins, config) for role in ROLES})
+
+
+def effective(config: Config, chosen: Chosen | None) -> list[tuple[str, Any, str]]:
+    """Rows (key, value, where it came from) as `Config.effective`, but with the providers that the defaults have chosen
+    where `[use]` says nothing. `chosen` is None when no choice can be made: then they are left empty."""
+    return [_chosen_row(row, chosen) for row in config.effective()]
+
+
+def _chosen_row(row: tuple[str, Any, str], chosen: Chosen | None) -> tuple[str, Any, str]:
+    key, value, origin = row
+    section, _, role = key.partition(".")
+    if section != "use" or value is not None:
+        return row
+    names = [offer.provider.name for offer in chosen.by_role[role]] if chosen else []
+    return key, names[0] if role in EXCLUSIVE and names else tuple(names), origin
+
+
+def check_tables(plugins: PluginSet, config: Config) -> list[str]:
+    """A table for a provider that does not exist is a typo. Raises PluginError; only a warning (returned) when
+    `RALNODE_PLUGINS` has left plugins out on purpose, or a service's plugin may have been refused."""
+    warnings = []
+    for role, tables in config.tables.items():
+        known = [offer.provider.name for offer in plugins.of_role(role, tables)]
+        for name in tables:
+            if name not in known:
+                message = f"[{role}.{name}] in {config.path}: there is no {role} {name!r}{suggest(name, known)}"
+                if plugins.only is None and not (role == "service" and plugins.refused):
+                    raise PluginError(message)
+                warnings.append(message)
+    return warnings
+
+
+def _of_role(role: str, plugins: PluginSet, config: Config) -> tuple[Offer, ...]:
+    names = config.use.names(role)
+    offers = plugins.of_role(role, names or ())
+    if names is not None:
+        if role == "service" and plugins.refused:  # a refused plugin may be the one; storage does not depend on it
+            offers += [Offer(role, Provider(name, _not_loaded), name, "[use]", is_loaded=False) for name in names]
+        return tuple(_named(role, name, offers, config) for name in names)
+    preferred = tuple(each for name in DEFAULTS[role] for each in offers if each.provider.name == name)
+    if preferred or role not in EXCLUSIVE:
+        return preferred
+    if len(offers) > 1:
+        listed = ", ".join(f"{each.provider.name!r} ({each.plugin}, {each.origin})" for each in offers)
+        raise PluginError(f'several plugins provide a {role}: {listed}. Choose one: [use] {role} = "NAME"')
+    return tuple(offers)
+
+
+def _not_loaded(_context: Context, _options: object) -> NoReturn:
+    raise PluginError("no loaded plugin provides it. See `ralnode plugins` for what was refused and why")
+
+
+def _named(role: str, name: str, offers: list[Offer], config: Config) -> Offer:
+    for each in offers:
+        if each.provider.name == name:
+            return each
+    origin = config.provenance.get(f"use.{role}", "[use]")
+    raise PluginError(
+        f"[use] {role} = {name!r} ({origin}): there is no such {role}{suggest(name, [o.provider.name for o in offers])}. "
+        "See `ralnode plugins` for what was refused and why"
+    )

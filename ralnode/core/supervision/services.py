@@ -1,0 +1,91 @@
+"""The optional services of a node (discovery, gateways, pages, background work): started, watched, stopped together."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from ralnode.api import Discovery, Gateway, Hint, RalnodeError, Service, Ui, UnavailableError
+from ralnode.core.limits import SERVICES_START_SECONDS, SERVICES_STOP_SECONDS
+from ralnode.core.loop.tasks import Tasks
+from ralnode.core.plugins.construction import Named
+from ralnode.core.supervision.background import BackgroundService
+from ralnode.core.supervision.supervisor import ServiceState, Supervised, bounded, guarded_start
+
+
+class OptionalServices:
+    """`states` is for the status and /metrics."""
+
+    def __init__(
+        self,
+        discoveries: Sequence[Named[Discovery]],
+        gateways: Sequence[Named[Gateway]],
+        pages: Sequence[Named[Ui]],
+        background: Sequence[Named[BackgroundService]],
+        tasks: Tasks,
+        log: logging.Logger,
+    ) -> None:
+        self.states: list[ServiceState] = []
+        self._discoveries = discoveries
+        self._listeners = [*gateways, *pages]
+        self._background = background
+        self._tasks = tasks
+        self._log = log
+
+    async def start(self, report: Callable[[Hint], None], transport_port: int) -> None:
+        """A page or gateway whose port is taken ends the start: its owner has to know. Discovery does not: it only hints,
+        and a machine without multicast must still come up."""
+        for found in self._discoveries:
+            self._supervise(found, partial(found.service.start, report, transport_port), started=False)
+        for each in self._listeners:
+            await guarded_start(f"the {each.name}", each.service.start())
+            self._supervise(each, each.service.start, started=True)
+        for worker in self._background:
+            self._supervise(worker, worker.service.start, started=False)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(SERVICES_START_SECONDS):
+                for worker in self._background:
+                    await worker.service.tried.wait()
+
+    def running(self, provider: str) -> Service:
+        """Return the background service of that name. Raises UnavailableError while it is off or down."""
+        name = f"service {provider}"
+        found = next((each.service for each in self._background if each.name == name), None)
+        if found is None:
+            raise UnavailableError(f'the {name} is off: add "{provider}" to [use] service and restart the node')
+        if self._outage(name) or found.current is None:
+            raise UnavailableError(self._outage(name) or f"the {name} is not running")
+        return found.current
+
+    def warning(self) -> str:
+        """Name every gateway and page that is down, and every background service that is down or warns.
+
+        Discovery only hints, and may be impossible here."""
+        lines = [self._outage(each.name) for each in self._listeners]
+        for each in self._background:
+            try:
+                lines.append(self._outage(each.name) or each.service.warning())
+            except RalnodeError as error:
+                lines.append(f"the {each.name} cannot report its state: {error}")
+        return "; ".join(filter(None, lines))
+
+    def _outage(self, name: str) -> str:
+        down = (each for each in self.states if each.name == name and not each.is_running)
+        return next((f"the {name} is down: {each.reason or 'it is still starting'}" for each in down), "")
+
+    async def stop(self) -> None:
+        """First the watching, or a service that stops would be taken for one that failed."""
+        await bounded("the supervision", self._tasks.close, SERVICES_STOP_SECONDS / 2, self._log)
+        services: list[Named[Any]] = [*self._discoveries, *self._listeners, *self._background]
+        await asyncio.gather(
+            *(bounded(f"the {e.name}", e.service.stop, SERVICES_STOP_SECONDS / 2, self._log) for e in services)
+        )
+
+    def _supervise(self, found: Named[Any], start: Callable[[], Awaitable[None]], *, started: bool) -> None:
+        state = ServiceState(found.name, is_running=started)
+        self.states.append(state)
+        self._tasks.spawn(found.name, Supervised(found.service, start, state, self._log).run())

@@ -1,0 +1,61 @@
+"""Of which blocks files are made: `Leaves` of one file, `BlockLists` of many. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import compress
+from typing import NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from ralnode.api import Keys, Root
+from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags
+
+Counts = npt.NDArray[np.uint32]
+
+
+class Leaves(NamedTuple):
+    """The distinct blocks without links of one file or folder, ascending by key."""
+
+    keys: Keys
+    sizes: npt.NDArray[np.uint32]
+
+    @classmethod
+    def of(cls, keys: Keys, sizes: npt.NDArray[np.uint32]) -> Leaves:
+        """From lists in any order, with repeats. Takes a tenth of a second for a million."""
+        keys, first = np.unique(keys, return_index=True)
+        return cls(keys, np.maximum(sizes[first], 1).astype(np.uint32))
+
+
+class BlockLists(NamedTuple):
+    """The leaves of the first root, then those of the second, and so on; likewise their interior nodes."""
+
+    roots: Sequence[Root]
+    leaf_counts: Counts
+    interior_counts: Counts
+    sizes: npt.NDArray[np.uint32]
+    keys: Keys
+    interior: Keys
+
+    @classmethod
+    def of(cls, files: Sequence[tuple[Root, Leaves, Keys]]) -> BlockLists:
+        """Join the lists of single files: root, leaves, interior nodes."""
+        return cls(
+            [root for root, _, _ in files],
+            np.array([len(leaves.keys) for _, leaves, _ in files], np.uint32),
+            np.array([len(interior) for _, _, interior in files], np.uint32),
+            np.concatenate([np.empty(0, np.uint32), *(leaves.sizes for _, leaves, _ in files)]),
+            np.concatenate([NO_KEYS, *(leaves.keys for _, leaves, _ in files)]),
+            np.concatenate([NO_KEYS, *(interior for _, _, interior in files)]),
+        )
+
+    def only(self, chosen: Flags) -> BlockLists:
+        """Return the lists of the chosen roots."""
+        if chosen.all():
+            return self
+        leaves, interior = np.repeat(chosen, self.leaf_counts), np.repeat(chosen, self.interior_counts)
+        return BlockLists(
+            list(compress(self.roots, chosen.tolist())), self.leaf_counts[chosen], self.interior_counts[chosen],
+            self.sizes[leaves], self.keys[leaves], self.interior[interior],
+        )  # fmt: skip

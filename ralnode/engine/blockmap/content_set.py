@@ -1,0 +1,229 @@
+"""What the engine knows of the files: the content that some version of some file has, each once, and the names at the top of the pool.
+
+The versions themselves stand in the table of names; the engine hears which contents have come and gone. Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from itertools import islice
+from typing import Final, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from ralnode.api import Entry, NodeId, Root, Source
+from ralnode.api.limits import RESERVED_PREFIX
+from ralnode.engine.blockmap.block_rows import Indexes, Options, options_of
+from ralnode.engine.blockmap.key_sets import Flags
+from ralnode.engine.blockmap.packed_sources import PackedSources
+from ralnode.engine.blockmap.root_numbers import Numbers, Roots, RootSet
+from ralnode.engine.events import ContentsChanged, GivenKey, NamesChanged
+
+HIDDEN: Final = RESERVED_PREFIX
+"""Names at the top that begin so are not shown to people. They hold the keys for programs (`namespace/model/access_keys.py`), and the parts of adds that
+are under way: these are files of their own until the whole is there, so that other machines take their copies meanwhile."""
+_UNPACKED_MAX: Final = 2048
+"""Sources that are also kept as objects: those that were used last."""
+
+
+class Taken(NamedTuple):
+    """What a change of the table means for the blocks. Use the numbers before any other root gets one."""
+
+    new: Numbers
+    altered: Numbers
+    """With other options."""
+    expired: Numbers
+    """No version of any file has this content any more."""
+    erased: Numbers
+    """Likewise, since a user has deleted it for good."""
+
+
+class Files:
+    def __init__(self) -> None:
+        self.roots = Roots()
+        """Gives the numbers by which all parts of the engine know contents."""
+        self.known = RootSet(self.roots)
+        self.entries: dict[str, Entry] = {}
+        self.keys: Mapping[str, GivenKey] = {}
+        """For programs, by name."""
+        self.seen: Mapping[bytes, int] = {}
+        """For every writer the number up to which everything is known here."""
+        self.mark = b""
+        """Equal where two tables are."""
+        self.latest_ms = 0
+        """The latest time of a change."""
+        self.expired_ms = 0
+        """The clock of the trash."""
+        self.is_lost = False
+        """Some or all names are missing here, so blocks of no known file may still belong to one."""
+        self.is_all_lost = False
+        """See `NamesChanged.is_lost`."""
+        self.is_loading = False
+        """After a start: the contents are still being told."""
+        self.differing_count = 0
+        """See `NamesChanged.differing_count`."""
+        self.interior_bytes = 0
+        self.trash_bytes = 0
+        """Of contents that only deleted files and old versions have, each once."""
+        self.turn = 0
+        """Grows with every change."""
+        self._is_changing = False
+        self._packed = PackedSources(HIDDEN)
+        self._unpacked: dict[Root, Source] = {}
+        self._parts: dict[Root, Source] = {}
+        self._changed_at: dict[str, int] = {}
+        """For every entry the turn of its newest content."""
+        self._numbers: dict[NodeId, int] = {}
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether the table of names has contents that have not been told yet."""
+        return self.is_loading or self._is_changing
+
+    def take(self, changed: NamesChanged | ContentsChanged) -> Taken:
+        self.turn += 1
+        new, altered, expired, erased = list[int](), list[int](), list[int](), list[int]()
+        sources = {source.root: source for source in changed.sources}
+        numbers = self.roots.add_all(list(sources))
+        for number, is_known, source in zip(numbers, self.known.flags[numbers].tolist(), sources.values(), strict=True):
+            before = self._packed.get(number, source.root) if is_known else None
+            self._note(source, before)
+            if before is None:
+                new.append(number)
+            elif (before.copies, before.priority) != (source.copies, source.priority):
+                altered.append(number)
+        self._packed.put_all(numbers, list(sources.values()))
+        self._remember(sources)
+        for root in changed.gone:
+            if (gone := self._packed.get(number := self.roots.number_of(root), root)) is not None:
+                self._remove(number, gone)
+                (erased if root in changed.erased else expired).append(number)
+        taken = Taken(*(np.array(each, np.uint32) for each in (new, altered, expired, erased)))
+        self.known.add(taken.new)
+        self.known.discard(np.concatenate((taken.expired, taken.erased)))
+        self._is_changing = isinstance(changed, ContentsChanged)
+        if isinstance(changed, NamesChanged):
+            self._take_names(changed)
+        else:
+            self.is_lost |= changed.has_failed
+        return taken
+
+    def end_loading(self) -> None:
+        self.is_loading = self._is_changing = False
+
+    def _note(self, source: Source, before: Source | None) -> None:
+        self.trash_bytes += _trash_bytes(source) - (_trash_bytes(before) if before else 0)
+        self.interior_bytes += source.interior_bytes - (before.interior_bytes if before else 0)
+        if source.name.startswith(HIDDEN):
+            self._parts[source.root] = source
+        elif before is not None:
+            self._parts.pop(source.root, None)
+        if before is None or (before.copies, before.entries) != (source.copies, source.entries):
+            for entry in source.entries:
+                self._changed_at[entry] = self.turn
+
+    def _remove(self, number: int, source: Source) -> None:
+        self._packed.remove(number)
+        self._unpacked.pop(source.root, None)
+        self._parts.pop(source.root, None)
+        self.trash_bytes -= _trash_bytes(source)
+        self.interior_bytes -= source.interior_bytes
+
+    def _remember(self, sources: Mapping[Root, Source]) -> None:
+        if len(self._unpacked) + len(sources) > _UNPACKED_MAX:
+            self._unpacked.clear()
+        self._unpacked.update(islice(sources.items(), _UNPACKED_MAX))
+
+    def _take_names(self, changed: NamesChanged) -> None:
+        for name, entry in changed.entries.items():
+            if entry is None:
+                self.entries.pop(name, None)
+                self._changed_at.pop(name, None)
+            else:
+                self.entries[name] = entry
+        if changed.keys is not None:
+            self.keys = changed.keys
+        self.seen, self.mark, self.latest_ms = changed.seen, changed.mark, changed.latest_ms
+        self.expired_ms, self.differing_count = changed.expired_ms, changed.differing_count
+        self.is_lost, self.is_all_lost = changed.is_lost or changed.is_incomplete, changed.is_lost
+        self._numbers.clear()
+        for writer, number in self.seen.items():
+            self._numbers[writer[:32]] = self._numbers.get(writer[:32], 0) + number
+
+    def number_of(self, node: NodeId) -> int:
+        """How many changes of that node are known."""
+        return self._numbers.get(node, 0)
+
+    def changed_at(self, entry: str) -> int:
+        return self._changed_at.get(entry, 0)
+
+    # --- single contents --------------------------------------------------------------------------------------------
+
+    def __len__(self) -> int:
+        return len(self.known)
+
+    def __contains__(self, root: Root) -> bool:
+        return root in self._unpacked or root in self.known
+
+    def get(self, root: Root) -> Source | None:
+        source = self._unpacked.get(root)
+        if source is None and (source := self._packed.get(self.roots.number_of(root), root)) is not None:
+            self._remember({root: source})
+        return source
+
+    def at(self, numbers: Numbers) -> Iterator[Source]:
+        """Yield the contents with these numbers; those that have gone are left out."""
+        for number in numbers.tolist():
+            root = self.roots[number]
+            if (source := self._unpacked.get(root) or self._packed.get(number, root)) is not None:
+                yield source
+
+    def all(self) -> Iterator[Source]:
+        """Yield every content, also what is only in the trash. A million take seconds."""
+        return self.at(self.known.numbers())
+
+    def parts(self) -> Sequence[Source]:
+        """Of adds that are under way."""
+        return list(self._parts.values())
+
+    def entries_with(self, roots: Iterable[Root]) -> Set[str]:
+        """The names at the top under which people find some of these."""
+        return {name for source in map(self.get, roots) if source is not None for name in source.entries}
+
+    # --- many at once -----------------------------------------------------------------------------------------------
+
+    def entries_at(self, numbers: Numbers) -> Set[str]:
+        """As `entries_with`."""
+        return {name for traits, _ in self._packed.traits_among(numbers) for name in traits.entries}
+
+    def by_entry(self, numbers: Numbers, positions: Mapping[str, int]) -> tuple[Indexes, Indexes]:
+        """Pair these with the top-level names that have them: (indexes into `numbers`, the `positions` of the names)."""
+        return self._packed.expand(
+            numbers, lambda each: [positions[name] for name in each.entries if name in positions]
+        )
+
+    def authors_at(self, numbers: Numbers) -> list[NodeId]:
+        return [traits.author for traits, _ in self._packed.traits_among(numbers)]
+
+    def file_count_at(self, numbers: Numbers) -> int:
+        """Count the files that people see with these contents."""
+        return sum(
+            max(1, each.file_count) * count for each, count in self._packed.traits_among(numbers) if each.entries
+        )
+
+    def are_trash(self, numbers: Numbers) -> Flags:
+        """Tell for each whether only deleted files and old versions have it."""
+        return self._packed.map(numbers, lambda each: not each.entries and not each.is_hidden, bool)
+
+    def are_named(self, numbers: Numbers) -> Flags:
+        """Tell for each whether people see a file that has it."""
+        return self._packed.map(numbers, lambda each: bool(each.entries), bool)
+
+    def options_at(self, numbers: Numbers) -> Options:
+        copies: npt.NDArray[np.int64] = self._packed.map(numbers, lambda each: each.copies, np.int64)
+        return options_of(copies, self._packed.map(numbers, lambda each: each.priority, np.int64))
+
+
+def _trash_bytes(source: Source) -> int:
+    return 0 if source.entries or source.name.startswith(HIDDEN) else source.size_bytes

@@ -1,0 +1,115 @@
+"""Finding out of which blocks each file is made, a bounded number of files at a time, and putting them into the table. Pure."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from typing import Final
+
+import numpy as np
+
+from ralnode.engine.blockmap.block_lists import BlockLists
+from ralnode.engine.blockmap.block_rows import States
+from ralnode.engine.blockmap.block_table import BlockTable
+from ralnode.engine.blockmap.content_set import Files, Taken
+from ralnode.engine.blockmap.interior_nodes import Interiors
+from ralnode.engine.blockmap.key_sets import within
+from ralnode.engine.blockmap.root_numbers import Numbers, RootSet
+from ralnode.engine.events import HeldListed, ListBlocks, Listed
+
+ASKED_FILES_MAX: Final = 1000
+"""In one request; the next is made while fewer are unanswered."""
+
+
+class Listing:
+    """A file is *waiting* from when it comes, or may have changed here, until the store has answered for it."""
+
+    def __init__(self, files: Files, table: BlockTable, interiors: Interiors) -> None:
+        self.waiting = RootSet(files.roots)
+        self.unchecked = RootSet(files.roots)
+        """Of these, files that were known before the last start. While there are any, no leaves are fetched or let go of."""
+        self.checked_count = 0
+        self._files = files
+        self._table = table
+        self._interiors = interiors
+        self._queue: deque[Numbers] = deque()
+        self._asked = RootSet(files.roots)
+
+    @property
+    def is_checking(self) -> bool:
+        """Whether this node has yet to find out what it had before its start."""
+        return self._files.is_loading or bool(self.unchecked)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the table has yet to follow the names, apart from files whose interior nodes are missing."""
+        return self._files.is_partial or bool(self.waiting) or not self._table.is_swept
+
+    def follow(self, taken: Taken, known: Sequence[Listed]) -> None:
+        """Take in a change of names. `known`: the blocks of what was added here."""
+        self.ask(taken.new)
+        self.take(known, is_certain=True)
+        if len(taken.altered):
+            self._table.change(taken.altered, self._files.options_at(taken.altered))
+        for gone, is_erased in ((taken.expired, False), (taken.erased, True)):
+            if len(gone):
+                self._table.drop(gone, is_erased=is_erased)
+                self._interiors.has(gone)
+                self._end(gone)
+
+    def ask(self, numbers: Numbers, *, is_old: bool = False) -> None:
+        """Have these listed. `is_old`: they were known before the start."""
+        if len(new := self.waiting.add(numbers)):
+            self._queue.append(new)
+        if is_old or self._files.is_loading:
+            self.unchecked.add(new)
+
+    def next(self) -> list[ListBlocks]:
+        """Return the requests to make now."""
+        effects, must_wait = [], self._files.is_partial or self._table.is_congested
+        while self._queue and len(self._asked) < ASKED_FILES_MAX and not must_wait:
+            parts, count = [], 0
+            while self._queue and count < ASKED_FILES_MAX:
+                part, room = self._queue.popleft(), ASKED_FILES_MAX - count
+                if len(part) > room:
+                    self._queue.appendleft(part[room:])
+                parts.append(self._asked.add(part[:room][self.waiting.flags[part[:room]]]))
+                count += len(parts[-1])
+            if count:
+                effects.append(ListBlocks(tuple(self._files.at(np.concatenate(parts)))))
+        return effects
+
+    def take(self, files: Sequence[Listed], *, is_certain: bool = False) -> None:
+        """Take in what the store says of these files."""
+        if whole := [(each.root, each.leaves, each.interior) for each in files if each.leaves is not None]:
+            held = np.concatenate([each.held for each in files if each.leaves is not None])
+            self._put(BlockLists.of(whole), held, is_certain=is_certain)
+        if lacking := [each.root for each in files if each.leaves is None]:  # also when they were here, and are lost
+            numbers = self._files.roots.numbers_of(lacking)
+            self._interiors.want(self._files.at(numbers))
+            self._table.drop(numbers)
+            self._end(numbers)
+
+    def recall(self, lists: BlockLists) -> None:
+        """Take in lists that an earlier run has saved. Their blocks count as absent until `take_held`."""
+        self._put(lists, np.zeros(len(lists.keys), np.uint8), is_certain=False)
+
+    def take_held(self, event: HeldListed) -> None:
+        """Take in all that the store has in a range of keys. A file that lacks an interior node is listed again."""
+        self._table.fill_held(event.keys, event.held)
+        interior = self._table.interior_between(event.first, event.last)
+        self.ask(interior.files[~within(interior.keys, event.keys)])
+
+    def _put(self, lists: BlockLists, held: States, *, is_certain: bool) -> None:
+        numbers = self._files.roots.numbers_of(lists.roots)
+        if not (are_known := self._files.known.flags[numbers]).all():
+            held = held[np.repeat(are_known, lists.leaf_counts)]
+            lists, numbers = lists.only(are_known), numbers[are_known]
+        self._table.put_all(numbers, lists, self._files.options_at(numbers), held, is_certain=is_certain)
+        self._interiors.has(numbers)
+        self._end(numbers)
+
+    def _end(self, numbers: Numbers) -> None:
+        self.checked_count += len(self.unchecked.discard(numbers))
+        self._asked.discard(numbers)
+        self.waiting.discard(numbers)

@@ -1,0 +1,59 @@
+"""What goes between the block table and a planner's thread: the rows at one moment, and where a plan puts them. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from ralnode.api import Blocks, Demand, Plan
+from ralnode.engine.blockmap.block_rows import Owners, Rows, States, Tally
+from ralnode.engine.blockmap.columns import Column, coded_if_few
+from ralnode.engine.blockmap.key_sets import interleaved
+from ralnode.engine.placement.plan_totals import Totals
+
+
+class Placed(NamedTuple):
+    """A plan for the rows of one shard."""
+
+    rows: Rows
+    rank: Column
+    owners: Sequence[Column]
+    totals: Totals | None
+    tally: Tally
+    gained: tuple[int, int]
+    """Blocks and bytes that it gives this node, and the plan before it did not."""
+
+    @classmethod
+    def of(cls, rows: Rows, rank: States, owners: Owners, totals: Totals | None = None) -> Placed:
+        sizes = rows.sizes[(rank > 0) & (rows.rank == 0)]
+        gained = len(sizes), int(sizes.sum(dtype=np.int64))
+        small_rank, *small_owners = coded_if_few((rank, *owners))  # a plan for all rows exists beside the one in force
+        return cls(rows, small_rank, small_owners, totals, rows.with_places(rank, owners).tally(), gained)
+
+
+class Snapshot(NamedTuple):
+    """Shares its arrays with the table."""
+
+    version: int
+    shards: Sequence[tuple[Rows, Totals | None]]
+    """The main ones in the order of their keys, then the recent one. Each with `Shard.totals`."""
+    demand: Demand
+
+    def blocks(self) -> Blocks:
+        """Return all blocks in one piece; of a large pool that is a copy, at 14 bytes a block and twice that for a moment."""
+        *main, recent = ((rows.keys, rows.sizes, rows.copies, rows.priority) for rows, _ in self.shards)
+        if not main:
+            return Blocks(*recent)
+        return Blocks(*interleaved([np.concatenate(column) for column in zip(*main, strict=True)], recent))
+
+    def divide(self, blocks: Blocks, plan: Plan) -> list[Placed]:
+        """Divide a plan for `blocks()` among the shards."""
+        kind = np.int8 if plan.owners is None or plan.owners.max(initial=0) <= np.iinfo(np.int8).max else np.int16
+        placed = []
+        for rows, _ in self.shards:
+            at = blocks.keys.searchsorted(rows.keys) if len(self.shards) > 1 else slice(None)
+            owners = () if plan.owners is None else tuple(each[at].astype(kind) for each in plan.owners)
+            placed.append(Placed.of(rows, plan.mine[at].astype(np.uint8), owners))
+        return placed

@@ -1,0 +1,1 @@
+"""Membership, node records, anti-entropy and clocks."""

@@ -1,0 +1,312 @@
+"""What every node says of itself: one signed record a node. Of two the one with the higher number counts, so merging in any order
+ends in the same state. Which files there are stands in the table of names (`ralnode/names/`). Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple, TypeAlias
+
+from ralnode.api.limits import AUTHORS_MAX
+from ralnode.api.model import Address, Instant, NodeId, NodeInfo
+from ralnode.api.roles import Identity
+from ralnode.engine.cluster.features import SUPPORTED, Features
+from ralnode.engine.cluster.hybrid_clock import HybridClock, clock_at, is_too_far_ahead, unix_ms_of
+from ralnode.engine.cluster.record_versions import Digest, PackedDigest
+from ralnode.engine.cluster.signed_records import (
+    FORGOTTEN_MAX,
+    NOTHING_SAID,
+    Record,
+    RecordRefusedError,
+    Sharing,
+    Signed,
+    sign,
+    trust,
+    verify,
+)
+
+PREFIX: Final = b"catalogue/"
+RECORD: Final = PREFIX + b"node/"
+"""With the node's id: the name of the document that its record is kept in."""
+TOO_FAR_AHEAD: Final = "clock too far ahead"
+Documents: TypeAlias = dict[bytes, bytes | None]
+"""State documents to make durable, by name; None deletes."""
+
+
+class Refusal(NamedTuple):
+    """A record that was not taken, or (`malformed`, `made by another version`) taken but not understood."""
+
+    author: NodeId
+    reason: str
+
+    def __str__(self) -> str:
+        return f"{self.reason} (node {self.author.hex()[:12] or 'unknown'})"
+
+
+@dataclass(frozen=True, slots=True)
+class Merged:
+    """What has changed."""
+
+    documents: Documents
+    nodes: frozenset[NodeId] = frozenset()
+    """Nodes whose record is new."""
+    refused: tuple[Refusal, ...] = ()
+    own_changed: bool = False
+    """The record of this node was written: announce the new version."""
+    own_came_back: bool = False
+    """Others know a later record of this node than it does: it lost its disk, or another one uses its key."""
+    own_addresses: frozenset[Address] = frozenset()
+    """Where such a record says that this node listens."""
+
+
+class Catalogue:
+    """One node's copy of all records, and the writer of its own."""
+
+    def __init__(self, me: NodeId, identity: Identity, supported: frozenset[str] = SUPPORTED) -> None:
+        self.features = Features(supported)
+        """What this node supports, and which of that any record has called active."""
+        self._me = me
+        self._identity = identity
+        self._records: dict[NodeId, Signed] = {}
+        self._forgotten: dict[NodeId, int] = {}
+        """By node the latest time at which a user has forgotten it."""
+        self._clock = HybridClock()
+        self._digest: PackedDigest | None = None
+
+    def load(self, documents: Mapping[bytes, bytes]) -> list[Refusal]:
+        """Restores what the documents of all updates hold. Damaged ones are left out and fetched from peers again; records
+        that this version does not read are kept, and returned."""
+        unread: list[Refusal] = []
+        for name, envelope in sorted(documents.items()):
+            if not name.startswith(RECORD):
+                continue
+            try:
+                signed = trust(envelope)
+            except ValueError:
+                continue
+            if name == RECORD + signed.author:
+                self._clock.last = max(self._clock.last, signed.clock)
+                self._put(signed)
+                unread += [Refusal(signed.author, signed.flaw)] if signed.flaw else []
+        return unread
+
+    # --- this node's record -----------------------------------------------------------------------------------------
+
+    def put_node(self, info: NodeInfo, now: Instant) -> Documents:
+        """This node about itself; nothing happens if that is what the record says already. ValueError: a bad field."""
+        own = self._own
+        if own is not None and (own.info, own.features) == (info, self.features):
+            return {}
+        clock = self._clock.tick(now.unix_ms)
+        if own is None:
+            return self._write(Record(info, clock, sharing=self._latest_sharing(self._records)), now)
+        return self._write(replace(own, info=info, clock=clock), now)
+
+    def forget_node(self, node: NodeId, now: Instant) -> Documents:
+        """On all nodes, until that node says something new of itself."""
+        own = self._own
+        assert own is not None, "it is written at the start"
+        clock = self._clock.tick(now.unix_ms)
+        others = [each for each in own.forgotten if each[0] != node][-FORGOTTEN_MAX + 1 :]
+        return self._write(replace(own, clock=clock, forgotten=(*others, (node, clock))), now)
+
+    def share(self, now: Instant, *, members_only: bool) -> Documents:
+        """Who may read the files, on all nodes, until a user says something else."""
+        own = self._own
+        assert own is not None, "it is written at the start"
+        clock = self._clock.tick(now.unix_ms)
+        return self._write(replace(own, clock=clock, sharing=Sharing(clock, members_only)), now)
+
+    def activate(self, feature: str, now: Instant) -> Documents:
+        """Switch a supported feature on, for all nodes and for good."""
+        own = self._own
+        assert own is not None, "it is written at the start"
+        self._note_active(frozenset({feature}))
+        return self._write(replace(own, clock=self._clock.tick(now.unix_ms)), now)
+
+    @property
+    def members_only(self) -> bool:
+        """Whether only members may read the files, as a user has said last."""
+        own = self._own
+        return own is None or own.sharing.members_only
+
+    def unaware_of_sharing(self) -> list[NodeId]:
+        """Nodes that have not said yet that they know who may read the files, and that had it otherwise before."""
+        found = {node: signed.record for node, signed in self._records.items() if not self.is_forgotten(node)}
+        return [node for node, record in found.items() if record and record.sharing.members_only != self.members_only]
+
+    def _latest_sharing(self, nodes: Iterable[NodeId]) -> Sharing:
+        """As these say; what a wrong clock has dated ahead of this node's does not count."""
+        said = (signed.record.sharing for node in nodes if (signed := self._records[node]).record is not None)
+        return max((sharing for sharing in said if sharing.clock <= self._clock.last), default=NOTHING_SAID)
+
+    def maintain(self, now: Instant) -> Merged:
+        """To be called now and then, only while this machine's clock is known to be right: dates the own record again that a wrong
+        clock had put into the future, where no peer takes it."""
+        own = self._own
+        if self.is_ahead(now):
+            self._clock.last = clock_at(now.unix_ms)
+        if own is None or not is_too_far_ahead(own.clock, now.unix_ms):
+            return Merged({})
+        clock = self._clock.tick(now.unix_ms)
+        forgotten = tuple((node, min(clock, when)) for node, when in own.forgotten)
+        self._forgotten.clear()
+        documents = self._write(replace(own, clock=clock, forgotten=forgotten), now)
+        for signed in self._records.values():
+            self._note_forgotten(signed)
+        return Merged(documents, own_changed=True)
+
+    @property
+    def _own(self) -> Record | None:
+        signed = self._records.get(self._me)
+        return signed.record if signed else None
+
+    def _write(self, record: Record, now: Instant) -> Documents:
+        """Numbers begin at the time, so that a node which has lost its disk goes on above those that it has used."""
+        if (
+            record.sharing.clock > record.clock
+        ):  # said while the clock was wrong: nobody knows when, so all others count more
+            undated = record.sharing._replace(clock=1)
+            record = replace(record, sharing=max(undated, self._latest_sharing(self._records)))
+        record = replace(record, features=self.features)
+        signed = sign(self._identity, max(self.version(self._me) + 1, now.unix_ms, 1), record)
+        self._put(signed)
+        return {RECORD + self._me: signed.envelope}
+
+    # --- everybody's ------------------------------------------------------------------------------------------------
+
+    def digest(self) -> PackedDigest:
+        """The number of each node's record here."""
+        if self._digest is None:
+            self._digest = PackedDigest({author: signed.number for author, signed in self._records.items()})
+        return self._digest
+
+    def delta(self, digest: Digest, byte_limit: int) -> tuple[bytes, ...]:
+        """Records that are newer than in `digest`, about `byte_limit` bytes, the oldest first."""
+        if digest is self._digest:
+            return ()
+        newer = [signed for author, signed in self._records.items() if signed.number > digest.get(author, 0)]
+        envelopes: list[bytes] = []
+        for signed in sorted(newer, key=lambda signed: signed.number):
+            if byte_limit <= 0:
+                break
+            envelopes.append(signed.envelope)
+            byte_limit -= len(signed.envelope)
+        return tuple(envelopes)
+
+    def merge(self, envelopes: Sequence[bytes], now: Instant) -> Merged:
+        """Takes in a peer's records, in any order and any number of times. What is refused is named; it stops nothing else."""
+        documents: Documents = {}
+        nodes, refused, own = set[NodeId](), list[Refusal](), None
+        for envelope in envelopes:
+            try:
+                signed = self._open(envelope, now.unix_ms)
+            except RecordRefusedError as refusal:
+                refused.append(Refusal(b"", str(refusal)))
+                continue
+            if signed.number <= self.version(signed.author):
+                continue
+            if signed.author == self._me:
+                own = signed
+                continue
+            self._put(signed)
+            documents[RECORD + signed.author] = signed.envelope
+            nodes.add(signed.author)
+            refused += [Refusal(signed.author, signed.flaw)] if signed.flaw else []
+        merged = Merged(documents, frozenset(nodes), tuple(refused))
+        said = self._own
+        is_news = said is not None and (self._latest_sharing(nodes) > said.sharing or said.features != self.features)
+        if own is None and not is_news and not (nodes and self.is_forgotten(self._me)):
+            return merged
+        return self._speak_again(own, merged, now)
+
+    def _speak_again(self, former: Signed | None, merged: Merged, now: Instant) -> Merged:
+        """Others know a later record of this node, or have forgotten it: the next one is later than that. Or they know a later
+        `Sharing` or an active feature: it is passed on, so that it outlives the node where it was said."""
+        before = former.record if former else None
+        record = self._own or before
+        if record is None:
+            return merged
+        sharing = max(record.sharing, before.sharing if before else NOTHING_SAID, self._latest_sharing(merged.nodes))
+        if former is not None:
+            self._records[self._me] = replace(self._records.get(self._me, former), number=former.number)
+        self._write(replace(record, clock=self._clock.tick(now.unix_ms), sharing=sharing), now)
+        addresses = before.info.addresses if before else ()
+        documents = {**merged.documents, RECORD + self._me: self._records[self._me].envelope}
+        return replace(
+            merged,
+            documents=documents,
+            own_changed=True,
+            own_came_back=former is not None,
+            own_addresses=frozenset(addresses),
+        )
+
+    def _open(self, envelope: bytes, now_ms: int) -> Signed:
+        """Verify a record that a peer has sent. Raises RecordRefusedError.
+
+        This node's own record passes whatever its date: a peer that holds it takes only a record with a higher number.
+        """
+        signed = verify(self._identity, envelope)
+        if signed.author not in self._records and len(self._records) >= AUTHORS_MAX:
+            raise RecordRefusedError(f"too many nodes (at most {AUTHORS_MAX:,})")
+        if not self._clock.observe(signed.clock, now_ms) and signed.author != self._me:
+            raise RecordRefusedError(TOO_FAR_AHEAD)
+        return signed
+
+    def _put(self, signed: Signed) -> None:
+        self._records[signed.author] = signed
+        self._digest = None
+        self._note_forgotten(signed)
+        self._note_active(self.features_of(signed.author).active)
+
+    def _note_active(self, names: frozenset[str]) -> None:
+        self.features = self.features._replace(active=self.features.active | (names & self.features.supported))
+
+    def _note_forgotten(self, signed: Signed) -> None:
+        for node, clock in signed.record.forgotten if signed.record else ():
+            self._forgotten[node] = max(clock, self._forgotten.get(node, 0))
+
+    # --- questions --------------------------------------------------------------------------------------------------
+
+    def is_ahead(self, now: Instant) -> bool:
+        """Whether something here is dated so late that this machine's clock is, or was, wrong."""
+        return is_too_far_ahead(self._clock.last, now.unix_ms)
+
+    def node_info(self, node: NodeId) -> NodeInfo | None:
+        signed = self._records.get(node)
+        return signed.record.info if signed and signed.record else None
+
+    def features_of(self, node: NodeId) -> Features:
+        """Return the features in a node's record; none if there is no readable record."""
+        signed = self._records.get(node)
+        return signed.record.features if signed and signed.record else Features()
+
+    def is_outdated(self, node: NodeId) -> bool:
+        """Tell whether a node's record shows that it lacks a feature that the pool uses."""
+        if node == self._me:
+            members = (each for each in self._records if not self.is_forgotten(each))
+            return any(self.features_of(each).active - self.features.supported for each in members)
+        return node in self._records and not self.features.active <= self.features_of(node).supported
+
+    def dated_unix_ms(self, node: NodeId) -> int:
+        """When it has last said something of itself, by its own clock; 0 if never."""
+        return unix_ms_of(self._records[node].clock) if node in self._records else 0
+
+    def is_forgotten(self, node: NodeId) -> bool:
+        """Whether a user has forgotten it after its last word on itself."""
+        signed = self._records.get(node)
+        return signed is not None and signed.clock <= self._forgotten.get(node, -1)
+
+    def node_infos(self) -> tuple[NodeInfo, ...]:
+        """What every node says of itself, this one too, sorted by id; forgotten ones are left out."""
+        infos = (self.node_info(author) for author in sorted(self._records) if not self.is_forgotten(author))
+        return tuple(info for info in infos if info is not None)
+
+    def known(self) -> Sequence[NodeId]:
+        """All that have ever said something, forgotten ones too."""
+        return list(self._records)
+
+    def version(self, node: NodeId) -> int:
+        """The number of its record here; 0 if there is none."""
+        return self._records[node].number if node in self._records else 0

@@ -1,0 +1,110 @@
+"""How problems travel in a node's record, and how often they are updated. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from typing import Any, Final, TypeAlias
+
+from ralnode.api.limits import FORBIDDEN_IN_NAMES
+from ralnode.api.problems import WAITING, Problem
+from ralnode.engine.encoding import fields
+
+Problems: TypeAlias = tuple[Problem, ...]
+
+PROBLEMS_MAX: Final = 16
+_KIND_BYTES_MAX: Final = 32
+_TEXT_BYTES_MAX: Final = 300
+_UNKNOWN: Final = Problem("unknown", is_lower_bound=True)
+_SETTLING_SECONDS: Final = 4.0
+"""Every saved file waits for two seconds. Peers hear only of a wait that lasts."""
+_KINDS_SECONDS: Final = 1.0
+"""Between two records when a problem begins or ends."""
+_DETAILS_SECONDS: Final = 10.0
+"""Between two records when only counts and texts change."""
+
+
+def merge(found: Iterable[Problem]) -> Problems:
+    """Sum the problems of each kind, keeping the first text. Those that need help come first."""
+    by_kind: dict[str, Problem] = {}
+    for each in sorted(found, key=lambda each: each.is_transient):
+        first = by_kind.get(each.kind, replace(each, count=0))
+        by_kind[each.kind] = replace(
+            first, count=first.count + each.count, is_lower_bound=first.is_lower_bound or each.is_lower_bound
+        )
+    return tuple(by_kind.values())
+
+
+def bounded(problems: Problems) -> Problems:
+    """Bring problems within the limits of a record's fields."""
+    return tuple(
+        replace(
+            each,
+            kind=_cut(each.kind, _KIND_BYTES_MAX),
+            count=min(each.count, fields.INT_MAX),
+            text=_cut(each.text, _TEXT_BYTES_MAX),
+        )
+        for each in problems[:PROBLEMS_MAX]
+    )
+
+
+def _cut(text: str, bytes_max: int) -> str:
+    """Drop the middle of a long text, since the cause follows the path."""
+    data, half = FORBIDDEN_IN_NAMES.sub("\ufffd", text).encode(), (bytes_max - len("…".encode())) // 2
+    if len(data) <= bytes_max:
+        return data.decode()
+    return f"{data[:half].decode(errors='ignore')}…{data[-half:].decode(errors='ignore')}"
+
+
+def shortenings(problems: Problems) -> Iterator[Problems]:
+    """Yield the list and ever shorter forms of it: texts go first, then whole problems, both from the end."""
+    yield problems
+    bare = tuple(replace(each, text="") for each in problems)
+    yield from (problems[:kept] + bare[kept:] for kept in reversed(range(len(problems))))
+    yield from (bare[:kept] for kept in reversed(range(len(problems))))
+
+
+def pack(problems: Problems) -> list[Any]:
+    return [[each.kind, each.count, each.text, each.is_lower_bound, each.is_transient] for each in problems]
+
+
+def unpack(value: Any) -> Problems:
+    """Read a peer's list. What is malformed counts as an unknown problem, and does not spoil the rest of its record."""
+    return merge(map(_unpack_one, value[:PROBLEMS_MAX])) if isinstance(value, list) else (_UNKNOWN,)
+
+
+def _unpack_one(value: Any) -> Problem:
+    try:
+        kind, count, text, is_lower_bound, is_transient = fields.array(value, "a problem", 5)[:5]
+        return Problem(
+            fields.text(kind, "the kind", _KIND_BYTES_MAX),
+            fields.integer(count, "the count"),
+            fields.text(text, "the text", _TEXT_BYTES_MAX),
+            fields.boolean(is_lower_bound, "lower bound"),
+            fields.boolean(is_transient, "transient"),
+        )
+    except ValueError:
+        return _UNKNOWN
+
+
+class Throttle:
+    """Decides when a node's problems are worth a new record. Times are monotonic seconds."""
+
+    def __init__(self) -> None:
+        self._told_at = float("-inf")
+        self._waiting_since: float | None = None
+
+    def due(self, found: Problems, told: Problems, now: float) -> Problems | None:
+        """Return what the record should say instead of `told`, or None to leave it."""
+        if all(each.kind != WAITING for each in found):
+            self._waiting_since = None
+        elif self._waiting_since is None:
+            self._waiting_since = now
+        if not told and self._waiting_since is not None and now - self._waiting_since < _SETTLING_SECONDS:
+            found = tuple(each for each in found if each.kind != WAITING)
+        found = bounded(found)
+        has_same_kinds = {each.kind for each in found} == {each.kind for each in told}
+        if found == told or now - self._told_at < (_DETAILS_SECONDS if has_same_kinds else _KINDS_SECONDS):
+            return None
+        self._told_at = now
+        return found

@@ -1,0 +1,31 @@
+"""Finds the nodes that are cut off: gossip hears them, but no other node can open a connection to them. Pure.
+
+Such a node, behind NAT for instance, fetches its share and can serve it to nobody. Each node's record lists the peers that
+it cannot reach. When all other live members list a node, they plan as if it were offline. The node itself still plans with
+its own share, since a further copy does no harm, and it releases no copy while it is cut off.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from ralnode.api import NodeId, NodeInfo
+from ralnode.engine.cluster.features import CUT_OFF_NODES
+from ralnode.engine.cluster.node_records import Catalogue
+
+
+def cut_off_nodes(me: NodeInfo, live: Collection[NodeId], catalogue: Catalogue) -> frozenset[NodeId]:
+    """Return the live nodes, this one included, that all other live members report as unreachable.
+
+    The answer is empty while a live member does not support the rule, because that member would make another plan.
+    """
+
+    def is_reported_by_all(node: NodeId) -> bool:
+        reporters = (catalogue.node_info(each) for each in live if each not in (node, me.id))
+        return all(info is not None and node in info.unreachable for info in reporters)
+
+    candidates = [node for node in me.unreachable if node in live] + [me.id] * (len(live) > 1)
+    found = frozenset(filter(is_reported_by_all, candidates))
+    if found and all(CUT_OFF_NODES in catalogue.features_of(node).supported for node in live):
+        return found
+    return frozenset()

@@ -1,0 +1,43 @@
+"""What two catalogues tell each other first: the number of the record that each has of every node. Pure."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Mapping
+from typing import Final, TypeAlias
+
+from ralnode.api.limits import AUTHORS_MAX
+from ralnode.api.model import NodeId
+from ralnode.engine.encoding import fields
+
+Digest: TypeAlias = Mapping[NodeId, int]
+_ENTRY: Final = struct.Struct(">32sQ")
+
+
+class PackedDigest(dict[NodeId, int]):
+    """A digest with its bytes: equal bytes mean equal records. Not to be changed."""
+
+    def __init__(self, digest: Digest) -> None:
+        super().__init__(digest)
+        self.packed: Final = pack_digest(digest)
+
+
+def pack_digest(digest: Digest) -> bytes:
+    """40 bytes a node, sorted. One byte string: 10,000 nodes decode in milliseconds."""
+    if isinstance(digest, PackedDigest):
+        return digest.packed
+    return b"".join(_ENTRY.pack(*each) for each in sorted(digest.items()))
+
+
+def unpack_digest(data: bytes) -> Digest:
+    """Raises ValueError: wrong length, too many, not sorted, numbers beyond 63 bits."""
+    if len(data) % _ENTRY.size or len(data) > AUTHORS_MAX * _ENTRY.size:
+        raise ValueError("the digest has a wrong length")
+    digest: dict[NodeId, int] = {}
+    last = b""
+    for author, number in _ENTRY.iter_unpack(data):
+        if author <= last or number > fields.INT_MAX:
+            raise ValueError("the digest is not sorted, or a number is out of range")
+        digest[author] = number
+        last = author
+    return digest

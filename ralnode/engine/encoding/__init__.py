@@ -1,0 +1,1 @@
+"""The strict DAG-CBOR encoding of node records and sync messages."""

@@ -1,0 +1,192 @@
+"""The status in one sentence, for people who do not know what a block is. It says only what is known, and
+what is waited for. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence, Set
+from dataclasses import dataclass, field
+
+from ralnode.api import Activity, EntryStatus, Health
+from ralnode.api.quantities import format_duration, format_size
+from ralnode.engine.health.unreadable_contents import Damage
+
+
+@dataclass(frozen=True, slots=True)
+class Outlook:
+    """What the sentence is made from. Machines are given by name."""
+
+    health: Health
+    entries: Sequence[EntryStatus]
+    missing_bytes: int = 0
+    """Still to be copied."""
+    unplaced_bytes: int = 0
+    """Copies for which no machine has room."""
+    seconds_left: float | None = None
+    machine_count: int = 1
+    """Those that are here to stay."""
+    checking: Activity | None = None
+    damage: Damage = field(default_factory=Damage)
+    unreadable_count: int = 0
+    is_count_exact: bool = True
+    away: Sequence[str] = ()
+    """They are off, and have copies."""
+    repair_in_seconds: float = 0.0
+    """Until those copies are made again elsewhere."""
+    leaving: Sequence[str] = ()
+    drained: Sequence[str] = ()
+    """These have left, but for being switched off."""
+    offline: Sequence[str] = ()
+    """All that are off and may come back."""
+    taking: Sequence[str] = ()
+    """They do not have all yet that the plan gives them."""
+    full_disks: Sequence[str] = ()
+    """Other programs have filled their disks."""
+    is_one_host: bool = False
+    """The pool has several nodes, all on one machine."""
+    is_crowded: bool = False
+    has_trash: bool = False
+
+
+def sentence(outlook: Outlook, awaited: Sequence[str] = (), unanswered: Sequence[str] = ()) -> str:
+    """`awaited`: it is not known yet what these machines have; `unanswered`: they have copies, and do not answer at the moment."""
+    entries, health = outlook.entries, outlook.health
+    if not entries and outlook.has_trash:
+        return "No files but those in the trash: see `ralnode ls --deleted`."
+    if not entries:
+        return "No files yet: add one with `ralnode add PATH`."
+    concerned = [entry for entry in entries if entry.health is health]
+    if health is Health.UNAVAILABLE:
+        return _unreadable(outlook)
+    if health is Health.CHECKING:
+        return _checking(outlook.checking, awaited, unanswered)
+    if health is Health.TOO_FEW_MACHINES:
+        return _too_few(outlook, concerned)
+    if health is Health.NO_ROOM:
+        return _no_room(outlook)
+    if health is Health.MOVING:
+        return f"Moving files{_way(outlook)}{_amount(outlook)} All of them keep their copies meanwhile."
+    if health in (Health.REPAIRING, Health.UNCOPIED):
+        return _copying(outlook, _named(concerned), max(entry.most_copies for entry in concerned))
+    if outlook.drained:
+        others = "disks" if outlook.is_one_host else "machines"
+        return f"Everything on {listed(outlook.drained, 'and')} is safe on other {others}. You can switch it off."
+    kinds = {copies for entry in entries for copies in (entry.copies, *entry.other_copies)}
+    where = _where(kinds, is_one_host=outlook.is_one_host)
+    whole = "All your files are" if len(entries) > 1 else f"Your {'folder' if entries[0].is_folder else 'file'} is"
+    return f"{whole} stored {where}." + (" There is no room for more." if health is Health.FULL else "")
+
+
+def _where(kinds: Set[int], *, is_one_host: bool) -> str:
+    """`kinds`: the numbers of copies that files ask for."""
+    if is_one_host and max(kinds) > 1:
+        often = "as often as you chose" if len(kinds) > 1 else "twice" if kinds == {2} else f"{max(kinds)} times"
+        return f"{often}, but on one machine only"
+    return f"on {_machines(max(kinds))}" if len(kinds) == 1 else "on as many machines as you chose"
+
+
+def _unreadable(outlook: Outlook) -> str:
+    damage, count = outlook.damage, outlook.unreadable_count
+    what = (
+        f"{'' if outlook.is_count_exact else 'At least '}{count:,} {'file' if count == 1 else 'files'} cannot be opened"
+    )
+    if not damage.machines:
+        told = f"{what}: no known machine has the missing parts."
+    elif damage.is_certain:
+        are = "are" if damage.needs_all and len(damage.machines) > 1 else "is"
+        told = f"{what} until {listed(damage.machines, 'and' if damage.needs_all else 'or')} {are} back online."
+    else:
+        they = "it" if len(damage.machines) == 1 else "they"
+        told = f"{what}. Switch on {listed(damage.machines, 'and')}: {they} may have the missing parts."
+    return f"{told} See `ralnode ls --damaged`."
+
+
+def _no_room(outlook: Outlook) -> str:
+    if outlook.is_crowded:
+        return "The planner puts copies of some blocks on disks of one machine. Use one that reads `PlanNode.host`."
+    lack = f"There is no room for {format_size(outlook.unplaced_bytes)} of further copies"
+    if outlook.full_disks:
+        disks = listed(outlook.full_disks, "and")
+        whose = f"{disks}'s disk is" if len(outlook.full_disks) == 1 else f"the disks of {disks} are"
+        return f"{lack}: {whose} full of other data. Make room there, or add a machine."
+    return f"{lack}. Add a machine, raise a capacity (`ralnode capacity`) or remove files (`ralnode rm`)."
+
+
+def _too_few(outlook: Outlook, concerned: Sequence[EntryStatus]) -> str:
+    """Nothing can be copied until another machine is on."""
+    count, copies = outlook.machine_count, max(entry.most_copies for entry in concerned)
+    switch_on = f"Switch on {listed(outlook.offline, 'or')}, or add a machine." if outlook.offline else ""
+    if count > 1:
+        only = f"Only {count} {'disks' if outlook.is_one_host else 'machines'} are online: {_named(concerned)} {'has' if len(concerned) == 1 else 'have'}"
+        return f"{only} {count} copies for now, not {copies}. {switch_on}".rstrip()
+    if outlook.leaving:
+        return f"Add a machine before {listed(outlook.leaving, 'and')} goes, or only one copy is left."
+    if not switch_on:
+        return f"Add {'a second' if copies == 2 else 'another'} machine to protect your files."
+    return f"{_named(concerned) if len(concerned) == 1 else 'Some files'} {'has' if len(concerned) == 1 else 'have'} only one copy left. {switch_on}"
+
+
+def _checking(checking: Activity | None, awaited: Sequence[str], unanswered: Sequence[str]) -> str:
+    if unanswered:
+        return f"Waiting for an answer from {listed(unanswered, 'and')}."
+    if checking is not None:
+        return f"{checking.text}: {checking.done_count:,} of {checking.total_count:,}."
+    if not awaited:
+        return "Looking for the other machines."
+    have = "it has" if len(awaited) == 1 else "they have"
+    return f"Waiting to hear from {listed(awaited, 'and')} which files {have}."
+
+
+def _copying(outlook: Outlook, what: str, copies: int) -> str:
+    amount = _amount(outlook)
+    if outlook.away:
+        away = f"{listed(outlook.away, 'and')} went offline"
+        if outlook.machine_count == 1:
+            return (
+                f"{away}. Your files can be read, but are on one machine only. Switch on {listed(outlook.away, 'or')}."
+            )
+        if outlook.repair_in_seconds > 0:
+            back = "it comes back" if len(outlook.away) == 1 else "they come back"
+            soon = format_duration(max(1, outlook.repair_in_seconds))
+            return f"{away}: {what} will be copied again in about {soon}, unless {back}."
+        return f"{away}, copying {what} again{amount}"
+    if outlook.health is Health.REPAIRING:
+        return f"Copying {what} again{amount}"
+    if outlook.leaving:
+        return f"Copying {what} from {listed(outlook.leaving, 'and')} to other machines{amount}"
+    if outlook.machine_count == 1 and not outlook.missing_bytes:  # there is no other machine to copy to
+        return f"Counting the copies of {what}."
+    kind = "disk" if outlook.is_one_host else "machine"
+    return f"Copying {what} to {f'a second {kind}' if copies == 2 else f'other {kind}s'}{amount}"
+
+
+def _amount(outlook: Outlook) -> str:
+    left = f", about {format_duration(max(1, outlook.seconds_left))} left" if outlook.seconds_left is not None else ""
+    return f": {format_size(outlook.missing_bytes)} to copy{left}." if outlook.missing_bytes else "."
+
+
+def _way(outlook: Outlook) -> str:
+    start = f" from {listed(outlook.leaving, 'and')}" if outlook.leaving else ""
+    return start + (f" to {listed(outlook.taking, 'and')}" if outlook.taking else " to other machines")
+
+
+def _files(entries: Sequence[EntryStatus]) -> str:
+    """`1 file`, `3 folders`, `6 files and folders`."""
+    folder_count = sum(entry.is_folder for entry in entries)
+    if len(entries) == 1:
+        return "1 folder" if folder_count else "1 file"
+    kind = "folders" if folder_count == len(entries) else "files and folders" if folder_count else "files"
+    return f"{len(entries):,} {kind}"
+
+
+def _machines(count: int) -> str:
+    return "1 machine" if count == 1 else f"{count} machines"
+
+
+def _named(entries: Sequence[EntryStatus]) -> str:
+    return entries[0].name if len(entries) == 1 else _files(entries)
+
+
+def listed(names: Sequence[str], word: str) -> str:
+    """`a`, `a or b`, `a, b or c`, `a, b, c or 4 others`."""
+    shown = [*names[:3], f"{len(names) - 3} others"] if len(names) > 4 else list(names)
+    return shown[0] if len(shown) == 1 else f"{', '.join(shown[:-1])} {word} {shown[-1]}"

@@ -1,0 +1,128 @@
+"""When to look for lost blocks, among which, and what the answer means for the files. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+import numpy as np
+
+from ralnode.api import Instant, Keys, NodeId, NodeInfo, Peer
+from ralnode.engine.blockmap.block_rows import ABSENT, COPY, Rows
+from ralnode.engine.blockmap.block_table import BlockTable
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.interior_nodes import Interiors
+from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags, extended, within
+from ralnode.engine.cluster.membership import Membership
+from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.health.block_census import Survey
+from ralnode.engine.health.unreadable_contents import Damaged, LastShares
+from ralnode.engine.placement.plan_scheduler import Planning
+from ralnode.engine.replication.have import Question
+
+
+class Losses:
+    """Asks nobody while the plan names a live node for every block and no node searches in vain."""
+
+    def __init__(
+        self,
+        table: BlockTable,
+        files: Files,
+        planning: Planning,
+        membership: Membership,
+        catalogue: Catalogue,
+        interiors: Interiors,
+    ) -> None:
+        self.survey = Survey()
+        self._table = table
+        self._files = files
+        self._planning = planning
+        self._membership = membership
+        self._catalogue = catalogue
+        self._interiors = interiors
+        self._shares = LastShares(table)
+        self._lost_copies = NO_KEYS
+        self._nowhere: dict[NodeId, int] = {}
+        """For how many blocks each live node searches in vain."""
+        self._damaged: tuple[object, Keys, Damaged] | None = None
+
+    def went_offline(self, node: NodeId, now: Instant) -> None:
+        self._nowhere.pop(node, None)
+        self._note_shares()
+        self.survey.again(now.seconds, may_be_worse=True)
+
+    def came_online(self, node: NodeId, now: Instant) -> None:
+        self._shares.drop(node)
+        self.survey.restart(now.seconds)
+        if (info := self._catalogue.node_info(node)) is not None:
+            self.reported(node, info.report.nowhere_count, now)
+
+    def reported(self, node: NodeId, nowhere_count: int, now: Instant) -> None:
+        """Take a live node's report, or this node's own count."""
+        before = self._nowhere.pop(node, 0)
+        if nowhere_count:
+            self._nowhere[node] = nowhere_count
+        if nowhere_count != before:
+            self.survey.again(now.seconds, may_be_worse=nowhere_count > before)
+
+    def lost_copy_count(self) -> int:
+        """Count the copies that were lost here and are being fetched again. To others that looks like a harmless move."""
+        if len(self._lost_copies):
+            parts = self._table.lookup_in_parts(self._lost_copies)
+            self._lost_copies = np.concatenate([rows.keys[rows.are_missing] for rows in parts])
+        return int((~within(self._lost_copies, self.survey.lost)).sum())
+
+    def blocks_gone(self, keys: Keys, now: Instant) -> None:
+        """Call it before the table is told."""
+        self._lost_copies = extended(self._lost_copies, keys[self._table.held_of(keys) == COPY])
+        self.survey.again(now.seconds, may_be_worse=True)
+
+    def planned(self, now: Instant) -> None:
+        is_anybody_off = self._note_shares()
+        if is_anybody_off or self._nowhere or len(self.survey.lost) or not self._membership.live_others():
+            self.survey.again(now.seconds)
+        elif self.survey.is_exact:
+            self._shares.keep_only(())
+
+    def schedule(self, now: Instant) -> list[tuple[Peer, Question]]:
+        return self.survey.schedule(self._suspects, self._membership.live_peers(), now.seconds)
+
+    def damaged(self, is_member: Callable[[NodeInfo], bool]) -> Damaged:
+        """Return the unreadable contents. `is_member` tells which offline nodes may come back."""
+        lost, is_alone = self.survey.lost, not self._membership.live_others()
+        unlisted = self._interiors.wanted.numbers() if is_alone else self._interiors.nowhere()
+        offline = [
+            info
+            for info in self._catalogue.node_infos()
+            if info.id != self._membership.me and not self._membership.is_live(info.id) and is_member(info)
+        ]
+        stamp = (self._files.turn, self._table.figures(), unlisted.tobytes(), offline)
+        if self._damaged is None or self._damaged[0] != stamp or self._damaged[1] is not lost:
+            shares = [(info, self._shares.of(info.id)) for info in offline]
+            self._damaged = (stamp, lost, Damaged(self._table, lost, unlisted, shares))
+        return self._damaged[2]
+
+    def last_holders(self, keys: Keys) -> list[NodeId]:
+        """Return the nodes that had some of these blocks when they went offline."""
+        return self._shares.with_any(keys)
+
+    def _note_shares(self) -> bool:
+        """Return whether the plan counts on a node that is offline."""
+        places = self._offline_places()
+        for place in places:
+            if (info := self._catalogue.node_info(self._planning.holders[place])) is not None:
+                self._shares.note(info, place, self._planning.digest)
+        return bool(places)
+
+    def _offline_places(self) -> list[int]:
+        me, is_live = self._membership.me, self._membership.is_live
+        return [place for place, node in enumerate(self._planning.holders) if node != me and not is_live(node)]
+
+    def _suspects(self) -> Iterator[tuple[Keys, bool]]:
+        return self._table.keys_where(self._are_suspect) if self._table.count(ABSENT) else iter([(NO_KEYS, True)])
+
+    def _are_suspect(self, rows: Rows) -> Flags:
+        are_suspect: Flags = rows.held == ABSENT
+        if not self._nowhere and self._membership.live_others():
+            has_no_owner = rows.count_owners([-1, *self._offline_places()]) == len(rows.owners)
+            are_suspect &= has_no_owner | within(rows.keys, self.survey.lost)
+        return are_suspect

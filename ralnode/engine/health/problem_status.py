@@ -1,0 +1,43 @@
+"""What the problems that nodes report do to the pool's health and headline. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from ralnode.api import ClusterStatus, Health, NodeStatus
+from ralnode.api.problems import RUNNING_KINDS, WATCH_KINDS, Problem
+from ralnode.engine.cluster.membership import LIVE
+
+_HEADLINES_MAX: Final = 2
+
+
+def with_problems(status: ClusterStatus) -> ClusterStatus:
+    """Let the nodes' problems change health and headline. An offline node's last report stands."""
+    found = [(node, problem) for node in status.nodes for problem in node.problems]
+    if not found:
+        return status
+    found.sort(key=lambda pair: not _needs_help(*pair))
+    needs_help = _needs_help(*found[0])
+    told = [_headline(*pair) for pair in found[:_HEADLINES_MAX]]
+    if more := len(found[_HEADLINES_MAX:]):
+        told.append(f"There {'is 1 more problem' if more == 1 else f'are {more:,} more problems'}.")
+    if needs_help:
+        told.append(f"See `ralnode {'watch left-out' if found[0][1].kind in WATCH_KINDS else 'doctor'}`.")
+    if status.health is Health.FULL:
+        told.append("There is no room for more.")
+    elif status.health is not Health.HEALTHY:
+        told.insert(0 if status.health in (Health.AT_RISK, Health.UNAVAILABLE) else len(told), status.sentence)
+    health = max(status.health, Health.AT_RISK if needs_help else Health.UNCOPIED, key=list(Health).index)
+    return replace(status, health=health, health_without_problems=status.health, sentence=" ".join(told))
+
+
+def _needs_help(node: NodeStatus, problem: Problem) -> bool:
+    return not problem.is_transient or node.liveness not in LIVE
+
+
+def _headline(node: NodeStatus, problem: Problem) -> str:
+    if node.liveness in LIVE:
+        detail = f" ({problem.text})" if problem.text and problem.kind in RUNNING_KINDS else ""
+        return f"On {node.name}, {problem.summary}{detail}."
+    return f"{node.name} is offline, and last reported: {problem.summary}."

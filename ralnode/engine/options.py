@@ -1,0 +1,35 @@
+"""What can be set about the engine; a value, no behaviour."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from ralnode.api import NodeId, Root
+from ralnode.api.limits import GRACE_LAST_COPY_SECONDS, GRACE_SECONDS
+from ralnode.engine.cluster.features import SUPPORTED
+from ralnode.engine.cluster.sync_scheduler import RoundOptions
+from ralnode.engine.placement.plan_scheduler import PlanOptions
+
+
+@dataclass(frozen=True, slots=True)
+class EngineOptions:
+    """Times in seconds; the demo and tests shorten them."""
+
+    group: str = "default"
+    version: str = ""
+    planner: str = "rendezvous/1"
+    """Name and version of the planner in use."""
+    repair_grace_seconds: float = GRACE_SECONDS
+    repair_grace_last_copy_seconds: float = GRACE_LAST_COPY_SECONDS
+    record_interval_seconds: float = 5.0
+    """Between two records of this node that only bring its state up to date."""
+    announce_interval_seconds: float = 1.0
+    """Between two announcements that this node's records have changed."""
+    default_copies: int = 2
+    plan: PlanOptions = field(default_factory=PlanOptions)
+    rounds: RoundOptions = field(default_factory=RoundOptions)
+    node_text: Callable[[NodeId], str] = bytes.hex
+    """How people see a node id."""
+    root_text: Callable[[Root], str] = bytes.hex
+    features: frozenset[str] = SUPPORTED

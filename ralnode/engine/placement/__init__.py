@@ -1,0 +1,1 @@
+"""Decides when to compute a plan, for which nodes, and how much space this node offers."""

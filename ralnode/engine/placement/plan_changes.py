@@ -1,0 +1,100 @@
+"""What each new plan moves on this node, and what made it necessary: for people to read. Pure."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final, NamedTuple, TypeVar
+
+from ralnode.api import Entry, Instant, Liveness, NodeId, PlanChange
+from ralnode.engine.blockmap.block_table import Figures
+from ralnode.engine.placement.plan_scheduler import Made
+
+KEPT_MAX: Final = 20
+REASONS_MAX: Final = 6
+_T = TypeVar("_T")
+
+
+class Moves(NamedTuple):
+    """The blocks that a plan newly gives this node, and those that it no longer does."""
+
+    gained_count: int
+    gained_bytes: int
+    released_count: int
+
+
+class PlanChanges:
+    """Keeps the last ones."""
+
+    def __init__(
+        self, planner: str, node_name: Callable[[NodeId], str], liveness: Callable[[NodeId], Liveness]
+    ) -> None:
+        self._planner = planner
+        self._node_name = node_name
+        self._liveness = liveness
+        self._before: tuple[Made, Mapping[str, Entry], Figures] | None = None
+        self._kept: deque[PlanChange] = deque(maxlen=KEPT_MAX)
+        self.moves: deque[Moves] = deque(maxlen=KEPT_MAX)
+        """One for each of `all`."""
+
+    def all(self) -> tuple[PlanChange, ...]:
+        """The newest last."""
+        return tuple(self._kept)
+
+    def taken_over(
+        self, made: Made, files: Mapping[str, Entry], figures: Figures, now: Instant, gained: tuple[int, int] = (0, 0)
+    ) -> None:
+        """`files`: what is at the top of the pool now; `figures`: with the new plan; `gained`: (blocks, bytes)."""
+        before = self._before
+        self._before = (made, files, figures)
+        if before is not None and before[0].digest == made.digest:
+            return
+        planned_before = before[2].planned_count if before else 0
+        self.moves.append(Moves(*gained, max(0, planned_before + gained[0] - figures.planned_count)))
+        self._kept.append(
+            PlanChange(
+                unix_ms=now.unix_ms,
+                planner=self._planner,
+                digest=made.digest.hex(),
+                reasons=("this node has started",)
+                if before is None
+                else self._reasons(before[0], before[1], made, files),
+                planned_count=figures.planned_count,
+                missing_count=figures.missing_count,
+                missing_bytes=figures.missing_bytes,
+            )
+        )
+
+    def _reasons(
+        self, before: Made, old_files: Mapping[str, Entry], after: Made, new_files: Mapping[str, Entry]
+    ) -> tuple[str, ...]:
+        found = [*self._node_reasons(before, after), *_file_reasons(old_files, new_files)]
+        left_out = len(found) - REASONS_MAX
+        return (*found[:REASONS_MAX], f"and {left_out:,} more") if left_out > 0 else tuple(found)
+
+    def _node_reasons(self, before: Made, after: Made) -> Iterator[str]:
+        old = dict(zip(before.holders, before.view.nodes, strict=True))
+        new = dict(zip(after.holders, after.view.nodes, strict=True))
+        for node in _only_in(new, old):
+            # One that is off may count again: its absence matters less once a last copy has been made a second time.
+            is_off = self._liveness(node) is Liveness.DEAD
+            yield f"{self._node_name(node)} {'is offline, but expected back' if is_off else 'has come'}"
+        for node in _only_in(old, new):
+            yield f"{self._node_name(node)} is left out"
+        for node, now in new.items():
+            if node in old and old[node].room_bytes != now.room_bytes:
+                yield f"{self._node_name(node)} has {'more' if now.room_bytes > old[node].room_bytes else 'less'} room"
+
+
+def _file_reasons(old: Mapping[str, Entry], new: Mapping[str, Entry]) -> Iterator[str]:
+    for name in _only_in(new, old):
+        yield f"{name} was added"
+    for name in _only_in(old, new):
+        yield f"{name} was removed"
+    for name, entry in new.items():
+        if name in old and old[name] != entry:
+            yield f"{name} has changed"
+
+
+def _only_in(these: Mapping[_T, object], those: Mapping[_T, object]) -> list[_T]:
+    return [key for key in these if key not in those]

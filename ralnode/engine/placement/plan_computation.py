@@ -1,0 +1,140 @@
+"""Calls a planner for a snapshot of the block table. Pure, but slow: for the planner's thread.
+
+A large pool is placed by a *rule* (`ScalingPlanner`) where that does as well as a plan for all blocks: then only the blocks
+that have come since the last plan are placed. Whether it does depends on the nodes and the files alone, so all nodes choose alike.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple, cast
+
+import numpy as np
+
+from ralnode.api import Demand, Plan, Planner, ScalingPlanner, View
+from ralnode.api.measures import host_rooms
+from ralnode.engine.blockmap.block_rows import UNPLACED, Rows
+from ralnode.engine.blockmap.columns import plain
+from ralnode.engine.blockmap.snapshot import Placed, Snapshot
+from ralnode.engine.placement.plan_totals import Totals, add_totals, totals_of
+from ralnode.engine.placement.replica_ranks import ranked
+from ralnode.engine.placement.space_offer import lacking_bytes
+
+_DEMAND_BITS: Final = 8
+"""A rule is made for sizes that are rounded up to about 1/256 of the pool."""
+_RULE_NODES_MAX: Final = 127
+
+Call = Callable[[Planner, View], Plan]
+"""Runs a planner, and raises if its answer is no plan."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """Equal rules for equal nodes place every block alike."""
+
+    planner: Planner
+    width: int
+    """Columns of owners."""
+    demand: Demand = field(compare=False)
+
+
+class Task(NamedTuple):
+    """What to plan for, beside the nodes."""
+
+    snapshot: Snapshot
+    may_use_rule: bool = False
+    rule: Rule | None = None
+    """Of the plan in force, if that was made for the same nodes."""
+
+
+class Outcome(NamedTuple):
+    placed: Sequence[Placed]
+    totals: Totals
+    given: Sequence[int]
+    """The places of the nodes that get blocks."""
+    rule: Rule | None = None
+    is_whole: bool = True
+    """Else it adds to the plan in force."""
+
+
+def place(planner: Planner, view: View, task: Task, call: Call) -> Outcome:
+    """Plan for the task's snapshot. `view.blocks` is filled here unless it has them all. Raises what the planner raises."""
+    if task.may_use_rule and (rule := _rule_for(planner, view, task)) is not None:
+        outcome = _by_rule(rule, view, task, call)
+        if _does_as_well(outcome.totals, view, task.snapshot.demand):
+            return outcome
+        del outcome  # a plan for all blocks needs the memory
+    if len(view.blocks) < task.snapshot.demand.block_count:
+        view = replace(view, blocks=task.snapshot.blocks())
+    plan_for = None if getattr(planner, "ranks_by_host", False) else lambda other: call(planner, other)
+    return outcome_of(task.snapshot, view, *ranked(view, call(planner, view), plan_for))
+
+
+def outcome_of(snapshot: Snapshot, view: View, plan: Plan, totals: Totals) -> Outcome:
+    """Return what a plan for all blocks of a snapshot comes to."""
+    placed, are_given = snapshot.divide(view.blocks, plan), np.full(len(view.nodes) + 1, plan.owners is None)
+    for each in placed:
+        for owners in each.owners:
+            are_given[plain(owners)] = True
+    return Outcome(placed, totals, np.flatnonzero(are_given[:-1]).tolist())
+
+
+def rounded(demand: Demand) -> Demand:
+    """Round a demand up, so that it changes seldom while files come and go."""
+    shift = max(0, sum(demand.size_bytes.values()).bit_length() - _DEMAND_BITS - 1)
+    sizes = {kind: -(-size_bytes >> shift) << shift for kind, size_bytes in demand.size_bytes.items()}
+    return Demand(1 << (demand.block_count - 1).bit_length(), sizes)
+
+
+def _rule_for(planner: Planner, view: View, task: Task) -> Rule | None:
+    demand = rounded(task.snapshot.demand)
+    if task.rule is not None and task.rule.demand == demand:
+        return task.rule
+    # By its class: a wrapper that passes attributes on to another planner does not plan as that one's rule does.
+    if not issubclass(type(planner), ScalingPlanner) or not 0 < len(view.nodes) <= _RULE_NODES_MAX:
+        return None
+    found = cast("ScalingPlanner", planner).rule_for(view.nodes, demand)
+    width = max(1, min(len(view.nodes), max(copies for copies, _ in demand.size_bytes)))
+    return None if found is None else Rule(found, width, demand)
+
+
+def _by_rule(rule: Rule, view: View, task: Task, call: Call) -> Outcome:
+    is_whole, placed, parts = rule != task.rule, list[Placed](), list[Totals]()
+    for rows, totals in task.snapshot.shards:
+        if is_whole or totals is None:
+            placed.append(_place_shard(rule, replace(view, blocks=rows.blocks), rows, call, is_whole=is_whole))
+            totals = placed[-1].totals
+        assert totals is not None
+        parts.append(totals)
+    total = add_totals(parts)
+    return Outcome(placed, total, [place for place, load in enumerate(total.loads) if load], rule, is_whole)
+
+
+def _place_shard(rule: Rule, view: View, rows: Rows, call: Call, *, is_whole: bool) -> Placed:
+    if is_whole:
+        at: slice | np.ndarray[tuple[int, ...], np.dtype[np.int64]] = slice(None)
+        rank, owners = np.zeros(len(rows), np.uint8), tuple(np.empty(len(rows), np.int8) for _ in range(rule.width))
+    else:
+        at = np.flatnonzero(rows.owners[0] == UNPLACED)
+        rank, owners = rows.rank.copy(), tuple(each.copy() for each in rows.owners)
+    if len(new := rows[at]):
+        plan = call(rule.planner, replace(view, blocks=new.blocks))
+        if plan.owners is None or len(plan.owners) > rule.width:
+            raise ValueError("its rule names no owners, or more than any block asks for")
+        rank[at] = plan.mine
+        for copy, column in enumerate(owners):
+            column[at] = plan.owners[copy] if copy < len(plan.owners) else -1
+    sizes, length = rows.sizes.astype(np.float64), len(view.nodes) + 1  # whole numbers below 2^53: exact
+    loads = np.sum([np.bincount(each.astype(np.intp) + 1, sizes, length)[1:] for each in owners], axis=0)
+    totals = totals_of(view.blocks, len(host_rooms(view.nodes)), Plan(rank))
+    return Placed.of(rows, rank, owners, totals._replace(loads=tuple(map(int, loads))))
+
+
+def _does_as_well(totals: Totals, view: View, demand: Demand) -> bool:
+    """Tell whether no node gets too much, and every copy has a place unless no plan could give it one."""
+    if any(load > max(0, node.room_bytes) for load, node in zip(totals.loads, view.nodes, strict=True)):
+        return False
+    rooms = [room for room in host_rooms(view.nodes) if room > 0]
+    wanted_bytes = demand.wanted_bytes(len(rooms))
+    return sum(totals.loads) >= wanted_bytes or lacking_bytes(rooms, demand.wanted_bytes(1), wanted_bytes) > 0

@@ -1,0 +1,218 @@
+"""When to plan, for which view, and the plan in force. The planner itself runs in the shell (`ComputePlan`). Pure."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from ralnode.api import Demand, Instant, Keys, Liveness, NodeId, NodeInfo, PlanNode, Source, View
+from ralnode.engine.blockmap.block_rows import NO_ROWS
+from ralnode.engine.blockmap.block_table import BlockTable
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.cluster.membership import Membership
+from ralnode.engine.events import ComputePlan, PlanComputed
+from ralnode.engine.placement.eligibility import Placement
+from ralnode.engine.placement.plan_computation import Rule, Task
+from ralnode.engine.placement.stalled_nodes import Idlers
+
+SMALL_POOL_BLOCKS_MAX: Final = 50_000
+"""Planning all of so many blocks takes about as long as adding one file."""
+_NEVER: Final = float("inf")
+_REST_FACTOR: Final = 10
+_REST_SECONDS_MAX: Final = 60.0
+"""Where all blocks of a large pool are planned for, new files wait so many times as long as that took, up to this."""
+_RETRY_SECONDS: Final = 60.0
+"""After the planner failed."""
+_ABSENCE_CHECK_SECONDS: Final = 5.0
+"""While somebody is away the risk is weighed again this often."""
+_NOT_PLANNED: Final = bytes(32)
+"""Who a node is in its own view when it gets no share: its id may stand for the node that replaces it."""
+
+
+@dataclass(frozen=True, slots=True)
+class PlanOptions:
+    debounce_seconds: float = 1.0
+    urgent_seconds: float = 0.1
+    """Instead, for a file that has come or gone, when none was planned for in the last `debounce_seconds`."""
+    needs_files: bool = False
+    """Whether the planner reads `View.files`, which takes time to fill."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Made:
+    """A plan as this node has taken it over, or is making it."""
+
+    view: View
+    """Its `blocks` are empty in a large pool."""
+    holders: tuple[NodeId, ...]
+    """Who the nodes of the view are: one that replaces another is planned with the other's id."""
+    digest: bytes
+    """Equal on all nodes that plan for the same nodes and files with the same planner."""
+    demand: Demand = field(default_factory=Demand)
+    version: int = 0
+    """Of the block table."""
+    rule: Rule | None = None
+
+
+class Planning:
+    """Plans again when the view has changed, once things are quiet for `debounce_seconds`."""
+
+    def __init__(
+        self,
+        options: PlanOptions,
+        planner: str,
+        table: BlockTable,
+        placement: Placement,
+        membership: Membership,
+        idlers: Idlers,
+        files: Files,
+    ) -> None:
+        self.made: Made | None = None
+        """In force."""
+        self.epoch = 0
+        self.is_busy = False
+        self._options = options
+        self._planner = planner
+        self._table = table
+        self._placement = placement
+        self._membership = membership
+        self._idlers = idlers
+        self._files = files
+        self._making: Made | None = None
+        self._given: frozenset[NodeId] = frozenset()
+        """To whom the plan in force gives blocks."""
+        self._due_at = _NEVER
+        self._is_for_files = False
+        """The next plan is (also) for a file that has come or gone; the last such one was begun at `_files_at`."""
+        self._files_at = -_NEVER
+        self._placement_changes_at = _NEVER
+        self._put_off_until = self._rested_at = -_NEVER
+        self._hurried_until = self._breathed_at = -_NEVER
+
+    @property
+    def wake_at(self) -> float:
+        return _NEVER if self.is_busy else max(self._put_off_until, min(self._due_at, self._placement_changes_at))
+
+    @property
+    def digest(self) -> bytes:
+        return self.made.digest if self.made else b""
+
+    @property
+    def holders(self) -> Sequence[NodeId]:
+        """The nodes that the plan in force reckons with, in the order in which owners refer to them."""
+        return self.made.holders if self.made else ()
+
+    @property
+    def is_large(self) -> bool:
+        return len(self._table) > SMALL_POOL_BLOCKS_MAX
+
+    def put_off(self, now: Instant) -> None:
+        """The table is not fit to be planned for at this moment."""
+        self._put_off_until = now.seconds + self._options.urgent_seconds
+
+    def again(self, now: Instant) -> None:
+        """Something that plans depend on may have changed."""
+        self._due_at = min(self._due_at, now.seconds + self._options.debounce_seconds)
+
+    def soon(self, now: Instant) -> None:
+        """A user waits for a file: also right after a plan that was made for another reason, such as nodes that have
+        met. Many files are planned for no more often than other changes. Not before the first plan: a node that has
+        just begun knows nobody yet."""
+        self.again(now)
+        self._is_for_files = True
+        if self.made is not None:
+            settled_at = self._files_at + self._options.debounce_seconds
+            self._due_at = min(self._due_at, max(now.seconds + self._options.urgent_seconds, settled_at))
+            if now.seconds < self._hurried_until:
+                self._due_at = min(self._due_at, max(now.seconds, self._breathed_at))
+
+    def hurry(self, now: Instant) -> None:
+        """Plan for new files at once, now and for a moment. Planning still takes at most a quarter of the time."""
+        self._hurried_until = now.seconds + self._options.debounce_seconds
+        if self._is_for_files and self._due_at < _NEVER:
+            self.soon(now)
+
+    def is_urgent(self) -> bool:
+        """Whether a block may have one copy left while those are away that are."""
+        several = [copies for copies, _ in self._table.demand.size_bytes if copies > 1]
+        away_count = sum(self._placement.is_absent(node) for node in self.holders)
+        return bool(several) and min(several) - away_count <= 1
+
+    def nodes(self, infos: Mapping[NodeId, NodeInfo], now: Instant) -> tuple[tuple[PlanNode, ...], tuple[NodeId, ...]]:
+        """The nodes to plan with now, and for each the id of the real node: one that replaces another is planned with its id."""
+        given = self._given if len(self._table) else ()
+        idle, look_again_at = self._idlers.among(infos.values(), given, now)
+        nodes, holders, changes_at = self._placement.nodes(
+            (info for info in infos.values() if info.id not in idle),
+            lambda node: self._membership.liveness(node) is Liveness.LEFT,
+            now,
+            is_urgent=self.is_urgent(),
+        )
+        changes_at = min(changes_at, look_again_at)
+        self._placement_changes_at = (
+            min(changes_at, now.seconds + _ABSENCE_CHECK_SECONDS) if changes_at < _NEVER else _NEVER
+        )
+        return nodes, holders
+
+    def begin(
+        self, me: NodeId, infos: Mapping[NodeId, NodeInfo], now: Instant, *, may_use_rule: bool
+    ) -> list[ComputePlan]:
+        """Return a request for a plan, unless the one in force will do. Call it when `wake_at` has come."""
+        self._due_at = _NEVER
+        nodes, holders = self.nodes(infos, now)
+        may_use_rule = may_use_rule and not self._options.needs_files
+        made, digest = self.made, self._digest(nodes, holders, may_use_rule=may_use_rule)
+        if made is not None and (made.view.nodes, made.holders) != (nodes, holders):
+            made = None
+        if made is not None and now.seconds < self._rested_at:
+            self._due_at = self._rested_at
+            return []
+        files = self._view_files() if self._options.needs_files else ()
+        if (
+            made is not None
+            and (made.version, made.digest) == (self._table.version, digest)
+            and [source for source, _ in made.view.files] == [source for source, _ in files]
+        ):
+            return []
+        self.epoch += 1
+        if self._is_for_files:
+            self._is_for_files, self._files_at = False, now.seconds
+        self.is_busy = self._table.is_lent = True
+        planned_as = dict(zip(holders, (node.id for node in nodes), strict=True))
+        snapshot = self._table.snapshot()
+        view = View(
+            planned_as.get(me, _NOT_PLANNED), nodes, NO_ROWS.blocks if self.is_large else snapshot.blocks(), files
+        )
+        self._making = Made(view, holders, digest, snapshot.demand, snapshot.version)
+        return [ComputePlan(self.epoch, view, Task(snapshot, may_use_rule, made.rule if made else None))]
+
+    def computed(self, event: PlanComputed, now: Instant) -> bool:
+        """Takes the plan over; False when it failed, and then the last one stays in force."""
+        if event.epoch != self.epoch:
+            return True
+        making, outcome, self._making, self.is_busy = self._making, event.outcome, None, False
+        self._table.is_lent = False
+        if outcome is None or making is None:
+            self._due_at = min(self._due_at, now.seconds + _RETRY_SECONDS)
+            return False
+        self._breathed_at = now.seconds + 3 * event.seconds
+        self.made = replace(making, rule=outcome.rule)
+        self._table.take_plan(making.version, outcome.placed, outcome.totals, is_whole=outcome.is_whole)
+        self._given = frozenset(making.holders[place] for place in outcome.given)
+        is_dear = outcome.rule is None and making.demand.block_count > SMALL_POOL_BLOCKS_MAX
+        self._rested_at = now.seconds + min(_REST_SECONDS_MAX, _REST_FACTOR * event.seconds) if is_dear else -_NEVER
+        return True
+
+    def _view_files(self) -> tuple[tuple[Source, Keys], ...]:
+        sources = list(self._files.at(self._table.listed.numbers()))
+        leaves = self._table.leaves_by_root(source.root for source in sources)
+        return tuple((source, leaves[source.root]) for source in sources)
+
+    def _digest(self, nodes: Sequence[PlanNode], holders: Sequence[NodeId], *, may_use_rule: bool) -> bytes:
+        facts = [self._planner, *(f"{node.id.hex()} {node.room_bytes} {node.zone!a}" for node in nodes)]
+        facts += [holder.hex() for holder in holders]
+        facts += [f"{node.id.hex()} {node.host!a}" for node in nodes if node.host]
+        facts += ["by rule"] if may_use_rule else []
+        return hashlib.blake2b("\n".join(facts).encode() + self._table.files_sum, digest_size=16).digest()

@@ -1,0 +1,426 @@
+"""The executor: which planned blocks that are missing here to fetch now, and from whom.
+
+What lies here as cache or in a user's file is kept or copied first. For the rest peers are asked, a few thousand blocks at a
+time, which of them they have; then each gets one request, rarest blocks first. First copies come before second ones, high
+priority before low. Pure: returns effects, is told of outcomes. Reads for people are served elsewhere (blocks/finder.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from random import Random
+from typing import Final
+
+import numpy as np
+import numpy.typing as npt
+
+from ralnode.api import Keys, NodeId, Peer, Usage, limits
+from ralnode.api.quantities import format_size
+from ralnode.engine.blockmap.block_rows import CACHED, LINKED, Rows
+from ralnode.engine.blockmap.block_table import BlockTable
+from ralnode.engine.blockmap.key_sets import NO_KEYS, extended, union, within
+from ralnode.engine.events import CopyLinked, Effect, FetchBlocks, FetchEnded, KeepBlocks
+from ralnode.engine.replication.have import Answer, Flags, Question
+
+WINDOW_KEYS: Final = 16_384
+"""Asked about at once: 16 GiB of the usual blocks."""
+PEERS_ASKED_MAX: Final = 16
+_ANSWER_SECONDS: Final = 1.0
+"""How long all peers may take to answer, so that the rarest blocks are known. Then those that have answered are used."""
+_FRESH_SECONDS: Final = 5.0
+"""After this a peer without work is asked again: it may have got blocks meanwhile."""
+_NOWHERE_SECONDS: Final = (5.0, 10.0, 20.0, 40.0, 60.0)
+"""Between two looks for blocks that nobody reachable has."""
+_BACKOFF_SECONDS: Final = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 60.0)
+_BAD_BYTES_BACKOFF_SECONDS: Final = 600.0
+"""A peer that sent wrong bytes is left alone for ten minutes."""
+_NEARLY_DONE_BYTES: Final = limits.FETCH_BYTES_PER_TASK // 2
+"""A peer of whose task less than this is not durable here yet is given its next one already: no gap comes between, even
+where the disk is far behind the stream, and for half of the time two streams take turns on this node's cores."""
+_REFUSED_SECONDS: Final = 60.0
+"""After the store had no room: others may have filled the disk and made room again between two measurements."""
+CANCELLED: Final = "cancelled"
+"""The reason of a fetch that this node itself gave up; nobody's fault."""
+_DISK_MARGIN_BYTES: Final = 4 * limits.MIB
+
+
+@dataclass(slots=True)
+class _Task:
+    keys: Keys
+    """What has not come yet, ascending."""
+    left_bytes: int
+    holder: NodeId | None = None
+    """None: from a user's file here."""
+
+
+@dataclass(slots=True)
+class _Window:
+    """Blocks that peers were asked about."""
+
+    question: Question
+    sizes: npt.NDArray[np.uint32]
+    open: Flags
+    """Nobody was asked to send them yet."""
+    copies: npt.NDArray[np.int64]
+    asked_at: float
+    there: dict[NodeId, Flags] = field(default_factory=dict)
+    """By peer, what it can send."""
+    waiting: set[NodeId] = field(default_factory=set)
+
+    @property
+    def keys(self) -> Keys:
+        return self.question.keys
+
+
+@dataclass(slots=True)
+class _Trouble:
+    failures: int
+    until: float
+
+
+class Fetcher:
+    """Tasks under way, trouble with holders, room left."""
+
+    def __init__(self, table: BlockTable, rng: Random) -> None:
+        self.full_reason = ""
+        """Not empty while something planned is not fetched because there is no room: what is full, and what helps."""
+        self.nowhere: Keys = np.empty(0, np.uint64)
+        """Missing here, and nobody reachable has them."""
+        self._not_now: Keys = self.nowhere
+        """Missing, but left alone until `_look_again_at`: nobody has them, or only peers that are in trouble."""
+        self._nowhere_checked_for: object = None
+        self._table = table
+        self._rng = rng
+        self._next_task = 1
+        self._tasks: dict[int, _Task] = {}
+        self._window: _Window | None = None
+        self._is_new = False
+        """There may be more to fetch than was known when everything missing was looked at last."""
+        self._is_keeping = False
+        self._nowhere_looks = 0
+        self._look_again_at = float("inf")
+        self._trouble: dict[NodeId, _Trouble] = {}
+        self._usage = Usage(0, 0)
+        self._stored_since_usage_bytes = 0
+        self._refusal = ""
+        """Of the store, which counts more exactly than we do."""
+        self._refused_until = 0.0
+        self._shortage = ""
+        """Why no missing block fitted when they were looked at last."""
+        self._free_bytes_least = 0
+        """The least that the disk had free since that refusal."""
+
+    # --- what has happened ------------------------------------------------------------------------------------------
+
+    def look_again(self, *, for_nowhere: bool = True) -> None:
+        """The plan has changed, blocks were lost, or (`for_nowhere`) others may have what nobody had."""
+        self._is_new = True
+        if for_nowhere:
+            self._not_now, self._nowhere_looks, self._look_again_at = self.nowhere[:0], 0, float("inf")
+
+    def usage_measured(self, usage: Usage) -> None:
+        """Full for what was asked while less was known to be used need not be full for what is asked now; and others free
+        the disk as they fill it."""
+        before, room_bytes = self._usage, self.room_bytes
+        self._usage, self._stored_since_usage_bytes = usage, 0
+        self._is_new |= self.room_bytes > room_bytes  # also when it was only reserved, or counted twice
+        self._free_bytes_least = min(self._free_bytes_least, usage.disk_free_bytes)
+        has_changed = usage.capacity_bytes > before.capacity_bytes or _taken(usage) != _taken(before)
+        if has_changed or usage.disk_free_bytes > self._free_bytes_least + _DISK_MARGIN_BYTES:
+            self._refusal = ""
+            self._is_new = True
+
+    def answered(self, peer: NodeId, question: Question, answer: Answer) -> None:
+        """What that peer has. Answers to earlier questions say nothing of the blocks asked about now."""
+        window = self._window
+        if window is not None and question is window.question and peer in window.waiting:
+            window.waiting.discard(peer)
+            window.there[peer] = answer.there
+            window.copies += answer.copies
+
+    def unanswered(self, peer: NodeId, question: Question) -> None:
+        if self._window is not None and question is self._window.question:
+            self._window.waiting.discard(peer)
+
+    def kept(self) -> None:
+        """A `KeepBlocks` is over."""
+        self._is_keeping, self._is_new = False, True
+
+    def blocks_stored(self, task: int, keys: Keys, size_bytes: int) -> None:
+        self._stored_since_usage_bytes += size_bytes
+        if len(keys) and not len(self.nowhere):  # copying goes on: single misses must not add up to long waits
+            self._nowhere_looks = 0
+        if task in self._tasks:
+            found = self._tasks[task]
+            found.keys = found.keys[~within(found.keys, np.sort(keys))]
+            found.left_bytes = max(0, found.left_bytes - size_bytes)
+
+    def ended(self, event: FetchEnded, now_seconds: float) -> None:
+        """What did not come is open again. A holder that ends without error does not have it after all; one that goes on claiming
+        it would otherwise be asked without end."""
+        done = self._tasks.pop(event.task, None)
+        if done is None:
+            return
+        self._reopen(done, now_seconds, has_failed=bool(event.reason))
+        if event.full:
+            self._refusal, self._free_bytes_least = event.reason, self._usage.disk_free_bytes
+            self._refused_until = now_seconds + _REFUSED_SECONDS
+        elif event.reason == CANCELLED or done.holder is None:
+            return
+        elif event.reason:
+            self.peer_failed(done.holder, now_seconds, peer_fault=event.peer_fault)
+        else:
+            self._trouble.pop(done.holder, None)
+
+    def _reopen(self, task: _Task, now_seconds: float, *, has_failed: bool) -> None:
+        window, self._is_new = self._window, True
+        if window is None and not has_failed:
+            self._postpone(task.keys, now_seconds)
+        if window is None or not len(task.keys):
+            return
+        at = np.minimum(np.searchsorted(window.keys, task.keys), len(window.keys) - 1)
+        at = at[window.keys[at] == task.keys]
+        window.open[at] = True
+        if not has_failed and task.holder in window.there:
+            window.there[task.holder][at] = False
+
+    def peer_failed(self, peer: NodeId, now_seconds: float, *, peer_fault: bool = False) -> None:
+        failures = self._trouble[peer].failures + 1 if peer in self._trouble else 1
+        delay = _BACKOFF_SECONDS[min(failures, len(_BACKOFF_SECONDS)) - 1]
+        self._trouble[peer] = _Trouble(failures, now_seconds + (_BAD_BYTES_BACKOFF_SECONDS if peer_fault else delay))
+
+    # --- questions --------------------------------------------------------------------------------------------------
+
+    def tasks_from(self, holder: NodeId) -> list[int]:
+        return [number for number, task in self._tasks.items() if task.holder == holder]
+
+    def is_troubled(self, peer: NodeId, now_seconds: float) -> bool:
+        return peer in self._trouble and now_seconds < self._trouble[peer].until
+
+    def holder_of(self, task: int) -> NodeId | None:
+        return self._tasks[task].holder if task in self._tasks else None
+
+    def wake_at(self, now_seconds: float) -> float:
+        """When to call `schedule` again although nothing has happened."""
+        window = self._window
+        times = [trouble.until for trouble in self._trouble.values()] if window is not None else []
+        if window is not None:
+            times += [window.asked_at + (_ANSWER_SECONDS if window.waiting else _FRESH_SECONDS)]
+        times += [self._look_again_at, self._refused_until]
+        return min((at for at in times if at > now_seconds), default=float("inf"))
+
+    @property
+    def is_busy(self) -> bool:
+        return bool(self._tasks)
+
+    @property
+    def room_bytes(self) -> int:
+        """What may still be asked for: cache goes for it. Less what is reserved, stored since measured, and under way."""
+        usage = self._usage
+        under_way = sum(task.left_bytes for task in self._tasks.values())
+        free = usage.capacity_bytes - usage.used_bytes + usage.cache_bytes
+        if usage.disk_total_bytes:
+            free = min(free, usage.disk_free_bytes + usage.cache_bytes - _DISK_MARGIN_BYTES)
+        return free - usage.reserved_bytes - self._stored_since_usage_bytes - under_way
+
+    @property
+    def is_disk_short(self) -> bool:
+        """Whether other data leave less of the disk than the capacity does."""
+        usage = self._usage
+        return usage.disk_total_bytes > 0 and usage.disk_free_bytes < usage.capacity_bytes - usage.used_bytes
+
+    def _has_surplus(self) -> bool:
+        """Tell whether copies are here that the plan gives to others: room comes when they are let go of."""
+        figures = self._table.figures()
+        return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes
+
+    def _lack(self, smallest_bytes: int) -> str:
+        """Why no block fits; empty while room is merely taken by tasks."""
+        if self._tasks or smallest_bytes <= self.room_bytes:
+            return ""
+        if self.is_disk_short:
+            free = format_size(max(0, self._usage.disk_free_bytes))
+            return f"its disk is full of other data, {free} are left for ralnode. Make room there; copying then goes on"
+        return f"its capacity of {format_size(self._usage.capacity_bytes)} is used"
+
+    # --- decisions --------------------------------------------------------------------------------------------------
+
+    def schedule(
+        self, live: Sequence[Peer], nodes: Sequence[NodeId], likely: Collection[NodeId], now_seconds: float
+    ) -> tuple[list[Effect], list[tuple[Peer, Question]]]:
+        """(new tasks, whom to ask what). `nodes`: those that owners in the table refer to. `likely`: who added something lately, and
+        has it for certain."""
+        if now_seconds >= self._look_again_at:
+            self._is_new, self._not_now, self._look_again_at = True, self._not_now[:0], float("inf")
+        if self._refusal and now_seconds >= self._refused_until:
+            self._refusal, self._is_new = "", True
+        self.full_reason = self._refusal or (self._shortage if self._shortage and not self._has_surplus() else "")
+        if self._refusal or self._usage.read_only_reason:
+            return [], []
+        effects: list[Effect] = []
+        questions: list[tuple[Peer, Question]] = []
+        if self._window is None and self._is_new:
+            effects, questions = self._begin_window(live, nodes, likely, now_seconds)
+        window = self._window
+        if window is None or (window.waiting and now_seconds < window.asked_at + _ANSWER_SECONDS):
+            return effects, questions
+        effects += self._assign(window, live, now_seconds)
+        self.nowhere = self.nowhere[~within(self.nowhere, window.keys[~window.open])]
+        if not window.open.any():
+            self._window, self._is_new = None, True
+            return effects, questions
+        self.full_reason = self._lack(int(window.sizes[window.open].min()))
+        if not self.full_reason and not window.waiting:
+            if not self._tasks and not self._claimed(window, live, now_seconds).any():
+                self._give_up_for_now(window, self._claimed(window, live), now_seconds)
+            elif now_seconds >= window.asked_at + _FRESH_SECONDS:
+                questions += self._ask(window, self._to_ask(live, likely), now_seconds)
+        return effects, questions
+
+    def _begin_window(
+        self, live: Sequence[Peer], nodes: Sequence[NodeId], likely: Collection[NodeId], now_seconds: float
+    ) -> tuple[list[Effect], list[tuple[Peer, Question]]]:
+        self._is_new = False
+        self.full_reason = self._shortage = ""
+        figures = self._table.figures()
+        if len(self.nowhere) and self._nowhere_checked_for != (state := (self._table.version, figures)):
+            parts = self._table.lookup_in_parts(self.nowhere)
+            self.nowhere = np.concatenate([NO_KEYS, *(rows.keys[rows.are_missing] for rows in parts)])
+            self._nowhere_checked_for = state
+        if not figures.missing_count:
+            return [], []
+        effects, peers = self._from_here(), self._to_ask(live, likely)
+        under_way = union(*(task.keys for task in self._tasks.values()))
+        parts = (
+            rows[~within(rows.keys, self._not_now) & ~within(rows.keys, under_way)] for rows in self._table.to_fetch()
+        )
+        if not peers or not len(missing := Rows.gathered(parts, WINDOW_KEYS)):
+            return effects, []
+        self.full_reason = self._shortage = self._lack(int(missing.sizes.min()))
+        if self.full_reason:
+            return effects, []
+        rows = self._next(missing, len(live) > len(peers), [_place(nodes, peer) for peer in peers])
+        is_open, copies = np.ones(len(rows), bool), np.zeros(len(rows), np.int64)
+        self._window = _Window(Question(rows.keys), rows.sizes, is_open, copies, now_seconds)
+        return effects, self._ask(self._window, peers, now_seconds)
+
+    def _from_here(self) -> list[Effect]:
+        """Cache becomes copies without a byte being moved; linked blocks are copied, one task at a time."""
+        effects = list[Effect]()
+        if not self._is_keeping and len(cached := self._missing(CACHED, WINDOW_KEYS)):
+            self._is_keeping = True
+            effects.append(KeepBlocks(cached.keys[: limits.KEYS_MAX]))
+        if not any(task.holder is None for task in self._tasks.values()):
+            linked = self._missing(LINKED, limits.FETCH_BLOCKS_PER_TASK)
+            if len(linked) and (count := self._count(linked.sizes, 1)):
+                part = linked[:count]
+                effects.append(CopyLinked(self._start(part.keys, part.size_bytes, None), part.keys, part.size_bytes))
+        return effects
+
+    def _missing(self, held: int, count: int) -> Rows:
+        return Rows.gathered(self._table.select(is_planned=True, held=held), count)
+
+    def _to_ask(self, live: Sequence[Peer], likely: Collection[NodeId]) -> list[Peer]:
+        """Everybody, or in a large cluster some."""
+        peers = [peer for peer in live if peer.id is not None]
+        if len(peers) <= PEERS_ASKED_MAX:
+            return peers
+        first = [peer for peer in peers if peer.id in likely][: PEERS_ASKED_MAX // 2]
+        rest = [peer for peer in peers if peer not in first]
+        return first + self._rng.sample(rest, PEERS_ASKED_MAX - len(first))
+
+    def _next(self, missing: Rows, is_part: bool, places: Sequence[int]) -> Rows:
+        """Blocks of the highest priority and the lowest rank, from a random place on, so that nodes do not all ask for the same ones.
+        `is_part`: only some peers are asked, so these are blocks that the plan gives to them."""
+        if is_part:
+            owned = missing.count_owners([place for place in places if place >= 0]) > 0
+            missing = missing[owned] if owned.any() else missing
+        missing = missing[missing.priority == missing.priority.max()]
+        missing = missing[missing.rank == missing.rank.min()]
+        if len(missing) > WINDOW_KEYS:
+            missing = missing[
+                np.sort(np.roll(np.arange(len(missing)), -self._rng.randrange(len(missing)))[:WINDOW_KEYS])
+            ]
+        return missing
+
+    def _ask(self, window: _Window, peers: Sequence[Peer], now_seconds: float) -> list[tuple[Peer, Question]]:
+        window.asked_at, window.waiting = now_seconds, {peer.id for peer in peers if peer.id is not None}
+        window.question = Question(window.keys)
+        window.copies[:] = 0
+        return [(peer, window.question) for peer in peers]
+
+    def _assign(self, window: _Window, live: Sequence[Peer], now_seconds: float) -> list[Effect]:
+        effects: list[Effect] = []
+        idle = self._idle(live, now_seconds)
+        for peer in idle:
+            if self._stream_count() >= limits.FETCH_TASKS_MAX or peer.id not in window.there:
+                continue
+            rows = np.flatnonzero(window.open & window.there[peer.id])
+            rows = rows[np.argsort(window.copies[rows], kind="stable")]
+            count = self._count(window.sizes[rows], len(idle))
+            if count:
+                rows = np.sort(rows[:count])
+                keys, size_bytes = window.keys[rows], int(window.sizes[rows].sum(dtype=np.int64))
+                window.open[rows] = False
+                effects.append(FetchBlocks(self._start(keys, size_bytes, peer.id), peer, keys, size_bytes))
+        return effects
+
+    def _claimed(self, window: _Window, live: Sequence[Peer], now_seconds: float = float("inf")) -> Flags:
+        """Which open blocks some peer says it has. Given a time, peers that are in trouble then do not count."""
+        claimed = np.zeros(len(window.keys), bool)
+        for peer in live:
+            if peer.id in window.there and not self.is_troubled(peer.id, now_seconds):
+                claimed |= window.there[peer.id]
+        return claimed & window.open
+
+    def _give_up_for_now(self, window: _Window, claimed: Flags, now_seconds: float) -> None:
+        """Puts the open blocks of this window off, so that the others do not wait for them."""
+        self.nowhere = extended(self.nowhere, window.keys[window.open & ~claimed])
+        self._postpone(window.keys[window.open], now_seconds)
+        ends = (
+            [trouble.until for peer, trouble in self._trouble.items() if peer in window.there] if claimed.any() else []
+        )
+        self._look_again_at = min([self._look_again_at, *(at for at in ends if at > now_seconds)])
+        self._window, self._is_new = None, True
+
+    def _postpone(self, keys: Keys, now_seconds: float) -> None:
+        if len(keys):
+            self._not_now = extended(self._not_now, keys)
+            delay = _NOWHERE_SECONDS[min(self._nowhere_looks, len(_NOWHERE_SECONDS) - 1)]
+            self._nowhere_looks += 1
+            self._look_again_at = min(self._look_again_at, now_seconds + delay * (0.8 + 0.4 * self._rng.random()))
+
+    def _idle(self, live: Sequence[Peer], now_seconds: float) -> list[Peer]:
+        idle = [p for p in live if p.id and not self.is_occupied(p.id) and not self.is_troubled(p.id, now_seconds)]
+        self._rng.shuffle(idle)
+        idle.sort(key=lambda peer: sum(task.holder == peer.id for task in self._tasks.values()))
+        return idle
+
+    def is_occupied(self, peer: NodeId) -> bool:
+        """Whether it has enough to send for now."""
+        tasks = [task for task in self._tasks.values() if task.holder == peer]
+        return len(tasks) > 1 or sum(task.left_bytes for task in tasks) > _NEARLY_DONE_BYTES
+
+    def _stream_count(self) -> int:
+        return sum(task.holder is not None for task in self._tasks.values())
+
+    def _count(self, sizes: npt.NDArray[np.uint32], sharers: int) -> int:
+        """How many of these, from the first on, make one task; small remainders are spread over the idle peers."""
+        share = max(16, -(-len(sizes) // max(1, sharers)))
+        filled = np.cumsum(sizes[: min(limits.FETCH_BLOCKS_PER_TASK, share)], dtype=np.int64)
+        fitting = int(np.searchsorted(filled, min(limits.FETCH_BYTES_PER_TASK, self.room_bytes), side="right"))
+        return max(fitting, 1 if len(filled) and filled[0] <= self.room_bytes else 0)
+
+    def _start(self, keys: Keys, size_bytes: int, holder: NodeId | None) -> int:
+        number, self._next_task = self._next_task, self._next_task + 1
+        self._tasks[number] = _Task(keys, size_bytes, holder)
+        return number
+
+
+def _taken(usage: Usage) -> int:
+    return usage.used_bytes - usage.cache_bytes
+
+
+def _place(nodes: Sequence[NodeId], peer: Peer) -> int:
+    return nodes.index(peer.id) if peer.id in nodes else -1

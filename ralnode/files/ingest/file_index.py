@@ -1,0 +1,308 @@
+"""`files.db`: what this machine has published of each local file, for watched folders and repeated adds.
+
+It is never shared and frees no block. Without it every file is read again, so a damaged one is simply started anew.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sqlite3
+from collections import deque
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
+from enum import IntEnum
+from functools import partial
+from pathlib import Path
+from threading import RLock
+from typing import Any, Final, NamedTuple
+
+from ralnode.api import LocalError, UnavailableError
+from ralnode.api.database import checkpoint_old_wal, database_error, database_uri
+from ralnode.api.disk_errors import is_damage
+from ralnode.api.migrations import Schema, migrate, run_script
+from ralnode.files.ingest.model import Stamp
+from ralnode.identity.disk.monitor import FileMonitor, FolderMonitor
+from ralnode.namespace.integrity.durability import rewrite_header
+from ralnode.namespace.integrity.readability import require_readable
+from ralnode.namespace.model.rows import Id, Writer
+
+FILE: Final = "files.db"
+_TABLES: Final = """
+CREATE TABLE folders(id INTEGER PRIMARY KEY, key TEXT UNIQUE NOT NULL, state TEXT NOT NULL DEFAULT '{}');
+CREATE TABLE files(
+    folder INTEGER, parent BLOB, name BLOB, kind TEXT NOT NULL, stamp TEXT NOT NULL, inode INTEGER NOT NULL,
+    digest BLOB NOT NULL, writer BLOB NOT NULL, number INTEGER NOT NULL, presence INTEGER NOT NULL,
+    PRIMARY KEY(folder, parent, name)) WITHOUT ROWID;
+CREATE INDEX by_inode ON files(inode);
+CREATE INDEX unconfirmed ON files(folder) WHERE presence = 2;
+"""
+"""`stamp` is text because inodes and nanosecond dates can exceed SQLite's integers."""
+SCHEMA: Final = Schema("the index of local files", 1, partial(run_script, script=_TABLES))
+_FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
+_INODE_MASK: Final = (1 << 63) - 1
+_BULK_ENTRIES: Final = 4096
+NO_VERSION: Final = Id(b"", 0)
+
+
+class Presence(IntEnum):
+    HERE = 0
+    GONE = 1
+    GONE_UNCONFIRMED = 2
+    """Gone from the disk, and not yet known to be whole in the pool."""
+
+
+class IndexEntry(NamedTuple):
+    """A local file, link or folder as it was when it was last read."""
+
+    path: bytes
+    """Relative to its indexed folder."""
+    kind: str
+    stamp: Stamp
+    birth_ns: int = 0
+    digest: bytes = b""
+    """The root of a file, or the target of a link."""
+    version: Id = NO_VERSION
+    """The row that has this content in the pool."""
+    presence: Presence = Presence.HERE
+
+
+class FileIndex:
+    """Entries by folder key and path. Opened on first use. Every method blocks, in any thread, and raises LocalError."""
+
+    def __init__(self, data_dir: Path, monitor: FolderMonitor | None = None) -> None:
+        self._path = data_dir / FILE
+        self._monitor = monitor.file(FILE) if monitor else FileMonitor(FILE)
+        self._monitor.retry = partial(asyncio.to_thread, self._rewrite_header)
+        self._lock = RLock()
+        self._db: sqlite3.Connection | None = None
+        self._is_closed = False
+        self._pruned_seconds = 0
+
+    def close(self) -> None:
+        with self._lock:
+            self._is_closed = True
+            self._disconnect()
+
+    def state(self, folder: str) -> dict[str, Any]:
+        """Return what was saved about a folder as a whole; nothing if it is unknown."""
+        with self._connected() as db:
+            found = db.execute("SELECT state FROM folders WHERE key = ?", (folder,)).fetchone()
+            return dict(json.loads(found[0])) if found else {}
+
+    def get(self, folder: str, path: bytes) -> IndexEntry | None:
+        return next(iter(self._select(folder, "parent = ? AND name = ?", *split_local(path))), None)
+
+    def children(self, folder: str, parent: bytes) -> dict[bytes, IndexEntry]:
+        """Return the entries directly in a directory, by path."""
+        return {entry.path: entry for entry in self._select(folder, "parent = ?", parent)}
+
+    def with_paths(self, folder: str, paths: Iterable[bytes]) -> dict[bytes, IndexEntry]:
+        """Return the entries of a few thousand paths at most, by path."""
+        names: dict[bytes, list[bytes]] = {}
+        for parent, name in map(split_local, paths):
+            names.setdefault(parent, []).append(name)
+        return {
+            entry.path: entry
+            for parent, inner in names.items()
+            for entry in self._select(folder, f"parent = ? AND name IN ({','.join('?' * len(inner))})", parent, *inner)
+        }
+
+    def with_inodes(self, folder: str, inodes: Iterable[int]) -> list[IndexEntry]:
+        listed = ",".join(str(inode & _INODE_MASK) for inode in inodes)
+        return self._select(folder, f"inode IN ({listed})", source="files INDEXED BY by_inode")
+
+    def unconfirmed(self, folder: str) -> list[IndexEntry]:
+        return self._select(folder, "presence = 2", source="files INDEXED BY unconfirmed")
+
+    def page(self, folder: str, after: bytes, limit: int) -> list[IndexEntry]:
+        """Return the next entries that are on the disk; `after` is the path of the last one, or empty."""
+        where = "(parent, name) > (?, ?) AND presence = 0 ORDER BY parent, name LIMIT ?"
+        return self._select(folder, where, *split_local(after), limit)
+
+    def update(
+        self,
+        folder: str,
+        entries: Collection[IndexEntry] = (),
+        removed: Iterable[bytes] = (),
+        state: Mapping[str, Any] | None = None,
+    ) -> None:
+        """Remove paths, write entries and replace the folder's state, durably and in one transaction."""
+        with self._bulk_transaction() if len(entries) >= _BULK_ENTRIES else self._transaction() as db:
+            db.execute("INSERT OR IGNORE INTO folders(key) VALUES(?)", (folder,))
+            (number,) = db.execute("SELECT id FROM folders WHERE key = ?", (folder,)).fetchone()
+            if state is not None:
+                db.execute("UPDATE folders SET state = ? WHERE id = ?", (json.dumps(state), number))
+            paths = ((number, *split_local(path)) for path in removed)
+            db.executemany("DELETE FROM files WHERE folder = ? AND parent = ? AND name = ?", paths)
+            rows = ((number, *_columns(entry)) for entry in entries)
+            db.executemany("INSERT OR REPLACE INTO files VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
+
+    def mark_gone(self, folder: str, paths: Iterable[bytes]) -> None:
+        """Record that these paths, and all below them, have left the disk. The empty path is the whole folder."""
+        update = f"UPDATE files SET presence = 2 WHERE {_FOLDER} AND presence = 0"
+        with self._transaction() as db:
+            for path in paths:
+                db.execute(f"{update} AND parent = ? AND name = ?", (folder, *split_local(path)))
+                db.execute(f"{update} AND parent = ?", (folder, path))
+                db.execute(f"{update} AND parent > ? AND parent < ?", (folder, path + b"/", path + b"0"))
+                if not path:
+                    db.execute(update, (folder,))
+
+    def forget_unseen(self, folder: str, seen: Mapping[Writer, int]) -> None:
+        """Drop the entries whose version the table of names has never seen: it was lost or set back since."""
+        with self._transaction() as db:
+            query = f"SELECT writer, max(number) FROM files WHERE {_FOLDER} GROUP BY writer"
+            for writer, last in db.execute(query, (folder,)).fetchall():
+                if last > (known := seen.get(writer, 0)):
+                    db.execute(
+                        f"DELETE FROM files WHERE {_FOLDER} AND writer = ? AND number > ?", (folder, writer, known)
+                    )
+
+    def forget(self, folder: str) -> None:
+        """Drop all that is known of a folder."""
+        with self._transaction() as db:
+            db.execute(f"DELETE FROM files WHERE {_FOLDER}", (folder,))
+            db.execute("DELETE FROM folders WHERE key = ?", (folder,))
+
+    def forget_unused(self, prefix: str, before_seconds: int) -> None:
+        """Drop the folders with this key prefix whose state has an earlier `used`. Looks once a day at most."""
+        if before_seconds < self._pruned_seconds + 86_400:
+            return
+        self._pruned_seconds = before_seconds
+        unused = "SELECT id FROM folders WHERE key GLOB ? AND json_extract(state, '$.used') < ?"
+        with self._transaction() as db:
+            db.execute(f"DELETE FROM files WHERE folder IN ({unused})", (f"{prefix}*", before_seconds))
+            db.execute(f"DELETE FROM folders WHERE id IN ({unused})", (f"{prefix}*", before_seconds))
+
+    def _select(self, folder: str, where: str, *values: object, source: str = "files") -> list[IndexEntry]:
+        query = f"SELECT parent, name, kind, stamp, digest, writer, number, presence FROM {source} WHERE {_FOLDER} AND {where}"
+        with self._connected() as db:
+            return list(map(_entry, db.execute(query, (folder, *values))))
+
+    def _rewrite_header(self) -> None:
+        with self._connected() as db:
+            rewrite_header(db)
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        with self._connected() as db, db:
+            db.execute("BEGIN IMMEDIATE")
+            yield db
+
+    @contextmanager
+    def _bulk_transaction(self) -> Iterator[sqlite3.Connection]:
+        """Use a rollback journal: that takes more syncs, but writes new pages once, and the WAL twice."""
+        with self._connected() as db:
+            self._monitor.check_folder()
+            db.execute("PRAGMA journal_mode = TRUNCATE")
+            try:
+                with db:
+                    db.execute("BEGIN IMMEDIATE")
+                    yield db
+            finally:
+                with suppress(sqlite3.Error):  # either mode is safe, and the next opening sets it again
+                    db.execute("PRAGMA journal_mode = WAL")
+
+    @contextmanager
+    def _connected(self) -> Iterator[sqlite3.Connection]:
+        with self._lock, self._monitor.using():
+            if self._is_closed:
+                raise UnavailableError("this node is stopping")
+            try:
+                with self._discarding_damage():
+                    yield self._db or self._connect()
+            except OSError as error:
+                raise LocalError(f"cannot use {self._path}: {error.strerror}") from error
+            except sqlite3.Error as error:
+                self._disconnect()  # after a passing error SQLite may have opened the file only for reading
+                raise database_error(f"cannot use {self._path}", error) from error
+
+    @contextmanager
+    def _discarding_damage(self) -> Iterator[None]:
+        try:
+            yield
+        except (sqlite3.Error, ValueError, TypeError) as error:
+            if isinstance(error, sqlite3.Error) and not self._is_damaged(error):
+                raise
+            self._discard()
+            raise LocalError(f"{self._path} was damaged ({error}) and is started anew. Try again") from error
+
+    def _is_damaged(self, error: sqlite3.Error) -> bool:
+        """Tell whether an error is damage that a new connection finds too. Raises OSError if the disk fails."""
+        if not is_damage(error):
+            return False
+        self._disconnect()
+        self._monitor.check_folder()
+        require_readable(self._path)
+        try:
+            with closing(sqlite3.connect(database_uri(self._path), uri=True)) as db:
+                is_sound = db.execute("PRAGMA integrity_check(1)").fetchone() == ("ok",)
+                for table in ("folders", "files"):  # text that cannot be decoded passes that check
+                    deque(db.execute(f"SELECT * FROM {table}"), maxlen=0)
+        except (sqlite3.Error, UnicodeDecodeError) as second:
+            is_sound = not (is_damage(second) or isinstance(second, UnicodeDecodeError))
+        require_readable(self._path)
+        return not is_sound
+
+    def _connect(self) -> sqlite3.Connection:
+        try:
+            return self._open()
+        except sqlite3.Error as error:
+            if not self._is_damaged(error):
+                raise
+        self._discard()
+        return self._open()
+
+    def _open(self) -> sqlite3.Connection:
+        self._monitor.check_folder()
+        self._path.touch(0o600)
+        db = sqlite3.connect(database_uri(self._path), uri=True, isolation_level=None, check_same_thread=False)
+        try:
+            for setting in (
+                "journal_mode = WAL",
+                "synchronous = FULL",
+                "wal_autocheckpoint = 256",
+                "journal_size_limit = 0",
+            ):
+                db.execute(f"PRAGMA {setting}")
+            migrate(db, self._path, SCHEMA)
+            checkpoint_old_wal(db)
+        except BaseException:
+            db.close()
+            raise
+        self._db = db
+        return db
+
+    def _disconnect(self) -> None:
+        if self._db is not None:
+            self._db.close()
+            self._db = None
+
+    def _discard(self) -> None:
+        self._disconnect()
+        for suffix in ("-wal", "-shm", "-journal", ""):
+            self._path.with_name(FILE + suffix).unlink(missing_ok=True)
+
+
+def split_local(path: bytes) -> tuple[bytes, bytes]:
+    """Split a relative local path into its directory and its name."""
+    parent, _, name = path.rpartition(b"/")
+    return parent, name
+
+
+def join_local(parent: bytes, name: bytes) -> bytes:
+    return parent + b"/" + name if parent and name else parent or name
+
+
+def _columns(entry: IndexEntry) -> tuple[object, ...]:
+    stamp, inode = " ".join(map(str, (*entry.stamp, entry.birth_ns))), entry.stamp.inode & _INODE_MASK
+    return *split_local(entry.path), entry.kind, stamp, inode, entry.digest, *entry.version, int(entry.presence)
+
+
+def _entry(columns: Sequence[Any]) -> IndexEntry:
+    parent, name, kind, stamp, digest, writer, number, presence = columns
+    *numbers, birth = map(int, stamp.split())
+    return IndexEntry(
+        join_local(parent, name), kind, Stamp(*numbers), birth, digest, Id(writer, number), Presence(presence)
+    )

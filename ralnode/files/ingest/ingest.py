@@ -1,0 +1,388 @@
+"""`Ingest`: adds content, for the control socket and for whatever seeds a folder.
+
+    local tree / upload  →  jobs  →  hash in threads  →  DAG in a thread  →  store, note checkpoints  →  Source
+       part_sources.py            pipeline.py  localfs/hashing.py        localfs/dag_assembly.py         node/write, resume.py
+
+Several jobs are under way at once, and the sum of what they hold is bounded, whatever the size of the content. Nothing is
+published here: the caller gets the files, whose blocks are all durable.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeVar
+
+from ralnode.api import LocalError, UsageError
+from ralnode.api.limits import COPIES_MAX, KIB, NAME_BYTES_MAX
+from ralnode.blocks.block_listing import all_held, all_keys
+from ralnode.dag.errors import MissingBlockError, PathError
+from ralnode.dag.path import encode_name
+from ralnode.dag.profile import V1_2025, Profile
+from ralnode.files.ingest.leaf_links import link_runs
+from ralnode.files.ingest.local_measurer import LocalMeasurer
+from ralnode.files.ingest.model import (
+    FILE,
+    Added,
+    AddOptions,
+    Item,
+    Made,
+    Progress,
+    Report,
+    Stamp,
+    UploadEntry,
+    UploadFile,
+)
+from ralnode.files.ingest.part_sources import Hash, Jobs, local_jobs, proven_jobs, uploaded_jobs
+from ralnode.files.ingest.pipeline import in_order
+from ralnode.files.ingest.previous_adds import EarlierAdds
+from ralnode.files.ingest.resume import Checkpoints
+from ralnode.files.ingest.spooled_files import WHOLE_ENTRIES_MAX, SpooledFiles
+from ralnode.files.write.sizes import Measure, Measurement, WriteSize, given
+from ralnode.files.write.spool import Spool
+from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
+from ralnode.localfs.dag_assembly import CHECKPOINT_BYTES, Assembly, LinkedRun, Output
+from ralnode.localfs.hashing import Hasher, Part, Span
+from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan
+
+T = TypeVar("T")
+
+_THREADS: Final = 2
+"""SHA-256 and reads of the disk leave the interpreter to others; two keep a disk and a core busy."""
+_JOBS_AHEAD: Final = 6
+"""Hashed and not yet part of the DAG; with what is being written about 44 MiB of content."""
+_NOTED_BYTES_MIN: Final = 16 * KIB
+"""In a spooled add, or by itself. To note a smaller file costs as much as to read it again."""
+
+
+def _silent(_progress: object) -> None:
+    """Progress is not reported."""
+
+
+@dataclass(slots=True)
+class _Add:
+    """One add, and how far it is."""
+
+    options: AddOptions
+    totals: Totals
+    checkpoints: Checkpoints
+    report: Report
+    progress: Progress
+    reused_bytes: int = 0
+    stored: list[Output] = field(default_factory=list)
+    """Durable, not noted yet."""
+    runs: list[LinkedRun] = field(default_factory=list)
+    """Hashed, not linked yet."""
+    made: list[Made] | SpooledFiles = field(default_factory=list)
+    failed: dict[Item, LocalError] = field(default_factory=dict)
+    spool: Spool | None = None
+    is_stale: bool = False
+    """A block has gone that an earlier add had left."""
+
+    async def parts(self) -> AsyncIterator[list[Made]]:
+        """Yield the entries that have not failed, as many at a time as fit in memory."""
+        if isinstance(self.made, SpooledFiles):
+            for page in self.made.pages:
+                yield await asyncio.to_thread(self.made.files_of, page)
+        else:
+            yield [made for made in self.made if made.item not in self.failed] if self.failed else self.made
+
+    def count(self, output: Output, transaction: WriteTransaction) -> None:
+        """Record output that has become durable. What may leave this machine gets no checkpoint."""
+        if self.options.link or not transaction.is_spilling:
+            self.stored.append(output)
+        self.reused_bytes += output.reused_bytes
+        done, total, files = self.progress.bytes_done, self.totals.content_bytes, self.progress.files_done
+        self.progress = Progress(done + output.content_bytes, total, files + output.file_count)
+        self.report(self.progress)
+
+    async def notes(self) -> Mapping[bytes, bytes | None]:
+        stored, self.stored = self.stored, []
+        return await self.checkpoints.notes(stored)
+
+
+_BEFORE_SECONDS: Final = 30.0
+
+
+class Ingest:
+    """One per node. Adds may run beside each other; each takes its own bounded memory."""
+
+    def __init__(self, writes: WritePath, make_before: Callable[[AddOptions], EarlierAdds] | None = None) -> None:
+        self._make_before = make_before
+        self._before_last: tuple[AddOptions, float, EarlierAdds | None] | None = None
+        self._writes = writes
+        self._storage = writes.storage
+        self._measurer = LocalMeasurer(writes.admission)
+        self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="ingest")
+
+    def close(self) -> None:
+        """After the last add has ended or was cancelled."""
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+    async def add_path(self, path: Path, options: AddOptions, report: Report = _silent) -> Added:
+        """Adds a local file or folder. Goes on where an interrupted add of the same files stopped.
+
+        Raises UsageError, NotFoundError, LocalError (cannot be read, was changed meanwhile), StorageFullError before
+        anything is stored."""
+        _check(options)
+        top = await asyncio.to_thread(resolve, path)
+        items = await self._in_thread(lambda: list(scan(top, hidden=options.hidden)))
+        return await self.add_items(items, replace(options, name=options.name or _name_of(path, top)), report)
+
+    async def add_items(self, items: Sequence[Item], options: AddOptions, report: Report = _silent) -> Added:
+        """Store entries of this machine's disks, in any order. Raises as `add_path`."""
+        totals = await self._in_thread(partial(measure, items, options.profile))
+        for reuse in (True, False):
+            add = self._begin(options, totals, report)
+            jobs = local_jobs(iter(items), options.profile, add.checkpoints if reuse else None, self._hashing(add))
+            added = await self._run(add, jobs, partial(self._measure, add, items))
+            if added is not None:
+                return added
+            await add.checkpoints.forget(_files(items))  # what an earlier add left has gone from the store
+        raise LocalError(f"cannot add {options.name}: some of its blocks were deleted while it was added. Try again.")
+
+    async def add_tree(
+        self,
+        name: str,
+        entries: AsyncIterator[UploadEntry],
+        announced: Totals,
+        options: AddOptions,
+        report: Report = _silent,
+        *,
+        spool_folder: Path | None = None,
+        measurement: Measurement | None = None,
+    ) -> Added:
+        """Adds what a client uploads: depth-first, a single entry with an empty path for a file by itself. `announced`
+        is made with `uploaded_totals`. If that is many entries, they are kept in `spool_folder` instead of memory.
+        A client that has hashed the content beforehand gives its `measurement`.
+
+        By reference (`options.link`) the entries name files on this machine, and each has been lent as a proof that the client
+        may read it. Raises UsageError, StorageFullError before anything is stored, LocalError."""
+        _check(options)
+        spool = None
+        if spool_folder is not None and announced.entry_count > WHOLE_ENTRIES_MAX:
+            spool = await asyncio.to_thread(Spool, spool_folder)
+        add = self._begin(replace(options, name=name), announced, report, spool)
+        make = partial(proven_jobs, failed=add.failed) if options.link else uploaded_jobs
+        try:
+            jobs = make(entries, options.profile, add.checkpoints, self._hashing(add))
+            added = await self._run(add, jobs, given(measurement))
+        finally:
+            self._before_last = None
+        if added is None:
+            async for files in add.parts():
+                await add.checkpoints.published(files)
+            raise LocalError(
+                f"cannot add {name}: the part that was uploaded earlier is gone. Upload it again from the start."
+            )
+        return added
+
+    async def resume_offsets(self, files: Sequence[UploadFile], options: AddOptions = AddOptions()) -> list[int]:  # noqa: B008
+        """How much of each file, from its beginning, need not be sent again: 0, a part, or all of it."""
+        checkpoints = Checkpoints(
+            self._storage, options.profile, self._before(options), link=False, rereads=options.rereads
+        )
+        return [await checkpoints.here_bytes(_asked_item(file)) for file in files]
+
+    async def release(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
+        """Tell which originals may be removed: see `EarlierAdds.release`."""
+        earlier = self.earlier(options)
+        return [False] * len(files) if earlier is None else await earlier.release(list(map(_asked_item, files)))
+
+    def earlier(self, options: AddOptions) -> EarlierAdds | None:
+        """Return the index of an explicit add from this machine's disks."""
+        return self._make_before(options) if self._make_before and options.origin and options.is_explicit else None
+
+    # --- one add, step by step --------------------------------------------------------------------------------------
+
+    def _begin(self, options: AddOptions, totals: Totals, report: Report, spool: Spool | None = None) -> _Add:
+        is_large_or_single = spool is not None or totals.entry_count == 1
+        bytes_min = _NOTED_BYTES_MIN if is_large_or_single and not options.link else 0
+        checkpoints = Checkpoints(
+            self._storage,
+            options.profile,
+            self._before(options),
+            link=options.link,
+            bytes_min=bytes_min if options.notes_small_files else CHECKPOINT_BYTES,
+            rereads=options.rereads,
+        )
+        add = _Add(options, totals, checkpoints, report, Progress(), spool=spool)
+        if spool is not None:
+            add.made = SpooledFiles(spool, add.failed)
+        return add
+
+    def _before(self, options: AddOptions) -> EarlierAdds | None:
+        """A client asks about the files of one folder again and again, 256 at a time."""
+        if (
+            options.rereads or options.link or not options.is_explicit
+        ):  # references are made again where they are lacking
+            return None
+        last, now = self._before_last, time.monotonic()
+        if last is None or last[0] != options or now > last[1] + _BEFORE_SECONDS:
+            last = self._before_last = options, now, self.earlier(options)
+        return last[2]
+
+    async def _run(self, add: _Add, jobs: Jobs, measure_source: Measure | None) -> Added | None:
+        """Store an add in a transaction. Return None if a block that an earlier add had left is gone."""
+        is_linked = add.options.link
+        size = replace(upper_bound(add.totals, is_linked=is_linked), measure=measure_source)
+        options = WriteOptions(
+            reserves=True,
+            is_resumable=True,
+            can_link=not is_linked,
+            notes=add.notes,
+            beside=partial(self._link, add),
+            spool=add.spool,
+        )
+        async with await self._writes.begin(add.options.place, size, options) as transaction:
+            await self._store(add, jobs, transaction)
+        async with transaction:  # the last checkpoints are saved by now
+            added = await self._whole(add, transaction)
+        if added is None:
+            await transaction.abort()
+        return added
+
+    async def _measure(self, add: _Add, items: Sequence[Item]) -> Measurement:
+        options = add.options
+        copies = (await self._writes.destinations.resolve(options.place)).policy.copies
+        jobs_for = partial(local_jobs, profile=options.profile, checkpoints=None, hashing=self._hashing(add))
+        return await self._measurer.measure(items, options.profile, copies, jobs_for)
+
+    def _hashing(self, add: _Add) -> Hash:
+        options = add.options
+        hasher = Hasher(options.profile, link=options.link, failed=add.failed if options.skips_failed else None)
+
+        def begin(work: Sequence[Span | Part]) -> Awaitable[list[Part]]:
+            return self._in_thread(partial(hasher.run, work))
+
+        return begin
+
+    async def _store(self, add: _Add, jobs: Jobs, transaction: WriteTransaction) -> None:
+        assembly = Assembly(add.options.profile)
+        async with aclosing(in_order(jobs, _JOBS_AHEAD)) as parts:
+            async for each in parts:
+                work = partial(assembly.take, each)
+                await self._write(add, transaction, work() if assembly.is_quick(each) else await self._in_thread(work))
+
+    async def _write(self, add: _Add, transaction: WriteTransaction, output: Output) -> None:
+        """Move the blocks out of `output`, so that they take no memory once the store has written them."""
+        await self._remember(add, output)
+        blocks, output.blocks = output.blocks, []
+        add.runs += output.runs
+        await transaction.put(blocks, then=partial(add.count, output, transaction))
+        if output.runs and output.checkpoints:  # 64 MiB of content, and hardly a block that would fill a group
+            await transaction.flush(waits=False)
+
+    async def _remember(self, add: _Add, output: Output) -> None:
+        """Move the finished entries from `output` to the add, but for those that are still to be noted."""
+        files = [made if made.built is None or made.dag else await self._with_dag(add, made) for made in output.made]
+        output.made = [made for made in output.made if add.checkpoints.is_noted(made.item)]
+        if isinstance(add.made, list):
+            add.made += files
+        elif files:
+            await self._in_thread(partial(add.made.extend, files))
+
+    async def _with_dag(self, add: _Add, made: Made) -> Made:
+        """List the blocks of a file that an earlier add has finished."""
+        assert made.built is not None
+        with suppress(MissingBlockError):
+            made = replace(made, dag=await self._writes.index.walk(made.built.cid))
+        add.is_stale |= made.dag is None or made.dag.content_bytes != made.item.stamp.size_bytes
+        return made
+
+    async def _link(self, add: _Add) -> None:
+        runs, add.runs = add.runs, []
+        add.failed.update(await link_runs(self._storage, runs))
+        if add.failed and not add.options.skips_failed:
+            raise next(iter(add.failed.values()))
+
+    async def _whole(self, add: _Add, transaction: WriteTransaction) -> Added | None:
+        """None when a block has gone that an earlier add had left."""
+        options, made = add.options, add.made
+        if isinstance(made, SpooledFiles):
+            await self._in_thread(partial(made.extend, [], is_last=True))
+            if add.failed:
+                await self._in_thread(made.recount)
+        if add.is_stale or not await self._is_held(add, transaction):
+            return None
+        added = Added(made, options.place, add.reused_bytes, options.link, transaction, add.failed)
+        if isinstance(made, SpooledFiles):
+            return replace(added, forget_notes=add.checkpoints.published)
+        (files,) = [each async for each in add.parts()]
+        await add.checkpoints.published(files)
+        return replace(added, files=files)
+
+    async def _is_held(self, add: _Add, transaction: WriteTransaction) -> bool:
+        """Tell whether all blocks are still there, as far as that is not left to the commit."""
+        has_left = transaction.is_spilling and not add.options.link  # the commit checks that peers have what has left
+        if add.spool is not None and not add.reused_bytes and not has_left:  # all was staged by this add
+            return True
+        async for files in add.parts():
+            dags = [made.dag for made in files if made.dag is not None]
+            if has_left:
+                await add.checkpoints.forget([made.item for made in files if made.dag is not None])
+            elif not await all_held(self._storage, await asyncio.to_thread(all_keys, dags)):
+                return False
+        return True
+
+    async def _in_thread(self, work: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._threads, work)
+
+
+def upper_bound(totals: Totals, *, is_linked: bool) -> WriteSize:
+    """Return the most that an add with these totals can take."""
+    stored_bytes = totals.linked_bytes if is_linked else max(0, totals.stored_bytes - totals.here_bytes)
+    return WriteSize(totals.content_bytes, stored_bytes, is_linked=is_linked, name_count=totals.entry_count)
+
+
+def uploaded_totals(content_bytes: int, entry_count: int, profile: Profile = V1_2025, here_bytes: int = 0) -> Totals:
+    """What an upload comes to. `content_bytes` of all files; of these `here_bytes` are known from `resume_offsets`."""
+    stored = profile.stored_bytes(content_bytes) + entry_count * (ENTRY_BYTES + profile.stored_bytes(0))
+    linked = entry_count * (ENTRY_BYTES + LEAF_BYTES) + LEAF_BYTES * (content_bytes // profile.chunk_bytes)
+    return Totals(content_bytes, stored, linked, here_bytes, entry_count)
+
+
+def _asked_item(file: UploadFile) -> Item:
+    """Raises UsageError for text that no name can be. Whether the pool can take the name is checked when the file comes."""
+    try:
+        path, _ = encode_name(file.path), encode_name(file.origin)
+    except PathError as error:
+        raise UsageError(f"cannot add {file.path[:200]!r}: {error}") from error
+    stamp = Stamp(file.size_bytes, file.mtime_ns, file.inode, file.ctime_ns)
+    return Item(tuple(path.split(b"/")) if path else (), FILE, stamp, file.origin, lineage=file.lineage)
+
+
+def _files(items: Sequence[Item]) -> list[Item]:
+    return [item for item in items if item.kind == FILE]
+
+
+def _check(options: AddOptions) -> None:
+    if options.link and not options.profile.raw_leaves:
+        raise UsageError(
+            f"cannot add by reference with profile {options.profile.name}: its blocks wrap the content, so they do not "
+            "lie in the file as they are. Leave --link out, or choose a profile with raw leaves. Nothing was stored."
+        )
+    if options.copies is not None and not 1 <= options.copies <= COPIES_MAX:
+        raise UsageError(
+            f"cannot add with {options.copies} copies: from 1 to {COPIES_MAX} copies can be kept. Nothing was stored."
+        )
+    try:
+        name_bytes = len(options.name.encode())
+    except UnicodeEncodeError:
+        raise UsageError(
+            f"{options.name!r} cannot be the name of a file or folder: it is no text. Nothing was stored."
+        ) from None
+    if name_bytes > NAME_BYTES_MAX:
+        raise UsageError(f"the name of a file or folder has at most {NAME_BYTES_MAX} bytes. Nothing was stored.")
+
+
+def _name_of(path: Path, top: Path) -> str:
+    """Return the name in the pool for the last part of what the user wrote."""
+    name = path.name if path.name not in ("", "..") else top.name
+    return pool_name(name) or "root"

@@ -1,0 +1,86 @@
+"""`LocalMeasurer`: measures files that the node reads itself, such as those of a watched folder."""
+
+from __future__ import annotations
+
+import time
+from array import array
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import aclosing
+from typing import Final, TypeAlias
+
+from ralnode.dag import cid as cids
+from ralnode.dag.profile import Profile
+from ralnode.files.ingest.model import FILE, Item, Stamp
+from ralnode.files.ingest.part_sources import Jobs
+from ralnode.files.ingest.pipeline import in_order
+from ralnode.files.write.admission import Admission
+from ralnode.files.write.sizes import Measurement
+from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Tally
+
+_JOBS_AHEAD: Final = 4
+_CACHE_BYTES_MAX: Final = 16 << 20
+"""This is enough for the leaves of a terabyte."""
+_CACHED_FILE_BYTES: Final = 400
+_CACHE_SECONDS: Final = 86_400.0
+_Leaves: TypeAlias = "array[int]"
+"""A file's leaves as one flat array: short key, size, short key, size, and so on."""
+
+
+class LocalMeasurer:
+    """Keeps the leaves of hashed files for a day, since a watched folder offers a refused file again and again."""
+
+    def __init__(self, admission: Admission) -> None:
+        self._admission = admission
+        self._cache: dict[tuple[str, Stamp, str], _Leaves] = {}
+        self._cache_bytes = 0
+        self._cached_since = time.monotonic()
+
+    async def measure(
+        self, items: Sequence[Item], profile: Profile, copies: int, jobs_for: Callable[[Iterator[Item]], Jobs]
+    ) -> Measurement:
+        """Return what these items would add with so many copies. `jobs_for` reads files as the add itself will."""
+        if time.monotonic() > self._cached_since + _CACHE_SECONDS:
+            self._cache, self._cache_bytes, self._cached_since = {}, 0, time.monotonic()
+        tally, waiting, number = Tally(), list[HashedBlock](), 0
+
+        async def count_waiting() -> None:
+            keys, sizes = [each.short_key for each in waiting], [each.size_bytes for each in waiting]
+            tally.add(waiting, await self._admission.measure_blocks(keys, sizes, copies))
+            waiting.clear()
+
+        async for item, leaves in self._leaves(items, profile, jobs_for):
+            number += 1
+            for key, size_bytes in zip(leaves[::2], leaves[1::2], strict=True):
+                waiting.append(HashedBlock(key, size_bytes, number, item.stamp.size_bytes))
+                if len(waiting) >= BLOCKS_ASKED_MAX:
+                    await count_waiting()
+        await count_waiting()
+        return tally.measurement
+
+    async def _leaves(
+        self, items: Sequence[Item], profile: Profile, jobs_for: Callable[[Iterator[Item]], Jobs]
+    ) -> AsyncIterator[tuple[Item, _Leaves]]:
+        unread = []
+        for item in (each for each in items if each.kind == FILE):
+            if (cached := self._cache.get((item.origin, item.stamp, profile.tag))) is not None:
+                yield item, cached
+            else:
+                unread.append(item)
+        leaves, has_failed = array("Q"), False
+        async with aclosing(in_order(jobs_for(iter(unread)), _JOBS_AHEAD)) as jobs:
+            async for parts in jobs:
+                for part in parts:
+                    has_failed |= part.has_failed
+                    for leaf in part.leaves:
+                        leaves.extend((cids.short_key(leaf.cid), leaf.stored_bytes))
+                    if part.is_last:
+                        if not has_failed:
+                            self._remember(part.item, profile, leaves)
+                            yield part.item, leaves
+                        leaves, has_failed = array("Q"), False
+
+    def _remember(self, item: Item, profile: Profile, leaves: _Leaves) -> None:
+        size_bytes = _CACHED_FILE_BYTES + leaves.itemsize * len(leaves)
+        if item.origin and self._cache_bytes + size_bytes <= _CACHE_BYTES_MAX:
+            self._cache[item.origin, item.stamp, profile.tag] = leaves
+            self._cache_bytes += size_bytes

@@ -1,0 +1,200 @@
+"""Turns what an add, an import or a pull has stored into rows of the namespace, and commits them."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from ralnode.api import Keys, RalnodeError, RefusedError, Root, StorageError
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Built
+from ralnode.dag.node import FsNode
+from ralnode.dag.walk import Dag
+from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, Item, Made, Stamp
+from ralnode.files.ingest.spooled_files import Part, SpooledFiles
+from ralnode.files.write.commit import content_of
+from ralnode.files.write.transaction import WritePath, WriteTransaction
+from ralnode.namespace.model.modes import inherit_mode, with_folder_mode
+from ralnode.namespace.model.rows import Content, Kind, encode_facts
+from ralnode.namespace.write.add_rules import NewFile, Outcome, Place, add
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.large_add import LargeAdd
+
+_RECORDED_PAGES: Final = 16
+"""Put into the index of local files at a time: 5 MiB of entries."""
+
+
+def added_by_root(root: Root, dag: Dag, options: AddOptions, top: FsNode | None = None) -> Added:
+    """Of a file or folder that came by its CID: a folder stays one row with that root. `top`: the node there, which may have a date."""
+    kind = DIRECTORY if dag.is_directory else FILE
+    built = Built(root, dag.leaves.total_bytes + dag.interior_bytes, dag.content_bytes)
+    place = replace(options, name=options.name or cids.to_text(root)).place
+    stamp = Stamp(dag.content_bytes, top.mtime_ms * 1_000_000 if top else 0)
+    return Added([Made(Item((), kind, stamp, is_executable=bool(top and top.is_executable)), built, dag)], place)
+
+
+def new_files(files: Sequence[Made]) -> list[NewFile]:
+    """Folders only where nothing is in them: the others are there by what they hold."""
+    filled = {made.item.path[:depth] for made in files for depth in range(len(made.item.path))}
+    return [
+        new_file(made, made.item.pool_path)
+        for made in files
+        if made.built or made.same or made.item.kind != DIRECTORY or made.item.path not in filled
+    ]
+
+
+def new_file(made: Made, path: str) -> NewFile:
+    """Describe a stored item as its row will. Raises RefusedError for content that is inlined in its CID."""
+    facts = encode_facts(made.item.facts)
+    if made.same is not None:
+        return NewFile(path, made.same, facts, is_known=True)
+    if made.built is None or made.dag is None:
+        if made.item.kind == SYMLINK:
+            return NewFile(path, Content(Kind.LINK), facts)
+        return NewFile(path, Content(Kind.FOLDER), with_folder_mode(b"", made.item.mode))
+    dag, built = made.dag, made.built
+    if not cids.is_hash(built.cid):
+        raise RefusedError(
+            f"{path or 'this file'} has no block of its own: its bytes stand in its CID (`ipfs add --inline`). Nothing was changed. "
+            "Fetch it, and add it as a file"
+        )
+    return NewFile(path, content_of(built, dag), facts)
+
+
+async def publish(
+    writes: WritePath, adds: Sequence[Added], prepare: Callable[[Added], Awaitable[None]]
+) -> list[Outcome]:
+    """Commit adds that share a transaction after `prepare` has made their places ready: all or none, but a spooled one in parts.
+
+    Raises RefusedError when something else has one of the names, and what `WriteTransaction.commit` raises.
+    """
+    async with adds[0].transaction or await writes.begin(adds[0].place) as transaction:
+        for added in adds:
+            await prepare(added)
+        if isinstance(files := adds[0].files, SpooledFiles) and len(files) > 1:
+            large = _InParts(writes, adds[0], files, transaction)
+        else:
+            large, named = None, [await asyncio.to_thread(_named, added) for added in adds]
+    if large is not None:
+        return [await large.publish()]
+    dags = [(made.built.cid, made.dag) for added in adds for made in added.files if made.built and made.dag]
+    contents = ((f"{place.path}/{file.path}".rstrip("/"), file.content) for files, place in named for file in files)
+
+    def write(batch: WriteBatch) -> list[Outcome]:
+        outcomes = [
+            add(batch, _inherit_mode(batch, added, files), place)
+            for added, (files, place) in zip(adds, named, strict=True)
+        ]
+        for added, outcome in zip(adds, outcomes, strict=True):
+            _set_folder_modes(batch, outcome.path, added.files)
+        return outcomes
+
+    outcomes = await transaction.commit(dags, contents, write)
+    for added, outcome in zip(adds, outcomes, strict=True):
+        if added.earlier is not None:
+            await asyncio.to_thread(added.earlier.record, [(added.files, outcome)], added.place)
+    return outcomes
+
+
+def _named(added: Added) -> tuple[list[NewFile], Place]:
+    if added.earlier is None:
+        return new_files(added.files), added.place
+    added.earlier.compare(added)
+    return new_files(added.files), replace(added.place, newcomers=added.earlier.newcomers(added.files))
+
+
+class _InParts:
+    """Publishes a spooled add; see `LargeAdd`."""
+
+    def __init__(self, writes: WritePath, added: Added, files: SpooledFiles, transaction: WriteTransaction) -> None:
+        self._writes = writes
+        self._added = added
+        self._files = files
+        self._transaction = transaction
+        self._names = LargeAdd(added.place, has_files=files.sums.file_count > 0)
+        self._published_count = 0
+
+    async def publish(self) -> Outcome:
+        files, names = self._files, self._writes.names
+        try:
+            async with self._transaction.committing():
+                await self._check()
+                for parts in files.stretches():
+                    keeping = self._writes.committer.keeping(await asyncio.to_thread(files.sorted_keys, parts))
+                    async with keeping as not_kept:
+                        for part in parts:
+                            await self._write(part, not_kept)
+                await asyncio.to_thread(self._names.end_parts)
+                while not await names.change(self._names.settle):
+                    pass
+        except RalnodeError as error:
+            if self._published_count:
+                done = f"{self._published_count:,} of {files.sums.file_count:,} files were added before that"
+                error.args = (re.sub(r"\.? Nothing was \w+", "", str(error)).rstrip(".") + f". {done}",)
+            raise
+        return self._names.outcome
+
+    async def _check(self) -> None:
+        if await self._writes.names.look(self._names.look):
+            for page in (pages := self._files.pages):
+                files = await asyncio.to_thread(new_files, await asyncio.to_thread(self._files.files_of, page))
+                check = partial(self._names.check, files=files, is_last=page is pages[-1])
+                await self._writes.names.change(check)
+        if self._added.earlier is not None:
+            await asyncio.to_thread(self._added.earlier.compare, self._added)
+            await asyncio.to_thread(self._added.earlier.forget_refilled)
+
+    async def _write(self, part: Part, not_kept: Keys) -> None:
+        """Publish a part in one change, with one of its pages in memory at a time."""
+        files, top = self._files, self._added.place.path
+        dags = (files.dags_of(page) for page in part.pages)
+        named = (file for page in part.pages for file in new_files(files.files_of(page)))
+        contents = ((f"{top}/{file.path}".rstrip("/"), file.content) for file in named)
+        written = await self._transaction.commit_part(dags, contents, partial(self._write_pages, part), not_kept)
+        self._published_count += sum(file_count for _, file_count in written)
+        await self._record(part, [outcome for outcome, _ in written])
+
+    def _write_pages(self, part: Part, batch: WriteBatch) -> list[tuple[Outcome, int]]:
+        """Return what came of each page, and the number of its files."""
+        earlier, written = self._added.earlier, []
+        for made in map(self._files.files_of, part.pages):
+            outcome = self._names.write(batch, new_files(made), earlier.newcomers(made) if earlier else {})
+            _set_folder_modes(batch, outcome.path, made)
+            written.append((outcome, sum(each.item.kind != DIRECTORY for each in made)))
+        return written
+
+    async def _record(self, part: Part, outcomes: Sequence[Outcome]) -> None:
+        """Put the files of a published part into the index of local files, and drop the notes for resuming them."""
+        added, files = self._added, self._files
+        if added.earlier is not None:
+            for start in range(0, len(part.pages), _RECORDED_PAGES):
+                some = slice(start, start + _RECORDED_PAGES)
+                pages = zip(map(files.files_of, part.pages[some]), outcomes[some], strict=True)
+                is_last = part is files.parts[-1] and some.stop >= len(part.pages)
+                await asyncio.to_thread(added.earlier.record, pages, added.place, is_last=is_last)
+        if added.forget_notes is not None:
+            with suppress(StorageError):  # a note that stays is checked before it is used
+                for page in part.pages:
+                    await added.forget_notes(await asyncio.to_thread(files.files_of, page))
+
+
+def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list[NewFile]:
+    """Give a single upload without a mode, as from the page or a pipe, that of the file that it replaces."""
+    if len(added.files) != 1 or (item := added.files[0].item).kind != FILE or item.mode is not None:
+        return files
+    batch.check_name(added.place.path)
+    before = batch.table.shown_at(added.place.path)
+    if before is None or before.content.kind is not Kind.FILE:
+        return files
+    return [replace(file, facts=inherit_mode(file.facts, before)) for file in files]
+
+
+def _set_folder_modes(batch: WriteBatch, top: str, files: Sequence[Made]) -> None:
+    for item in (made.item for made in files if made.item.kind == DIRECTORY and made.item.mode is not None):
+        if batch.table.exists(path := f"{top}/{item.pool_path}".rstrip("/")):
+            batch.set_folder_mode(path, item.mode)

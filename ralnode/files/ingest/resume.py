@@ -1,0 +1,238 @@
+"""What an add leaves behind so that it can go on after an interruption, as state documents beside the blocks:
+
+    ingest/file/<folder><file>      a finished file: its stamp and what it became
+    ingest/head/<file>              a file that is being added: its stamp
+    ingest/part/<file><number>      leaves of such a file, one document per checkpoint
+
+<folder> and <file> are hashes of the origin, the profile and whether content is kept. A document is written only after
+all that it describes is durable. It may outlive the blocks, which may be evicted after a day or a restart, so each use checks them in the end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+import struct
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from ralnode.api import Held, Storage, StorageError
+from ralnode.dag import cid
+from ralnode.dag.build import Built, Leaf
+from ralnode.dag.profile import Profile
+from ralnode.engine.encoding import dagcbor
+from ralnode.files.ingest.model import Item, Made, Stamp
+from ralnode.files.ingest.previous_adds import EarlierAdds
+from ralnode.localfs.dag_assembly import Checkpoint, Output, leaves_per_checkpoint
+
+FILE_PREFIX: Final = b"ingest/file/"
+HEAD_PREFIX: Final = b"ingest/head/"
+PART_PREFIX: Final = b"ingest/part/"
+_VERSION: Final = 1
+_HASH_BYTES: Final = 16
+_DOCUMENTS_MAX: Final = 1000
+"""Per transaction."""
+_SIZES: Final = struct.Struct(">II")
+
+
+@dataclass(frozen=True, slots=True)
+class Finished:
+    stamp: Stamp
+    built: Built
+
+
+class Checkpoints:
+    """Of adds with one profile, kept or linked. Remembers the documents of the folder it was asked about last."""
+
+    def __init__(
+        self,
+        storage: Storage,
+        profile: Profile,
+        before: EarlierAdds | None = None,
+        *,
+        link: bool,
+        bytes_min: int = 0,
+        rereads: bool = False,
+    ) -> None:
+        """Files below `bytes_min` get no checkpoint. If it `rereads`, checkpoints are written but not used."""
+        self._small: set[bytes] = set()
+        """Notes that another add has left of files below `bytes_min`."""
+        self._rereads = rereads
+        self._bytes_min = bytes_min
+        self.before = before
+        self._storage = storage
+        self._profile = profile
+        self._checkpoint_bytes = leaves_per_checkpoint(profile) * profile.chunk_bytes
+        self._link = link
+        self._kind = f"{'link' if link else 'keep'} {profile.tag} ".encode()
+        self._folder: str | None = None
+        self._known: dict[bytes, bytes] = {}
+
+    async def finished(self, item: Item) -> Built | None:
+        """What this very file became, if it was added to the end."""
+        if self._rereads or not item.origin:
+            return None
+        if (folder := item.origin.rpartition("/")[0]) != self._folder:
+            prefix = self._file_name(item.origin)[: len(FILE_PREFIX) + _HASH_BYTES]
+            self._folder, self._known = folder, await self._storage.load_state(prefix)
+        name = self._file_name(item.origin) if self._known else b""
+        if name not in self._known:
+            return None
+        if not self.is_noted(item):
+            self._small.add(name)
+        found = decode_finished(self._known[name])
+        return found.built if found is not None and found.stamp == item.stamp else None
+
+    async def leaves(self, item: Item) -> list[Leaf]:
+        """The leaves of an unfinished file that are here, from its beginning; a whole number of checkpoints."""
+        if self._rereads:
+            return []
+        if not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:
+            return []
+        key = self._file_hash(item.origin)
+        head = (await self._storage.load_state(HEAD_PREFIX + key)).get(HEAD_PREFIX + key)
+        if head != encode_head(item.stamp):
+            return []
+        documents, per_document = (
+            await self._storage.load_state(PART_PREFIX + key),
+            leaves_per_checkpoint(self._profile),
+        )
+        leaves = decode_leaves(documents, per_document, PART_PREFIX + key)
+        held = await self._storage.held([cid.to_key(leaf.cid) for leaf in leaves])
+        return leaves[: held.index(Held.NO) // per_document * per_document] if Held.NO in held else leaves
+
+    async def here_bytes(self, item: Item) -> int:
+        """How much of the file, from its beginning, need not be read again."""
+        is_same = self.before is not None and await self.before.content(item) is not None
+        if is_same or await self.finished(item) is not None:
+            return item.stamp.size_bytes
+        return sum(leaf.content_bytes for leaf in await self.leaves(item))
+
+    async def notes(self, outputs: Sequence[Output]) -> dict[bytes, bytes | None]:
+        """Documents to save, now that all of this is durable."""
+        if not any(output.finished or output.checkpoints for output in outputs):
+            return {}
+        documents = await asyncio.to_thread(self._documents, outputs)
+        for output in outputs:
+            for item, _ in output.finished:
+                documents |= await self._parts_to_drop(item)
+        return documents
+
+    async def published(self, files: Sequence[Made]) -> None:
+        """Drop the notes of files that are whole now. Those of linked files stay, so that adding them again is cheap."""
+        if self._link:
+            return
+        items = [made.item for made in files if made.built is not None and self.is_noted(made.item)]
+        while items or self._small:
+            some, items = items[:_DOCUMENTS_MAX], items[_DOCUMENTS_MAX:]
+            names, self._small = [*(self._file_name(item.origin) for item in some), *self._small], set()
+            await self._storage.save_state(dict.fromkeys(names))
+
+    async def forget(self, items: Iterable[Item]) -> None:
+        """These files have to be read again."""
+        documents: dict[bytes, bytes | None] = {}
+        for item in items:
+            documents[self._file_name(item.origin)] = None
+            documents |= await self._parts_to_drop(item)
+            if len(documents) >= _DOCUMENTS_MAX:
+                await self._storage.save_state(documents)
+                documents.clear()
+        await self._storage.save_state(documents)
+        self._folder, self._known = None, {}
+
+    def _documents(self, outputs: Sequence[Output]) -> dict[bytes, bytes | None]:
+        documents: dict[bytes, bytes | None] = {}
+        whole = {id(item) for output in outputs for item, _ in output.finished}
+        for output in outputs:
+            for checkpoint in output.checkpoints:
+                if id(checkpoint.item) not in whole:
+                    self._add_checkpoint(checkpoint, documents)
+            for item, built in output.finished:
+                if self.is_noted(item):
+                    documents[self._file_name(item.origin)] = dagcbor.encode([_VERSION, *item.stamp, *built])
+        return documents
+
+    def is_noted(self, item: Item) -> bool:
+        return bool(item.origin) and item.stamp.size_bytes >= self._bytes_min
+
+    def _add_checkpoint(self, checkpoint: Checkpoint, documents: dict[bytes, bytes | None]) -> None:
+        item = checkpoint.item
+        if item.origin:
+            key = self._file_hash(item.origin)
+            documents[HEAD_PREFIX + key] = encode_head(item.stamp)
+            documents[PART_PREFIX + key + b"%08x" % checkpoint.number] = encode_leaves(checkpoint.leaves)
+
+    async def _parts_to_drop(self, item: Item) -> Mapping[bytes, bytes | None]:
+        if not item.origin or item.stamp.size_bytes < self._checkpoint_bytes:
+            return {}
+        key = self._file_hash(item.origin)
+        parts = await self._storage.load_state(PART_PREFIX + key)
+        return {**dict.fromkeys(parts), HEAD_PREFIX + key: None}
+
+    def _file_hash(self, origin: str) -> bytes:
+        return hashlib.sha256(self._kind + os.fsencode(origin)).hexdigest()[: 2 * _HASH_BYTES].encode()
+
+    def _file_name(self, origin: str) -> bytes:
+        folder = hashlib.sha256(self._kind + os.path.dirname(os.fsencode(origin))).hexdigest()[:_HASH_BYTES]  # noqa: PTH120 - bytes
+        return FILE_PREFIX + folder.encode() + self._file_hash(origin)
+
+
+def encode_head(stamp: Stamp) -> bytes:
+    return dagcbor.encode([_VERSION, *stamp])
+
+
+async def forget_old(storage: Storage) -> None:
+    """What was noted of files whose blocks are gone: nobody went on with them for a day. For once after the start."""
+    with suppress(StorageError):  # next time
+        for name in await storage.load_state(HEAD_PREFIX):
+            parts = PART_PREFIX + name.removeprefix(HEAD_PREFIX)
+            first = decode_part((await storage.load_state(parts + b"%08x" % 0)).get(parts + b"%08x" % 0, b""))
+            if first and Held.NO not in await storage.held([cid.to_key(first[0].cid)]):
+                continue
+            number = 0
+            while some := await storage.load_state(parts + b"%07x" % number):  # 16 at a time: there may be gigabytes
+                await storage.save_state(dict.fromkeys(some))
+                number += 1
+            await storage.save_state({name: None})
+
+
+def encode_leaves(leaves: list[Leaf]) -> bytes:
+    """All leaves of a file have CIDs of one length."""
+    sizes = b"".join(_SIZES.pack(leaf.stored_bytes, leaf.content_bytes) for leaf in leaves)
+    return dagcbor.encode([_VERSION, len(leaves[0].cid), b"".join(leaf.cid for leaf in leaves), sizes])
+
+
+def decode_leaves(documents: Mapping[bytes, bytes], per_document: int, prefix: bytes) -> list[Leaf]:
+    """Those of the documents number 0, 1, 2 … up to the first that is missing or spoilt."""
+    leaves: list[Leaf] = []
+    for number in range(len(documents)):
+        found = decode_part(documents.get(prefix + b"%08x" % number, b""))
+        if len(found) != per_document:
+            break
+        leaves += found
+    return leaves
+
+
+def decode_part(document: bytes) -> list[Leaf]:
+    """None of them if the document is spoilt."""
+    try:
+        version, width, cids, sizes = dagcbor.decode(document)
+        if version != _VERSION:
+            return []
+        pairs = list(_SIZES.iter_unpack(sizes))
+        return [Leaf(cids[n * width : (n + 1) * width], *pair) for n, pair in enumerate(pairs)]
+    except (ValueError, TypeError, struct.error):
+        return []
+
+
+def decode_finished(document: bytes) -> Finished | None:
+    """None for a document that is spoilt or of another version."""
+    try:
+        version, size, mtime, inode, ctime, cid, tsize, content = dagcbor.decode(document)
+        found = Finished(Stamp(size, mtime, inode, ctime), Built(cid, tsize, content))
+    except (ValueError, TypeError):
+        return None
+    return found if version == _VERSION else None

@@ -1,0 +1,193 @@
+"""`SpooledFiles`: the entries of a large add, kept on the disk from when they are stored until they are published."""
+
+from __future__ import annotations
+
+import marshal
+import zlib
+from collections.abc import Container, Iterator, Sequence
+from dataclasses import dataclass, field
+from dataclasses import fields as fields_of
+from io import BytesIO
+from itertools import islice
+from operator import attrgetter
+from typing import Any, Final, NamedTuple, overload
+
+import numpy as np
+
+from ralnode.api import Root
+from ralnode.dag.build import Built
+from ralnode.dag.keys import KEY_BYTES, KeyList
+from ralnode.dag.walk import Dag
+from ralnode.files.ingest.model import DIRECTORY, Item, Made, Stamp, Sums
+from ralnode.files.write.spool import Record, Spool
+from ralnode.namespace.model.rows import Content, Kind
+
+WHOLE_ENTRIES_MAX: Final = 10_000
+"""An add of no more entries stays in memory, at about 4 KB each, and is published in one step."""
+PART_ENTRIES: Final = 16_384
+"""Published in one step. Each step rewrites much of the index of contents, so smaller ones write more."""
+_PART_BLOCKS: Final = 1 << 15
+"""Or so many blocks, which take memory too."""
+PAGE_ENTRIES: Final = 512
+"""Of a part, in memory at a time."""
+_STRETCH_BLOCKS: Final = 1 << 19
+"""Made copies in one pass over the store's index: 18 MiB of keys."""
+_content_fields: Final = attrgetter(*(each.name for each in fields_of(Content)[1:]))
+
+
+class Page(NamedTuple):
+    rows: list[Record]
+    keys: list[Record]
+    """Of the blocks of each record of `rows`, packed."""
+
+
+@dataclass(slots=True)
+class Part:
+    pages: list[Page] = field(default_factory=list)
+    entry_count: int = 0
+    block_count: int = 0
+
+    @property
+    def is_small(self) -> bool:
+        return 8 * self.entry_count <= PART_ENTRIES and 8 * self.block_count <= _PART_BLOCKS
+
+
+class SpooledFiles(Sequence[Made]):
+    """Depth first, in parts of pages. A folder shares its page with the first thing in it. Methods block, and raise as `Spool`."""
+
+    def __init__(self, spool: Spool, failed: Container[Item]) -> None:
+        """What is among `failed` by the time it is read is left out."""
+        self.parts = [Part()]
+        self.sums = Sums()
+        self._spool = spool
+        self._failed = failed
+        self._folders: list[Made] = []
+        """Not written yet, since something in them may follow."""
+        self._count = self._page_count = 0
+
+    def extend(self, files: Sequence[Made], *, is_last: bool = False) -> None:
+        files = [*self._folders, *files]
+        end = len(files)
+        while not is_last and end and _is_open(files, end - 1):
+            end -= 1
+        files, self._folders = files[:end], files[end:]
+        if files:
+            self._append(files)
+        if is_last and len(self.parts) > 1 and self.parts[-1].is_small:  # it would rewrite as much as a whole part
+            last, part = self.parts.pop(), self.parts[-1]
+            part.pages += last.pages
+            part.entry_count += last.entry_count
+            part.block_count += last.block_count
+
+    def _append(self, files: Sequence[Made]) -> None:
+        if self.parts[-1].entry_count >= PART_ENTRIES or self.parts[-1].block_count >= _PART_BLOCKS:
+            self.parts.append(Part())
+        part, keys = self.parts[-1], list[bytes]()
+        if not part.pages or self._page_count >= PAGE_ENTRIES:
+            part.pages.append(Page([], []))
+            self._page_count = 0
+        page = part.pages[-1]
+        page.rows.append(self._spool.append(zlib.compress(marshal.dumps([_row(made, keys) for made in files]), 1)))
+        page.keys.append(self._spool.append(b"".join(keys)))
+        part.block_count += page.keys[-1].length // KEY_BYTES
+        part.entry_count += len(files)
+        self._count += len(files)
+        self._page_count += len(files)
+        self.sums = self.sums.plus(files)
+
+    @property
+    def pages(self) -> list[Page]:
+        return [page for part in self.parts for page in part.pages]
+
+    def recount(self) -> None:
+        """Take files that have failed after they were spooled out of the sums."""
+        self.sums, self._count = Sums(), 0
+        for files in map(self.files_of, self.pages):
+            self.sums, self._count = self.sums.plus(files), self._count + len(files)
+
+    def files_of(self, page: Page) -> list[Made]:
+        files = [made for rows, keys in zip(*page, strict=True) for made in self._read(rows, keys)]
+        return [made for made in files if made.item not in self._failed] if self._failed else files
+
+    def dags_of(self, page: Page) -> list[tuple[Root, Dag]]:
+        return [(made.built.cid, made.dag) for made in self.files_of(page) if made.built and made.dag]
+
+    def stretches(self) -> Iterator[list[Part]]:
+        """Yield runs of parts whose keys fit in memory together."""
+        stretch: list[Part] = []
+        for part in self.parts:
+            if stretch and sum(each.block_count for each in (*stretch, part)) > _STRETCH_BLOCKS:
+                yield stretch
+                stretch = []
+            stretch.append(part)
+        yield stretch
+
+    def sorted_keys(self, parts: Sequence[Part]) -> KeyList:
+        """Return the keys of all blocks of some parts, in the order of the store's index."""
+        pages = [page for part in parts for page in part.pages]
+        if self._failed:
+            dags = (dag for page in pages for _, dag in self.dags_of(page))
+            pieces = (dag.leaves.keys.packed() + dag.interior.packed() for dag in dags)
+        else:
+            pieces = (self._spool.read(record) for page in pages for record in page.keys)
+        packed = bytearray()
+        for piece in pieces:
+            packed += piece
+        np.frombuffer(packed, f"S{KEY_BYTES}").sort()
+        keys = KeyList()
+        keys.extend_packed(packed)
+        return keys
+
+    def _read(self, rows: Record, keys: Record) -> Iterator[Made]:
+        each = BytesIO(self._spool.read(keys))
+        return (_made(row, each) for row in marshal.loads(zlib.decompress(self._spool.read(rows))))  # noqa: S302 - written by this process
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[Made]:
+        return (made for page in self.pages for made in self.files_of(page))
+
+    @overload
+    def __getitem__(self, index: int) -> Made: ...
+
+    @overload
+    def __getitem__(self, index: slice) -> list[Made]: ...
+
+    def __getitem__(self, index: int | slice) -> Made | list[Made]:
+        """Read all that comes before."""
+        if isinstance(index, slice):
+            return list(islice(self, *index.indices(len(self))))
+        return next(islice(self, range(len(self))[index], None))
+
+
+def _is_open(files: Sequence[Made], index: int) -> bool:
+    """Tell whether an entry is a folder in which the last entry lies, or that entry itself."""
+    item = files[index].item
+    return item.kind == DIRECTORY and files[-1].item.path[: len(item.path)] == item.path
+
+
+def _row(made: Made, keys: list[bytes]) -> tuple[Any, ...]:
+    """Return an entry as plain values, and append the keys of its blocks."""
+    item, dag, same = made.item, made.dag, made.same
+    fields = (
+        item.origin, item.local_path, item.target, item.is_executable, item.mode, item.lineage, item.since_ms, item.birth_ns,
+    )  # fmt: skip
+    shape = None
+    if dag is not None:
+        keys += dag.leaves.keys.packed(), dag.interior.packed()
+        sizes = dag.leaves.known_sizes()
+        shape = sizes, len(dag.interior), dag.interior_bytes, dag.content_bytes
+    content = same and (int(same.kind), *_content_fields(same))
+    return item.path, item.kind, tuple(item.stamp), fields, made.built and tuple(made.built), shape, content
+
+
+def _made(row: tuple[Any, ...], keys: BytesIO) -> Made:
+    path, kind, stamp, fields, built, shape, content = row
+    dag = None
+    if shape is not None:
+        dag = Dag(interior_bytes=shape[2], content_bytes=shape[3])
+        dag.leaves.extend_known(keys.read(len(shape[0]) * KEY_BYTES), shape[0])
+        dag.interior.extend_packed(keys.read(shape[1] * KEY_BYTES))
+    same = content and Content(Kind(content[0]), *content[1:])
+    return Made(Item(path, kind, Stamp(*stamp), *fields), built and Built(*built), dag, same)

@@ -1,0 +1,230 @@
+"""Cuts the uploads of gateways into blocks, and joins the parts of an upload into one file when it gets its name."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import secrets
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from functools import partial
+from typing import Final, TypeVar
+
+from ralnode.api import Block, Root, Staged
+from ralnode.api.limits import MIB
+from ralnode.api.workers import Workers
+from ralnode.blocks.writer import Budget
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Built, FileBuilder, Leaf, leaf_cid, make_leaf
+from ralnode.dag.profile import V1_2025
+from ralnode.dag.walk import Dag
+from ralnode.files.write.commit import content_of
+from ralnode.files.write.sizes import WriteSize
+from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
+from ralnode.namespace.model.rows import Content
+from ralnode.namespace.write.add_rules import Place
+from ralnode.namespace.write.batch import WriteBatch
+
+T = TypeVar("T")
+_TURNS: Final = 4
+"""Chunks that are hashed and written at once. Other uploads wait with one chunk in memory, and read no more from their clients."""
+_QUICK_BYTES: Final = 65_536
+"""Hashed without a thread."""
+_PIECES_MAX: Final = 2048
+"""Of one chunk: a client may send byte by byte."""
+_GROUPS_MAX: Final = 3
+"""Not durable yet, of each upload. Small files beside it wait for the disk behind them."""
+_HELD_BYTES_MAX: Final = 16 * MIB
+"""Of all uploads together, gathered and not written yet."""
+
+
+class Staging:
+    """One per node. `read` returns the content of a file by its root and size."""
+
+    def __init__(self, writes: WritePath, read: Callable[[Root, int], AsyncIterator[bytes]]) -> None:
+        self._writes = writes
+        self._read = read
+        self._turns = asyncio.Semaphore(_TURNS)
+        self._options = WriteOptions(budget=Budget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
+        self._cutter = Workers("upload cut")
+        self._summer = Workers("upload md5")
+        """One thread, so in order. It is the slowest step, and has the next chunks waiting."""
+
+    def close(self) -> None:
+        """After the last upload has ended or was cancelled."""
+        self._cutter.stop()
+        self._summer.stop()
+
+    async def stage(
+        self,
+        source: AsyncIterator[bytes],
+        path: str,
+        size_bytes: int | None,
+        earlier_bytes: int,
+        *,
+        is_part: bool,
+        upload_id: str,
+    ) -> Staged:
+        """Store an upload in a transaction that stays open. See `ralnode.api.Tree.stage`."""
+        chunks = _Chunks(source)
+        may_be_small = not is_part and (size_bytes or 0) < V1_2025.chunk_bytes
+        if may_be_small and (content := await chunks.all_if_small()) is not None:
+            return _in_memory(content) if len(content) <= _QUICK_BYTES else await asyncio.to_thread(_in_memory, content)
+        uploads = self._writes.uploads
+        with uploads.receiving(upload_id or (f"/{path}" if is_part else secrets.token_hex(8)), path) as upload:
+            async with await self._writes.begin(Place(path), _size(size_bytes), self._options) as transaction:
+                if is_part or not size_bytes:
+                    transaction.expect_unsized_file(earlier_bytes)
+                staged = await self._store(chunks, transaction)
+            uploads.add_part(upload, transaction.id, transaction.as_part(staged.size_bytes))
+        return staged
+
+    def was_discarded(self, staged: Staged) -> bool:
+        """Tell whether the node has ended the upload of this content."""
+        return self._writes.uploads.was_ended(staged.id)
+
+    async def forget(self, staged: Staged) -> None:
+        """Discard an upload that will not be committed."""
+        if (transaction := self._writes.open.get(staged.id)) is not None:
+            await transaction.abort()
+
+    async def put(self, path: str, parts: Sequence[Staged], name: Callable[[Content, WriteBatch], T]) -> T:
+        """Commit staged parts as one file, which `name` writes to `path`. After a refusal the parts stay staged."""
+        if len(parts) == 1 and parts[0].content is not None:
+            return await self._writes.write_block(path, Block(parts[0].cid, parts[0].content), name)
+        with self._writes.uploads.joining([part.id for part in parts]):
+            return await self._commit(path, parts, name)
+
+    async def _commit(self, path: str, parts: Sequence[Staged], name: Callable[[Content, WriteBatch], T]) -> T:
+        async with await self._writes.begin(Place(path), options=self._options) as transaction:
+            transaction.expect_whole_file(sum(part.size_bytes for part in parts))
+            aligned = await self._aligned(parts, transaction)
+            built, dag = await self._join(aligned, transaction)
+        content = content_of(built, dag)
+        result = await transaction.commit([(built.cid, dag)], [(path, content)], partial(name, content))
+        for part in set(parts).difference(aligned):
+            await self.forget(part)
+        for part in aligned:
+            if (used := self._writes.open.get(part.id)) is not None:
+                used.close()
+        return result
+
+    async def _store(self, chunks: _Chunks, transaction: WriteTransaction) -> Staged:
+        builder, md5 = FileBuilder(V1_2025), hashlib.md5(usedforsecurity=False)
+
+        async def store(chunk: bytes) -> None:
+            await transaction.put(await self._cutter.run(partial(_cut, builder, chunk)))
+
+        chunk = await chunks.next()
+        while True:
+            await self._turns.acquire()
+            storing = asyncio.create_task(store(chunk), name="store a chunk")
+            summing = self._summer.run(partial(md5.update, chunk))
+            both = asyncio.gather(storing, summing, return_exceptions=True)
+            both.add_done_callback(lambda _: self._turns.release())
+            chunk = b""  # it goes as soon as it is written
+            try:
+                chunk = await chunks.next()  # comes in while the one before is hashed
+            finally:
+                await storing
+            if not chunk:
+                break
+        built, last = builder.finish()
+        await transaction.put(last)
+        await transaction.flush()
+        await summing
+        return Staged(built.cid, built.content_bytes, md5.hexdigest(), transaction.id)
+
+    async def _aligned(self, parts: Sequence[Staged], transaction: WriteTransaction) -> list[Staged]:
+        """Return the same content in stored parts of whole chunks, but for the last. What is not so is cut again."""
+        full = [part for part in parts if part.size_bytes] or list(parts[:1])
+        odd = next((at for at, part in enumerate(full) if part.size_bytes % V1_2025.chunk_bytes), len(full))
+        odd = min(odd, len(full) - 1)
+        if odd < len(full) - 1 or full[odd].content is not None:
+            full[odd:] = [await self._store(_Chunks(self._contents(full[odd:])), transaction)]
+        return full
+
+    async def _join(self, parts: Sequence[Staged], transaction: WriteTransaction) -> tuple[Built, Dag]:
+        """Build one file of aligned parts: only the nodes above the leaves are new."""
+        dags = [await self._walk(part.cid, part.size_bytes) for part in parts]
+        if len(dags) == 1:
+            return _built(parts[0].cid, dags[0]), dags[0]
+        built, blocks = await asyncio.to_thread(_join, dags)
+        await transaction.put(blocks)
+        await transaction.flush()
+        return built, await self._walk(built.cid, built.content_bytes)
+
+    async def _contents(self, parts: Sequence[Staged]) -> AsyncGenerator[bytes, None]:
+        for part in parts:
+            if part.content is not None:
+                yield part.content
+                continue
+            async for piece in self._read(part.cid, part.size_bytes):
+                yield piece
+
+    async def _walk(self, root: Root, size_bytes: int) -> Dag:
+        if cids.codec_of(root) != cids.RAW:
+            return await self._writes.index.walk(root)
+        dag = Dag(content_bytes=size_bytes)
+        dag.leaves.append(root, size_bytes)
+        return dag
+
+
+class _Chunks:
+    """Cuts pieces of any size into chunks, and copies each byte once."""
+
+    def __init__(self, source: AsyncIterator[bytes]) -> None:
+        self._source = source
+        self._pieces: list[bytes | memoryview] = []
+        self._held_bytes = 0
+
+    async def all_if_small(self) -> bytes | None:
+        """Before `next`. None, and nothing is taken, if there is a whole chunk."""
+        await self._fill()
+        return self._take() if self._held_bytes < V1_2025.chunk_bytes else None
+
+    async def next(self) -> bytes:
+        """Shorter than a chunk at the end, and empty from then on."""
+        await self._fill()
+        return self._take()
+
+    async def _fill(self) -> None:
+        while self._held_bytes < V1_2025.chunk_bytes and (piece := await anext(self._source, None)) is not None:
+            self._pieces.append(piece)
+            self._held_bytes += len(piece)
+            if len(self._pieces) > _PIECES_MAX:
+                self._pieces = [b"".join(self._pieces)]
+
+    def _take(self) -> bytes:
+        taken, self._pieces = self._pieces, []
+        self._held_bytes = over = max(0, self._held_bytes - V1_2025.chunk_bytes)
+        if over:
+            last = memoryview(taken[-1])
+            taken[-1], self._pieces = last[:-over], [last[-over:]]
+        return b"".join(taken)
+
+
+def _size(size_bytes: int | None) -> WriteSize | None:
+    return WriteSize(size_bytes, V1_2025.stored_bytes(size_bytes)) if size_bytes else None
+
+
+def _in_memory(content: bytes) -> Staged:
+    md5 = hashlib.md5(content, usedforsecurity=False).hexdigest()
+    return Staged(leaf_cid(V1_2025, content), len(content), md5, content=content)
+
+
+def _cut(builder: FileBuilder, chunk: bytes) -> list[Block]:
+    leaf, block = make_leaf(V1_2025, chunk)
+    return [block, *builder.add(leaf)]
+
+
+def _join(dags: Sequence[Dag]) -> tuple[Built, list[Block]]:
+    builder, blocks = FileBuilder(V1_2025), list[Block]()
+    for dag in dags:
+        for key, size in zip(dag.leaves, dag.leaves.sizes().tolist(), strict=True):
+            blocks += builder.add(Leaf(key, size, size))
+    built, last = builder.finish()
+    return built, blocks + last
+
+
+def _built(root: Root, dag: Dag) -> Built:
+    return Built(root, dag.leaves.total_bytes + dag.interior_bytes, dag.content_bytes)

@@ -1,0 +1,103 @@
+"""`NamespaceAccess`: transactions on rows, and the readers of their blocks. The parts of `NodeTree` share it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import TypeVar
+
+from ralnode.api import Instant
+from ralnode.blocks.finder import BlockFinder
+from ralnode.blocks.reader import Reader
+from ralnode.blocks.replica_counts import Copies
+from ralnode.engine.engine import Engine
+from ralnode.files.tree.damaged import DamageIndex
+from ralnode.files.tree.expander import DagExpander
+from ralnode.files.tree.former_names import FormerNames
+from ralnode.files.tree.replacement_guard import ReplacementGuard
+from ralnode.files.write.checks import WriteChecks
+from ralnode.files.write.sync import wait_until_known
+from ralnode.namespace.model.rows import Row
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.sync_paths import synced_path
+
+T = TypeVar("T")
+
+
+class NamespaceAccess:
+    """Every change first calls `check_clock`, which raises RefusedError if this machine's clock is wrong.
+
+    A change at a path with `sync` returns once every reachable machine knows it.
+    """
+
+    def __init__(
+        self,
+        keeper: NamespaceDb,
+        engine: Engine,
+        finder: BlockFinder,
+        now: Callable[[], Instant],
+        check_clock: Callable[[], None],
+    ) -> None:
+        self._keeper = keeper
+        self._engine = engine
+        self.check_clock = check_clock
+        self.check_write = WriteChecks(check_clock, keeper, engine).check
+        self.reader = Reader(finder, engine, keeper, now)
+        self.damaged = DamageIndex(keeper, engine, self.reader, now)
+        self.expander = DagExpander(finder, keeper)
+        self.copies = Copies(engine, finder)
+        self.former_names = FormerNames(keeper, engine, finder)
+        self.replacements = ReplacementGuard(keeper, self.reader, self.copies)
+
+    # --- questions --------------------------------------------------------------------------------------------------
+
+    @property
+    def change_count(self) -> int:
+        """See `NamespaceDb.change_count`."""
+        return self._keeper.change_count
+
+    async def look(self, question: Callable[[ReadTransaction], T]) -> T:
+        return await self._keeper.look(question)
+
+    async def stat(self, path: str) -> DirEntry:
+        """Return the entry at a path. Raises NotFoundError that suggests similar names."""
+        seen = await self.look(partial(ReadTransaction.stat, path=await self.reader.resolve(path.strip("/"))))
+        if seen is None or not seen.path:
+            raise await self.reader.unknown(path)
+        return seen
+
+    async def below(self, path: str) -> Sequence[Row]:
+        """List the row of a file, or all rows in a folder."""
+        return await self.look(lambda looking: [row for _, row in looking.below(path)])
+
+    # --- changes ----------------------------------------------------------------------------------------------------
+
+    async def change(self, work: Callable[[WriteBatch], T]) -> T:
+        """Run a transaction that writes no blocks. Raises what `work` raises."""
+        return await self._apply(self._keeper.change, work)
+
+    async def remove(self, work: Callable[[WriteBatch], T]) -> T:
+        """Remove names, also on a full disk. Raises what `work` raises, which may run more than once."""
+        return await self._apply(self._keeper.remove, work)
+
+    async def _apply(
+        self,
+        commit: Callable[[Callable[[WriteBatch], tuple[T, str | None]]], Awaitable[tuple[T, str | None]]],
+        work: Callable[[WriteBatch], T],
+    ) -> T:
+        self.check_clock()
+        result, path = await commit(lambda batch: (work(batch), synced_path(batch)))
+        if path is not None:
+            await self.spread(path)
+        return result
+
+    async def spread(self, path: str) -> None:
+        """Wait until every reachable machine knows all changes so far, such as that of `path`. Raises UnavailableError."""
+        await wait_until_known(path, partial(self.copies.have_all_seen, dict(self._engine.seen())))
+
+    async def prepare(self, path: str) -> None:
+        """Make a path writable: expand a folder above it that came by its CID. Raises as `WriteChecks.check`."""
+        await self.check_write(path, adds_content=False)
+        await self.expander.above(path)

@@ -1,0 +1,143 @@
+"""`Browser`: lists, searches and describes files and folders. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import replace
+from functools import partial
+
+from ralnode.api import ClusterStatus, Keys, Listed, Root
+from ralnode.api.damaged import format_need
+from ralnode.api.tree_answers import FileAnswer, FolderAnswer, HolderLine, ListingLine
+from ralnode.blocks.finder import BlockFinder
+from ralnode.blocks.location_sample import sample_map
+from ralnode.dag import cid
+from ralnode.engine.blockmap.key_sets import distinct
+from ralnode.engine.engine import Engine
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.tree.name_finder import line_of, next_of, resumed
+from ralnode.files.tree.policies import PathPolicies
+from ralnode.namespace.model.rows import Kind, joined
+from ralnode.namespace.query.paged_walk import Walk, find_step
+from ralnode.namespace.query.patterns import Pattern
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.query.views import View
+
+
+class Browser:
+    """Implements `browse`, `search` and `describe` of `PoolTree`."""
+
+    def __init__(
+        self,
+        namespace: NamespaceAccess,
+        policies: PathPolicies,
+        engine: Engine,
+        finder: BlockFinder,
+        status: Callable[[], ClusterStatus],
+    ) -> None:
+        self._namespace = namespace
+        self._policies = policies
+        self._engine = engine
+        self._finder = finder
+        self._status = status
+
+    async def browse(self, path: str, start: str = "", limit: int = 1000) -> FolderAnswer:
+        return await self._marked(await self._list(await self._namespace.reader.resolve(path), start, limit))
+
+    async def _marked(self, folder: FolderAnswer) -> FolderAnswer:
+        """Add the counts of unreadable files."""
+        damaged = await self._namespace.damaged.paths()
+        if not (count := damaged.count(folder.path)):
+            return folder
+        counts = (damaged.count(joined(folder.path, line.path)) for line in folder.entries)
+        lines = zip(folder.entries, counts, strict=True)
+        entries = tuple(replace(line, unreadable_count=each) if each else line for line, each in lines)
+        return replace(folder, entries=entries, unreadable_count=count)
+
+    async def _list(self, path: str, start: str, limit: int) -> FolderAnswer:
+        seen = await self._namespace.look(partial(ReadTransaction.stat, path=path))
+        if seen is None or (seen.row is not None and seen.row.content.kind is Kind.DAG):
+            return replace(await self._list_dag(path, start, limit), is_fixed=seen is None)
+        if not seen.is_folder:
+            return FolderAnswer(path, is_folder=False)
+        return await self._namespace.look(partial(_folder, path=path, start=start, limit=limit))
+
+    async def _list_dag(self, path: str, start: str, limit: int) -> FolderAnswer:
+        opened = await self._namespace.reader.open(path)
+        if opened.kind != "directory":
+            return FolderAnswer(path, is_folder=False)
+        if not opened.cid:  # as it was at a time: what is in it has other names than this path and its own
+            raise await self._namespace.reader.unknown(path)
+        found: list[Listed] = []
+        async with aclosing(opened.entries()) as entries:  # type: ignore[type-var]
+            async for listed in entries:
+                if found or not start or listed.name == start:
+                    found.append(listed)
+                if len(found) > limit:
+                    break
+        following = found.pop().name if len(found) > limit else ""
+        lines = (ListingLine(each.name, cid.to_text(each.cid), each.size_bytes) for each in found)
+        return FolderAnswer(path, is_folder=True, entries=tuple(lines), next=following)
+
+    async def search(self, folder: str, words: str, limit: int = 1000, start: str = "") -> FolderAnswer:
+        folder, pattern, found = await self._namespace.reader.resolve(folder), Pattern(words), list[DirEntry]()
+        _, place = resumed(folder, None, start)
+
+        def step(looking: ReadTransaction) -> tuple[list[DirEntry], str]:
+            return find_step(View(looking), Walk(folder, place), pattern, limit - len(found))
+
+        while len(found) < limit:
+            more, place = await self._namespace.look(step)
+            found += more
+            if not place:
+                break
+        lines = (replace(line_of(seen), path=seen.path[len(folder) :].lstrip("/")) for seen in found)
+        return await self._marked(FolderAnswer(folder, is_folder=True, entries=tuple(lines), next=next_of(None, place)))
+
+    async def describe(self, path: str) -> FileAnswer:
+        seen = await self._namespace.stat(path)
+        rows = await self._namespace.below(seen.path)
+        roots = [row.content.root for row in rows if row.content.root]
+        info = {each.id: each for each in self._engine.nodes()}
+        found = await sample_map(self._finder, self._engine, self._keys_of(roots)) if roots else {}
+        status = next((each for each in self._status().entries if each.name == seen.path.partition("/")[0]), None)
+        is_single = seen.row is not None and bool(seen.row.content.root)
+        settings = await self._policies.describe(seen.path)
+        return FileAnswer(
+            path=seen.path,
+            is_folder=seen.is_folder,
+            size_bytes=sum(row.content.size_bytes for row in rows),
+            file_count=sum(row.content.kind is not Kind.FOLDER for row in rows),
+            leaf_count=sum(row.content.leaf_count for row in rows),
+            root=cid.to_text(seen.row.content.root) if is_single and seen.row else "",
+            copies=settings.policy.copies,
+            settings=settings,
+            warning=await self._warning(seen.path, roots[0]) if is_single else "",
+            health=status.health.value if status else "",
+            changed_unix_ms=max((row.born for row in rows), default=0),
+            holders=tuple(
+                HolderLine(cid.peer_id(each), info[each].name, *cells) for each, cells in found.items() if each in info
+            ),
+        )
+
+    async def _warning(self, path: str, root: Root) -> str:
+        needs = [
+            f"It cannot be read now: {format_need(file)}."
+            for file in (await self._namespace.damaged.page(path, limit=1)).files
+        ]
+        return " ".join([*needs, await self._namespace.reader.fallbacks.warning(path, root)]).strip()
+
+    def _keys_of(self, roots: list[bytes]) -> Keys:
+        """Return the leaves of these contents, as far as they are known here."""
+        table = self._engine.table
+        return distinct(table.leaves(table.roots.numbers_of(roots)).keys)
+
+
+def _folder(looking: ReadTransaction, path: str, start: str, limit: int) -> FolderAnswer:
+    """Read one page of a folder, and where the next starts."""
+    *found, last = [*looking.page(path, start, limit + 1), None]
+    if len(found) > limit:
+        last = found.pop()
+    following = "" if last is None else f"{last.name}/" if last.is_folder else last.name
+    return FolderAnswer(path, is_folder=True, entries=tuple(map(line_of, found)), next=following)

@@ -1,0 +1,120 @@
+"""`ContentWriter`: the part of the tree that takes in the content of files."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import NamedTuple
+
+from ralnode.api import (
+    ANY,
+    NO_FACTS,
+    Condition,
+    Facts,
+    Instant,
+    Item,
+    Liveness,
+    OccupiedError,
+    Room,
+    Staged,
+    joined_etag,
+)
+from ralnode.engine.engine import Engine
+from ralnode.files.ingest.staging import Staging
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.tree.item_rows import check_condition, checked_facts, complete_facts, item_at, version_of
+from ralnode.files.tree.trash import Trash
+from ralnode.files.write.transaction import WritePath
+from ralnode.namespace.model.modes import inherit_mode
+from ralnode.namespace.model.rows import Content, Kind, decode_facts
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+
+class ContentWriter:
+    """Implements `room`, `stage`, `forget` and `put` of `ralnode.api.Tree`."""
+
+    def __init__(
+        self,
+        namespace: NamespaceAccess,
+        staging: Staging,
+        writes: WritePath,
+        trash: Trash,
+        engine: Engine,
+        now: Callable[[], Instant],
+    ) -> None:
+        self._namespace = namespace
+        self._staging = staging
+        self._writes = writes
+        self._trash = trash
+        self._engine = engine
+        self._now = now
+
+    async def room(self) -> Room:
+        used_bytes = sum(entry.size_bytes for entry in self._engine.files.entries.values())
+        status = self._engine.status(self._now())
+        live = [node for node in status.nodes if node.liveness is Liveness.ALIVE]  # alone it keeps one copy
+        reclaimable_bytes = await self._trash.reclaimable_bytes()
+        if len(live) == 1:
+            return Room(used_bytes, live[0].free_bytes + reclaimable_bytes)
+        copies = min(self._writes.destinations.default_copies, len(live))
+        return Room(used_bytes, status.storable_bytes + reclaimable_bytes // max(1, copies))
+
+    def syncing(self, path: str) -> AbstractAsyncContextManager[None]:
+        """Apply `sync` to a copy or a move; see `WritePath.syncing`."""
+        return self._writes.syncing(path)
+
+    async def stage(
+        self,
+        source: AsyncIterator[bytes],
+        path: str,
+        size_bytes: int | None,
+        earlier_bytes: int,
+        *,
+        is_part: bool,
+        upload_id: str,
+    ) -> Staged:
+        await self._namespace.check_write(path)
+        return await self._staging.stage(source, path, size_bytes, earlier_bytes, is_part=is_part, upload_id=upload_id)
+
+    def was_discarded(self, staged: Staged) -> bool:
+        return self._staging.was_discarded(staged)
+
+    async def forget(self, staged: Staged) -> None:
+        await self._staging.forget(staged)
+
+    async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:
+        await self._namespace.check_write(path)
+        facts = complete_facts(self._now(), facts, parts[0].md5 if len(parts) == 1 else joined_etag(parts))
+        new = _NewFile(path, facts, checked_facts(facts), only_if)
+        try:
+            return await self._staging.put(path, parts, new.write)
+        except OccupiedError:
+            if not await self._namespace.expander.above(
+                path
+            ):  # a folder that came by its CID takes no files before that
+                raise
+            return await self._staging.put(path, parts, new.write)
+
+
+class _NewFile(NamedTuple):
+    """A file to be written, without its content."""
+
+    path: str
+    facts: Facts
+    encoded_facts: bytes
+    only_if: Condition
+
+    def write(self, content: Content, writing: WriteBatch) -> Item:
+        """Raises BadNameError, ChangedError and OccupiedError before it changes anything."""
+        path = self.path
+        writing.check_name(path)
+        if self.only_if != ANY:
+            check_condition(item_at(ReadTransaction(writing.table), path), path, self.only_if)
+        facts, data = self.facts, self.encoded_facts
+        if facts.mode is None and (before := writing.table.shown_at(path)) and before.content.kind is Kind.FILE:
+            data = inherit_mode(data, before)
+        if facts.mode is not None or data != self.encoded_facts:
+            facts = decode_facts(data)
+        row = writing.put(path, content, data, is_separate=True, is_new=True)
+        return Item(path, False, content.size_bytes, facts, content.root, version_of(row), written_ms=writing.clock)

@@ -1,0 +1,152 @@
+"""`DamageIndex`: the paths of the contents that the engine reports as unreadable. Reads no blocks and changes nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from bisect import bisect_left
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from operator import itemgetter
+from typing import Final, NamedTuple
+
+from ralnode.api import Instant, Root, UsageError
+from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, DamagedPage
+from ralnode.blocks.fallbacks import reference_of
+from ralnode.blocks.reader import Reader
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.engine.engine import Engine
+from ralnode.engine.health.unreadable_contents import Damage
+from ralnode.namespace.model.rows import Kind, folders_above, joined
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.service.database import NamespaceDb
+
+_ROOTS_PER_QUERY: Final = 500
+"""Other questions to the table come in between."""
+_PAGE_CHARACTERS_MAX: Final = 100_000
+"""Keeps a page of very long paths small enough for a peer."""
+_PAGING_SECONDS: Final = 30.0
+"""How old the names behind a following page may be. Else a pool that is being written to would redo all for each page."""
+
+
+class _File(NamedTuple):
+    path: str
+    root: Root
+    size_bytes: int
+    is_folder: bool
+
+
+@dataclass(frozen=True, slots=True)
+class DamagedPaths:
+    """All damaged files at one moment."""
+
+    damage: Mapping[Root, Damage]
+    roots: frozenset[Root] = frozenset()
+    files: Sequence[_File] = ()
+    """In the order of their paths."""
+
+    def count(self, path: str) -> int:
+        """Count the damaged files at and below a path."""
+        return len(self.span(path))
+
+    def span(self, path: str) -> range:
+        """Return the positions in `files` of the file at a path, or of all below it."""
+        if not path:
+            return range(len(self.files))
+        at = self.position(path)
+        if at < len(self.files) and self.files[at].path == path:
+            return range(at, at + 1)
+        return range(self.position(f"{path}/"), self.position(f"{path}0"))  # "0" comes after "/"
+
+    def position(self, path: str) -> int:
+        return bisect_left(self.files, path, key=itemgetter(0))
+
+
+class DamageIndex:
+    """Keeps its last answer until the names or the damaged contents change."""
+
+    def __init__(self, db: NamespaceDb, engine: Engine, reader: Reader, now: Callable[[], Instant]) -> None:
+        self._db = db
+        self._engine = engine
+        self._reader = reader
+        self._now = now
+        self._lock = asyncio.Lock()
+        self._known = DamagedPaths({})
+        self._known_change_count = -1
+        self._known_at_seconds = 0.0
+
+    async def paths(self, *, names_age_seconds_max: float = 0.0) -> DamagedPaths:
+        """Return what cannot be read now."""
+        async with self._lock:
+            now, change_count = self._now(), self._db.change_count
+            damage = self._engine.damage(now)
+            is_recent = now.seconds - self._known_at_seconds < names_age_seconds_max
+            roots = self._known.roots if damage is self._known.damage else frozenset(damage)
+            has_same_roots = roots is self._known.roots or roots == self._known.roots
+            if has_same_roots and (change_count == self._known_change_count or is_recent):
+                self._known = replace(self._known, damage=damage)
+            else:
+                self._known = DamagedPaths(damage, roots, await self._files_with(list(roots)))
+                self._known_change_count, self._known_at_seconds = change_count, now.seconds
+            return self._known
+
+    async def page(self, path: str = "", start: str = "", limit: int = PAGE_FILES_MAX) -> DamagedPage:
+        """See `PoolTree.damaged`."""
+        if not 1 <= limit <= PAGE_FILES_MAX:
+            raise UsageError(f"limit = {limit}: must be from 1 to {PAGE_FILES_MAX:,}")
+        path = await self._row_path(path)
+        is_exact = bool(start) or self._engine.status(self._now()).is_unreadable_count_exact
+        known = await self.paths(names_age_seconds_max=_PAGING_SECONDS if start else 0.0)
+        span = known.span(path)
+        files, characters, following = list[_File](), 0, ""
+        for at in range(max(span.start, known.position(start)), span.stop):
+            file = known.files[at]
+            if len(files) == limit or characters > _PAGE_CHARACTERS_MAX:
+                following = file.path
+                break
+            files.append(file)
+            characters += len(file.path)
+        return DamagedPage(path, len(span), await self._describe(files, known), following, is_exact)
+
+    async def _row_path(self, typed: str) -> str:
+        """Return the stored path; for one inside a folder that came by its CID, that folder. Raises NotFoundError."""
+        path = await self._reader.resolve(typed)
+        if await self._db.look(partial(ReadTransaction.stat, path=path)) is not None:
+            return path
+        for folder in folders_above(path):
+            above = await self._db.look(partial(ReadTransaction.stat, path=folder))
+            if above is not None and above.row is not None and above.row.content.kind is Kind.DAG:
+                return folder
+        raise await self._reader.unknown(typed)
+
+    async def _files_with(self, roots: Sequence[Root]) -> Sequence[_File]:
+        runs = [
+            await self._db.look(partial(_shown_with, roots=roots[at : at + _ROOTS_PER_QUERY]))
+            for at in range(0, len(roots), _ROOTS_PER_QUERY)
+        ]
+        # One sort of all would hold the GIL, and with it the event loop, from start to end.
+        return await asyncio.to_thread(list, heapq.merge(*runs)) if runs else ()
+
+    async def _describe(self, files: Sequence[_File], known: DamagedPaths) -> tuple[DamagedFile, ...]:
+        earlier = await self._reader.fallbacks.last_whole({file.path: file.root for file in files})
+        found = []
+        for file in files:
+            damage, row = known.damage[file.root], earlier.get(file.path)
+            line = DamagedFile(
+                file.path, file.size_bytes, damage.machines, damage.needs_all, damage.is_certain, file.is_folder
+            )
+            found.append(replace(line, last_whole=reference_of(row), last_whole_unix_ms=row.born) if row else line)
+            await asyncio.sleep(0)  # the engine works out each answer only now, over all blocks of the file
+        return tuple(found)
+
+
+def _shown_with(looking: ReadTransaction, roots: Sequence[Root]) -> list[_File]:
+    """List the files that people see with these contents, sorted."""
+    rows = looking.table.db.execute(
+        "SELECT parent, shown, root, size, kind FROM rows INDEXED BY by_root "  # noqa: S608 - only question marks are put in
+        f"WHERE root != x'' AND shown IS NOT NULL AND root IN ({', '.join('?' * len(roots))})",
+        roots,
+    )
+    files = (_File(joined(parent, name), root, size, kind == Kind.DAG) for parent, name, root, size, kind in rows)
+    return sorted(file for file in files if not file.path.startswith(HIDDEN))

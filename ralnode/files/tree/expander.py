@@ -1,0 +1,122 @@
+"""A folder that came by its CID is one row, until somebody writes into it: then it becomes rows, one for each file, in one change.
+The folder as it came stays in the trash."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from ralnode.api import RefusedError, Root
+from ralnode.blocks.finder import BlockFinder, Wanted
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Built
+from ralnode.dag.drive import Get, drive, stream
+from ralnode.dag.errors import DagError
+from ralnode.dag.listing import list_directory
+from ralnode.dag.path import read_node, resolve
+from ralnode.dag.unixfs import Kind as NodeKind
+from ralnode.dag.walk import Bounds, Dag, enumerate_dag
+from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Item, Made, Stamp
+from ralnode.files.ingest.publish import new_files
+from ralnode.namespace.model.rows import Kind, folders_above, joined
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.service.path_resolver import dag_path
+from ralnode.namespace.write.add_rules import NewFile
+from ralnode.namespace.write.batch import WriteBatch
+
+ENTRIES_MAX: Final = 1_000_000
+"""A few blocks that link to each other again and again could lead to more files than there are atoms."""
+_FOLDERS: Final = (NodeKind.DIRECTORY, NodeKind.SHARD)
+
+
+class DagExpander:
+    def __init__(self, finder: BlockFinder, keeper: NamespaceDb) -> None:
+        self._finder = finder
+        self._keeper = keeper
+
+    async def above(self, path: str, *, must_exist: bool = False) -> bool:
+        """Before something is written at this path: if a folder above it came by its CID, that becomes rows. `must_exist`: only if it has
+        this path in it. Returns whether there was one. Raises RefusedError for names that the pool cannot have, UnavailableError; nothing was changed then."""
+        found = await self._keeper.look(partial(_dag_above, path=path))
+        if found is None or (must_exist and not await self.is_within(path)):
+            return False
+        folder, root = found
+        try:
+            files = new_files([made async for made in _entries(root, self._get)])
+        except DagError as error:
+            raise RefusedError(f"nothing can be changed in {folder}: {error}. Nothing was changed") from error
+        await self._keeper.change(partial(_open, folder=folder, root=root, files=files))
+        return True
+
+    async def is_within(self, path: str) -> bool:
+        """Whether this is in a folder that came by its CID and is no rows yet."""
+        found = await self._keeper.look(partial(_dag_above, path=path))
+        if found is None:
+            return False
+        folder, root = found
+        try:
+            await drive(resolve(root, dag_path(path[len(folder) + 1 :])), self._get)
+        except DagError:
+            return False
+        return True
+
+    async def _get(self, keys: Sequence[bytes]) -> list[bytes]:
+        return await self._finder.get(Wanted(None, keys))
+
+
+def _dag_above(looking: ReadTransaction, path: str) -> tuple[str, Root] | None:
+    for folder in folders_above(path):
+        row = looking.table.shown_at(folder)
+        if row is not None and row.content.kind is Kind.DAG:
+            return folder, row.content.root
+    return None
+
+
+def _open(writing: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]) -> None:
+    found = writing.table.shown_at(folder)
+    if found is None or found.content.root != root:
+        return  # somebody else has changed it meanwhile
+    writing.take_options_along(folder, folder)
+    writing.unlink(folder)
+    with writing.restoring():
+        for file in files:
+            writing.put(joined(folder, file.path) if file.path else folder, file.content, file.facts)
+
+
+async def _entries(root: Root, get: Get) -> AsyncIterator[Made]:
+    """Everything in a folder, at any depth, and the folder itself. Raises DagError."""
+    yield Made(Item((), DIRECTORY, Stamp(0, 0)))
+    waiting: list[tuple[tuple[bytes, ...], Root]] = [((), root)]
+    count = 0
+    while waiting:
+        path, folder = waiting.pop()
+        async for batch in stream(list_directory((await drive(read_node(folder), get)).node), get):
+            count += len(batch.entries)
+            if count > ENTRIES_MAX:
+                raise DagError(f"it has more than {ENTRIES_MAX:,} files")
+            for entry in batch.entries:
+                made = await _entry((*path, entry.name), entry.cid, entry.tsize, get)
+                if made.item.kind == DIRECTORY:
+                    waiting.append((made.item.path, entry.cid))
+                yield made
+
+
+async def _entry(path: tuple[bytes, ...], root: Root, tsize: int, get: Get) -> Made:
+    if (
+        cids.codec_of(root) == cids.RAW and cids.identity_data(root) is None
+    ):  # all that there is to know stands in its link
+        dag = await drive(enumerate_dag(root, Bounds(single_leaf_bytes=tsize)), get)
+        return _file(path, Built(root, tsize, tsize), replace(dag, content_bytes=tsize))
+    node = (await drive(read_node(root), get)).node
+    if node.kind in _FOLDERS:
+        return Made(Item(path, DIRECTORY, Stamp(0, 0)))
+    if node.kind == NodeKind.SYMLINK:
+        return Made(Item(path, SYMLINK, Stamp(0, 0), target=node.data))
+    return _file(path, Built(root, tsize, node.size_bytes), await drive(enumerate_dag(root), get))
+
+
+def _file(path: tuple[bytes, ...], built: Built, dag: Dag) -> Made:
+    return Made(Item(path, FILE, Stamp(built.content_bytes, 0)), built, dag)

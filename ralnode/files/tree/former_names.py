@@ -1,0 +1,70 @@
+"""`FormerNames`: frees the room of names after `rm --now` and `rm --trash`. See namespace/write/former_names.py for the reasons."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Liveness, RalnodeError, limits
+from ralnode.blocks.finder import BlockFinder
+from ralnode.core.limits import ROOM_SECONDS
+from ralnode.engine.engine import Engine
+from ralnode.namespace.model.name_sizes import ROW_BYTES
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.former_names import burdened_paths, drop_former, former_bytes
+
+_WORTHWHILE_BYTES: Final = 1_000_000
+"""Outside quotas, former names that take less room than this are left to expire."""
+_HARMFUL_SHARE: Final = 0.1
+"""Former names go even while a member is offline if they take this share of a quota, of the smallest node or of the row limit."""
+_CONFIRMING_SECONDS: Final = 15.0
+
+
+class FormerNames:
+    """Drops former names once every member knows that their files were erased, or if they do harm."""
+
+    def __init__(self, names: NamespaceDb, engine: Engine, finder: BlockFinder) -> None:
+        self._names = names
+        self._engine = engine
+        self._finder = finder
+
+    async def free(self, path: str, erased_ms: int) -> tuple[int, int]:
+        """Drop the former names at and below a path, whose trash the owner has erased at this time.
+
+        Return how many names were dropped, and the bytes that they took.
+        """
+        capacities = [each.capacity_bytes for each in self._engine.nodes() if each.capacity_bytes]
+        harmful_bytes = int(_HARMFUL_SHARE * min([*capacities, ROW_BYTES * limits.NAME_ROWS_MAX]))
+        paths = await self._burdened(path, min(_WORTHWHILE_BYTES, harmful_bytes), 0)
+        if paths and not await self._is_known_to_all():
+            paths = await self._burdened(path, harmful_bytes, _HARMFUL_SHARE)
+        if not paths:
+            return 0, 0
+
+        def drop(batch: WriteBatch) -> tuple[int, int]:
+            before_bytes = former_bytes(batch.table, path)
+            count = sum(drop_former(batch, each, erased_ms) for each in paths)
+            return count, before_bytes - former_bytes(batch.table, path)
+
+        freed = await self._names.remove(drop)
+        with suppress(RalnodeError):  # the names are gone, and the file shrinks at a later attempt
+            await self._names.compact()
+        return freed
+
+    async def _burdened(self, path: str, pool_bytes: int, quota_share: float) -> list[str]:
+        return await self._names.look(lambda names: burdened_paths(names.table, path, pool_bytes, quota_share))
+
+    async def _is_known_to_all(self) -> bool:
+        """Wait until the members that are online have merged all changes so far, and tell whether every member has."""
+        engine, seen, deadline = self._engine, dict(self._engine.seen()), time.monotonic() + _CONFIRMING_SECONDS
+        unaware = {each.id for each in engine.nodes() if engine.liveness(each.id) is not Liveness.LEFT} - {engine.me.id}
+        while unaware.intersection(engine.live()) and time.monotonic() < deadline:
+            answers = await self._finder.who_has(np.zeros(1, np.uint64), seen, is_urgent=True)
+            unaware -= {node for node, answer in answers.items() if not answer.is_behind}
+            await asyncio.sleep(ROOM_SECONDS if unaware else 0)
+        return not unaware

@@ -1,0 +1,244 @@
+"""`History`: old versions and the trash, as users list, fill, restore and empty them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from ralnode.api import Instant, NotFoundError, OccupiedError, RefusedError, UsageError
+from ralnode.api.paths import path_argument
+from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
+from ralnode.dag import cid
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.tree.replacement_guard import refuse_unreadable
+from ralnode.files.write.checks import check_not_hidden
+from ralnode.namespace.integrity.checksums import digest_of
+from ralnode.namespace.model import retention
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import DAY_MS, NEVER, Kind
+from ralnode.namespace.query import totals, trash_summary
+from ralnode.namespace.query.queries import ReadTransaction, Version
+from ralnode.namespace.query.times import parse_time
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.former_names import former_bytes
+from ralnode.namespace.write.restore import Restored, restore_as_of, restore_deleted
+
+_NAMED_MAX: Final = 5
+"""Paths that the answer of a restore gives as examples of each count."""
+_TAKEN: Final = "{} {} not restored, since a file is where a folder was, or the reverse"
+
+
+class History:
+    """Implements `history`, `trash`, `remove`, `restore` and `empty_trash` of `PoolTree`."""
+
+    def __init__(self, namespace: NamespaceAccess, now: Callable[[], Instant]) -> None:
+        self._namespace = namespace
+        self._now = now
+        self._listed: tuple[tuple[int, str, int], TrashAnswer] | None = None
+        """The last listing of the trash, with the digest of the rows, the folder and the limit that it is for."""
+
+    async def history(self, path: str, limit: int = 1000) -> LogAnswer:
+        def read(looking: ReadTransaction, name: str, until_ms: int | None = None) -> tuple[VersionLine, ...]:
+            policies = Policies(looking.table)
+            return tuple(_version(each, policies) for each in looking.history(name, limit, until_ms))
+
+        whole = await self._namespace.reader.resolve(path, with_trash=True)
+        versions = await self._namespace.look(partial(read, name=whole))
+        is_known = bool(versions) or await self._namespace.look(lambda looking: looking.table.exists(whole))
+        if is_known:
+            return LogAnswer(whole, versions)
+        path, until_ms = await self._split_time(path)
+        if until_ms is None:
+            raise await self._namespace.reader.unknown(path)
+        if not (versions := await self._namespace.look(partial(read, name=path, until_ms=until_ms))):
+            raise NotFoundError(
+                f"nothing is kept of {path!r} from that time or before. Its versions: ralnode log {path_argument(path)}"
+            )
+        return LogAnswer(path, versions, until_ms)
+
+    async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
+        folder = await self._namespace.reader.resolve(folder, with_trash=True)
+
+        def read(looking: ReadTransaction) -> TrashAnswer:
+            key = (digest_of(looking.table.db), folder, limit)
+            if self._listed is None or self._listed[0] != key:
+                self._listed = (key, add_up(looking))
+            return self._listed[1]
+
+        def add_up(looking: ReadTransaction) -> TrashAnswer:
+            policies, lines, size_bytes = Policies(looking.table), [], looking.trash_bytes()
+            for each in looking.deleted(folder, limit):
+                until_ms = _kept_until(policies, each.path, each.deleted_ms, each.until_ms)
+                lines.append(
+                    DeletedLine(each.path, each.is_folder, each.file_count, each.size_bytes, each.deleted_ms, until_ms)
+                )
+            folder_bytes = retention.usage(looking.table, folder)[1] if folder else size_bytes
+            return TrashAnswer(folder, tuple(lines), size_bytes, folder_bytes)
+
+        return await self._namespace.look(read)
+
+    async def remove(self, path: str, *, for_good: bool = False) -> RemovedAnswer:
+        path = await self._namespace.reader.resolve(path, with_trash=for_good)
+        _check_given(path)
+        await self._namespace.expander.above(path, must_exist=True)
+        kept: tuple[int, ...] = (0,)
+        if for_good:
+            found = await self._namespace.look(lambda names: totals.version_totals(names.table, path))
+        else:
+            await self._namespace.stat(path)
+            found, kept = await self._namespace.look(
+                lambda names: (totals.shown_totals(names.table, path), totals.keep_times(names.table, path))
+            )
+
+        def work(writing: WriteBatch) -> int:
+            (writing.erase if for_good else writing.delete)(path)
+            return writing.clock
+
+        removed_ms = await self._namespace.remove(work)
+        freed = await self._namespace.former_names.free(path, removed_ms) if for_good else (0, 0)
+        return RemovedAnswer(path, *found, for_good, kept, *freed)
+
+    async def restore(self, path: str, *, trash_later: bool = False) -> BroughtBackAnswer:
+        path, time_ms = await self._split_time(path)
+        _check_given(path)
+        if time_ms is None and trash_later:
+            raise UsageError(
+                "to move later files to the trash, give a time, as in photos@yesterday. Nothing was changed"
+            )
+        if not await self._namespace.look(
+            lambda names: any(
+                names.deletions(path, with_displaced=True) if time_ms is None else names.at(path, time_ms)
+            )
+        ):
+            raise await self._nothing_to_restore(path, time_ms)
+        await self._namespace.prepare(path)
+        unreadable = [] if time_ms is None else await self._namespace.replacements.unreadable_in_restore(path, time_ms)
+        done = await self._namespace.change(
+            partial(restore_deleted, path=path)
+            if time_ms is None
+            else partial(restore_as_of, path=path, time_ms=time_ms, trash_later=trash_later, skipped=set(unreadable))
+        )
+        advice = "Rename what is there now, and restore that name"
+        if time_ms is not None and not trash_later:
+            advice += ", or have later files moved to the trash (--trash-later)"
+        if done.taken and not done.rows:
+            raise OccupiedError(f"{_counted(done.taken, 'name', _TAKEN)}. Nothing was changed. {advice}")
+        if not done.rows:
+            refuse_unreadable(unreadable)
+            raise await self._nothing_to_restore(path, time_ms)
+        await self._namespace.copies.confirm([row.content.root for row in done.rows if row.content.root])
+        return _restore_answer(path, done, unreadable, advice, trash_later=trash_later)
+
+    async def _split_time(self, reference: str) -> tuple[str, int | None]:
+        """Split `PATH@TIME`, unless the whole is the name of something."""
+        path = await self._namespace.reader.resolve(reference, with_trash=True)
+        if "@" not in path or await self._namespace.look(
+            lambda names: bool(names.stat(path) or names.deleted_last(path))
+        ):
+            return path, None
+        name, _, when = path.rpartition("@")
+        time_ms = parse_time(when, self._now().unix_ms)
+        return await self._namespace.reader.resolve(name.rstrip("/"), with_trash=True), time_ms
+
+    async def _nothing_to_restore(self, path: str, time_ms: int | None) -> RefusedError:
+        name = path_argument(path)
+        if time_ms is not None:
+            return RefusedError(
+                f"nothing is kept of {path!r} from that time: it was not there, or its versions have left the trash. "
+                f"Nothing was changed. Its versions: ralnode log {name}"
+            )
+        return RefusedError(
+            f"nothing was deleted in {path!r}. Its versions: ralnode log {name}; to bring one back: ralnode undelete {name}@TIME"
+            if await self._namespace.look(partial(ReadTransaction.stat, path=path))
+            else f"nothing that was called {path!r} is in the trash. What is there: ralnode ls --deleted"
+        )
+
+    async def empty_trash(self, path: str) -> RemovedAnswer:
+        path = await self._namespace.reader.resolve(path, with_trash=True)
+
+        def work(writing: WriteBatch) -> tuple[RemovedAnswer, int]:
+            trash_summary.note_trash(writing.table, path)
+            count = writing.empty_trash(path)
+            size_bytes = trash_summary.freed_bytes(writing.table)
+            return RemovedAnswer(path, count, size_bytes, is_for_good=True, keep_seconds=(0,)), writing.clock
+
+        if not await self._namespace.look(
+            lambda names: (
+                names.stat(path) or totals.version_totals(names.table, path)[0] or former_bytes(names.table, path)
+            )
+        ):
+            raise await self._namespace.reader.unknown(path)
+        answer, emptied_ms = await self._namespace.remove(work)
+        name_count, name_bytes = await self._namespace.former_names.free(path, emptied_ms)
+        return replace(answer, name_count=name_count, name_bytes=name_bytes)
+
+
+def _restore_answer(
+    path: str, done: Restored, unreadable: Sequence[str], advice: str, *, trash_later: bool
+) -> BroughtBackAnswer:
+    files = [row for row in done.rows if row.content.kind is not Kind.FOLDER]
+    reason = ", as possibly all that is left of older ones" if trash_later else ""
+    groups = (
+        (done.trashed, "{} later {} moved to the trash"),
+        (done.later, "{} later {} left in place" + reason),
+        (done.lost, "{} {} not restored, since the version of that time is no longer kept"),
+        (unreadable, "{} {} not restored, since the version of that time cannot be read"),
+    )
+    notes = [_counted(paths, "file", words) for paths, words in groups if paths]
+    if done.taken:
+        notes.append(f"{_counted(done.taken, 'name', _TAKEN)}. {advice}")
+    lost = [*done.lost, *unreadable]
+    if done.may_be_incomplete:
+        notes.append("That time is further back than versions are kept: files changed or deleted since may be missing")
+    return BroughtBackAnswer(
+        path,
+        len(files),
+        sum(row.content.size_bytes for row in files),
+        later_count=len(done.later),
+        later_paths=tuple(done.later[:_NAMED_MAX]),
+        trashed_count=len(done.trashed),
+        trashed_paths=tuple(done.trashed[:_NAMED_MAX]),
+        lost_count=len(lost),
+        lost_paths=tuple(lost[:_NAMED_MAX]),
+        may_be_incomplete=done.may_be_incomplete,
+        notes=tuple(notes),
+        taken_count=len(done.taken),
+        taken_paths=tuple(done.taken[:_NAMED_MAX]),
+    )
+
+
+def _counted(paths: Sequence[str], noun: str, words: str) -> str:
+    """Put a count and its noun into `words`, and add the first few paths."""
+    more = f" and {len(paths) - _NAMED_MAX:,} more" if len(paths) > _NAMED_MAX else ""
+    return f"{words.format(f'{len(paths):,}', noun + 's' * (len(paths) != 1))}: {', '.join(paths[:_NAMED_MAX])}{more}"
+
+
+def _check_given(path: str) -> None:
+    check_not_hidden(path)
+    if not path:
+        raise UsageError("say which file or folder. Nothing was changed")
+
+
+def _kept_until(policies: Policies, path: str, ended_ms: int, until_ms: int) -> int:
+    """Return when the content of an ended row goes. The row itself stays for a day even under a shorter `keep`."""
+    keep_ms = policies.at(path).keep_seconds * 1000
+    return min(until_ms, ended_ms + keep_ms) if keep_ms < DAY_MS else until_ms
+
+
+def _version(version: Version, policies: Policies) -> VersionLine:
+    row = version.row
+    return VersionLine(
+        path=row.path,
+        born_unix_ms=row.born,
+        ended_unix_ms=0 if row.ended == NEVER else row.ended,
+        kept_until_unix_ms=0 if row.until == NEVER else _kept_until(policies, row.path, row.ended, row.kept_until),
+        what=version.what,
+        size_bytes=row.content.size_bytes,
+        machine=version.machine,
+        root=cid.to_text(row.content.root) if row.content.root else "",
+        other=version.other,
+        is_held=row.is_held,
+        is_mode_change=version.is_mode_change,
+    )

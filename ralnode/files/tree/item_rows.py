@@ -1,0 +1,89 @@
+"""Converts between rows of the table of names and the `Item`s and `Facts` of ralnode.api."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Sequence
+from dataclasses import replace
+
+from ralnode.api import ChangedError, Condition, Facts, Instant, Item, NotFoundError, UsageError
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.folders import given_facts, is_marked, is_vacant
+from ralnode.namespace.model.hide_markers import original_of
+from ralnode.namespace.model.rows import Id, Kind, Row, clamp_time, decode_facts, encode_facts
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.query.timeline import visible
+from ralnode.namespace.write.batch import WriteBatch
+
+
+def complete_facts(now: Instant, facts: Facts, etag: str = "") -> Facts:
+    """Fill in the time of change and the ETag where the writer gave none."""
+    return replace(facts, mtime_ms=clamp_time(facts.mtime_ms or now.unix_ms), etag=facts.etag or etag)
+
+
+def checked_facts(facts: Facts) -> bytes:
+    """Encode facts for a row. Raises UsageError if they are too large."""
+    try:
+        return encode_facts(facts)
+    except ValueError as error:
+        raise UsageError(f"{error}. Nothing was changed") from None
+
+
+def require_item(writing: WriteBatch, path: str) -> Item:
+    """Return the item at a path during a change. Raises NotFoundError."""
+    found = item_at(ReadTransaction(writing.table), path)
+    if found is None:
+        raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")
+    return found
+
+
+def check_condition(there: Item | None, path: str, only_if: Condition) -> None:
+    if not only_if.allows(there):
+        raise ChangedError(f"something else is at {path} than expected. Nothing was changed")
+
+
+def item_at(looking: ReadTransaction, path: str) -> Item | None:
+    seen = None if path.startswith(HIDDEN) else looking.stat(path)
+    return _shown(looking, seen) if seen is not None else None
+
+
+def list_items(looking: ReadTransaction, folder: str, start: str, limit: int) -> Sequence[Item]:
+    found: list[Item] = []
+    while len(found) < limit:
+        page = looking.page(folder, start, limit)
+        found += [item for seen in page if (item := _shown(looking, seen)) is not None]
+        if len(page) < limit:
+            break
+        start = page[-1].name + ("0" if page[-1].is_folder else "\x01")  # "0" comes after "/"
+    return found[:limit]
+
+
+def _shown(looking: ReadTransaction, seen: DirEntry) -> Item | None:
+    """Convert an entry; return None for a symbolic link, which gateways do not show."""
+    if seen.row is not None and seen.row.content.kind is Kind.LINK:
+        return None
+    if is_vacant(looking.table, seen.path, seen.row):
+        return Item(seen.path, is_folder=True, is_vacant=True)
+    return item_of(seen.path, seen.row)
+
+
+def item_of(path: str, row: Row | None) -> Item:
+    if row is None:
+        return Item(path, is_folder=True)
+    facts = decode_facts(row.facts)
+    if row.content.kind is not Kind.FILE:
+        return Item(path, is_folder=True, facts=given_facts(facts), is_marked=is_marked(row))
+    first, born = original_of(row)
+    if not (facts.mtime_ms and facts.etag):
+        facts = replace(facts, mtime_ms=facts.mtime_ms or born, etag=facts.etag or f"{row.content.root[-16:].hex()}-0")
+    return Item(path, False, row.content.size_bytes, facts, row.content.root, version_of(first), written_ms=born)
+
+
+def version_rows(looking: ReadTransaction, path: str) -> dict[str, Row]:
+    """Return the versions of a file that gateways may read, by their ids, newest first."""
+    rows = () if path.startswith(HIDDEN) else visible(looking.table, looking.versions_at(path))
+    return {version_of(original_of(row).id): row for row in rows}
+
+
+def version_of(row: Id) -> str:
+    return f"{base64.urlsafe_b64encode(row.writer).decode()}-{row.number}"

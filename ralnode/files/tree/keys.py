@@ -1,0 +1,64 @@
+"""Keys for programs: who may use S3, WebDAV and the like. Every node knows them; their secrets are derived from the cluster's, so that none is
+stored, and `ralnode rotate` changes them all."""
+
+from __future__ import annotations
+
+import base64
+import re
+import secrets
+from collections.abc import Mapping
+from functools import partial
+from typing import Final, cast
+
+from ralnode.api import Identity, KeyScope, ProgramKey, UsageError
+from ralnode.engine.engine import Engine
+from ralnode.engine.events import GivenKey
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.namespace.model.access_keys import add_key, remove_key
+from ralnode.namespace.model.rows import check_path
+
+SCOPES: Final = ("read", "write")
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+_SECRET_BYTES: Final = 20
+
+
+class ProgramKeys:
+    def __init__(self, identity: Identity, engine: Engine, namespace: NamespaceAccess) -> None:
+        self._identity = identity
+        self._engine = engine
+        self._namespace = namespace
+        self._given: Mapping[str, GivenKey] = {}
+        self._made: Mapping[str, ProgramKey] = {}
+        """Of `_given`."""
+
+    def all(self) -> Mapping[str, ProgramKey]:
+        given = self._engine.files.keys
+        if given is not self._given:
+            good = {name: key for name, key in given.items() if _NAME.fullmatch(name) and key.scope in SCOPES}
+            self._given, self._made = given, {name: self._key(name, key) for name, key in good.items()}
+        return self._made
+
+    def _key(self, name: str, given: GivenKey) -> ProgramKey:
+        raw = self._identity.derive("key for programs", f"{name} {given.salt}".encode(), _SECRET_BYTES)
+        secret = base64.b32encode(raw).decode().lower()
+        return ProgramKey(name, secret, cast("KeyScope", given.scope), given.folder)
+
+    async def add(self, name: str, scope: KeyScope, folder: str) -> ProgramKey:
+        """On every machine, as soon as it hears of it. The folder need not be there yet. Raises UsageError, RefusedError."""
+        if not _NAME.fullmatch(name):
+            raise UsageError(
+                f"{name[:80]!r} cannot be the name of a key for programs: it needs 1 to 64 letters, digits, dots, hyphens or underscores, "
+                "a letter or digit first. Nothing was changed"
+            )
+        folder = await self._namespace.reader.resolve(folder.strip("/"))
+        try:
+            check_path(folder or name)
+        except ValueError as error:
+            raise UsageError(f"{folder[:200]!r} cannot be a folder: {error}. Nothing was changed") from None
+        given = GivenKey(scope, folder, secrets.token_hex(8))
+        await self._namespace.change(partial(add_key, name=name, key=given))
+        return self._key(name, given)
+
+    async def remove(self, name: str) -> None:
+        """Raises NotFoundError, RefusedError."""
+        await self._namespace.change(partial(remove_key, name=name))

@@ -1,0 +1,162 @@
+"""`NameFinder`: searches and counts the names below a folder, now or at a time. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+
+from ralnode.api import Instant, NotFoundError, RefusedError, UsageError
+from ralnode.api.finding import FolderSize, FoundPage, Search, UsagePage
+from ralnode.api.limits import FORBIDDEN_IN_NAMES
+from ralnode.api.paths import path_argument
+from ralnode.api.tree_answers import ListingLine
+from ralnode.dag import cid
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.namespace.model import retention
+from ralnode.namespace.model.rows import NEVER, Kind, decode_facts, folders_above, is_within
+from ralnode.namespace.query import paged_walk, totals
+from ralnode.namespace.query.paged_walk import Totals, Walk
+from ralnode.namespace.query.patterns import Pattern
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.query.times import parse_time
+from ralnode.namespace.query.views import Stretch, view_of
+
+
+class NameFinder:
+    """Implements `find`, `usage`, `folder_sizes` and `count_later` of `PoolTree`."""
+
+    def __init__(self, namespace: NamespaceAccess, now: Callable[[], Instant]) -> None:
+        self._namespace = namespace
+        self._now = now
+
+    async def find(self, reference: str, search: Search, start: str = "", limit: int = 1000) -> FoundPage:
+        top, time_ms = await self.locate(reference)
+        time_ms, place = resumed(top.path, time_ms, start)
+        walk = Walk(top.path, place, search.depth)
+        return await self._namespace.look(lambda looking: _find(looking, top, time_ms, walk, search, limit))
+
+    async def usage(self, reference: str, depth: int = 1, start: str = "") -> UsagePage:
+        top, time_ms = await self.locate(reference)
+        time_ms, place = resumed(top.path, time_ms, start)
+
+        def step(looking: ReadTransaction) -> UsagePage:
+            found: Totals = {}
+            following = ""
+            if top.row is None or top.row.content.kind is Kind.FOLDER:
+                view, walk = view_of(looking, time_ms), Walk(top.path, place)
+                following, _ = paged_walk.count_step(view, walk, found, depth, paged_walk.STEP_NAMES_MAX)
+            else:
+                found[top.path] = (1, top.row.content.size_bytes)
+            folders = tuple(FolderSize(path, *each) for path, each in found.items())
+            trash = _trash_bytes(looking, top.path) if time_ms is None and not start else 0
+            return UsagePage(top.path, time_ms, folders, trash, next_of(time_ms, following))
+
+        return await self._namespace.look(step)
+
+    async def folder_sizes(self, paths: Sequence[str], time_ms: int | None = None) -> Mapping[str, FolderSize]:
+        found: Totals = {}
+        waiting = [Walk(path) for path in set(paths)]
+
+        def step(looking: ReadTransaction) -> None:
+            view, work_left = view_of(looking, time_ms), paged_walk.STEP_NAMES_MAX
+            while waiting and work_left > 0:
+                walk = waiting.pop()
+                place, work = paged_walk.count_step(view, walk, found, 0, work_left)
+                waiting.extend([replace(walk, start=place)] if place else [])
+                work_left -= work
+
+        while waiting:
+            await self._namespace.look(step)
+        return {path: FolderSize(path, *each) for path, each in found.items()}
+
+    async def count_later(self, path: str, time_ms: int) -> int:
+        return await self._namespace.look(lambda looking: totals.later_count(looking.table, path, time_ms))
+
+    async def locate(self, reference: str) -> tuple[DirEntry, int | None]:
+        """Return what `PATH` or `PATH@TIME` names, and that time. What exists as it is written goes first."""
+        reader, typed = self._namespace.reader, reference.strip("/")
+        path = await reader.resolve(typed)
+        if FORBIDDEN_IN_NAMES.search(path) or path.startswith(HIDDEN):
+            raise NotFoundError(f"no file or folder is called {reference[:200]!r} (`ralnode ls` shows all)")
+        if seen := await self._namespace.look(partial(ReadTransaction.stat, path=path)):
+            return seen, None
+        if "@" not in typed:
+            raise await self._missing(path)
+        name, _, when = typed.rpartition("@")
+        path, time_ms = await reader.resolve(name.rstrip("/"), with_trash=True), parse_time(when, self._now().unix_ms)
+        if seen := await self._namespace.look(lambda looking: view_of(looking, time_ms).stat(path)):
+            return seen, time_ms
+        raise NotFoundError(
+            f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path_argument(path)}"
+        )
+
+    async def _missing(self, path: str) -> NotFoundError | RefusedError:
+        for folder in folders_above(path):
+            seen = await self._namespace.look(partial(ReadTransaction.stat, path=folder))
+            if seen is not None and seen.row is not None and seen.row.content.kind is Kind.DAG:
+                return RefusedError(
+                    f"{folder!r} came by its CID, so the names in it cannot be searched or counted. "
+                    f"List them with: ralnode ls {path_argument(path)}"
+                )
+        return await self._namespace.reader.unknown(path)
+
+
+def resumed(top: str, time_ms: int | None, start: str) -> tuple[int | None, str]:
+    """Return the time and the place of a step. The time is that of the first, since `3h` means another each moment."""
+    if not start:
+        return time_ms, ""
+    time, _, place = start.partition(":")
+    folder, slash, _ = place.rpartition("/")
+    is_time = not time if time_ms is None else time.removeprefix("-").isdecimal() and len(time) < len(str(NEVER))
+    is_place = slash and is_within(folder, top) and not (place.startswith(HIDDEN) or FORBIDDEN_IN_NAMES.search(place))
+    if not (is_time and is_place):
+        raise UsageError("start must be what the page before gave as next")
+    return int(time) if time else None, place
+
+
+def next_of(time_ms: int | None, place: str) -> str:
+    return f"{'' if time_ms is None else time_ms}:{place}" if place else ""
+
+
+def _trash_bytes(looking: ReadTransaction, path: str) -> int:
+    return retention.usage(looking.table, path)[1] if path else looking.trash_bytes()
+
+
+def _find(
+    looking: ReadTransaction, top: DirEntry, time_ms: int | None, walk: Walk, search: Search, limit: int
+) -> FoundPage:
+    view, pattern, unopened = view_of(looking, time_ms), Pattern(search.pattern), list[str]()
+
+    def note_unopened(stretch: Stretch) -> None:
+        unopened.extend(path for path, kind, _ in view.folder_rows(stretch) if kind == Kind.DAG and walk.is_read(path))
+
+    if top.row is None or top.row.content.kind is Kind.FOLDER:
+        found, place = paged_walk.find_step(view, walk, pattern, limit, note_unopened)
+    else:
+        found, place = [top] if pattern.matches(top.name) else [], ""
+        unopened += [top.path] if top.is_folder else []
+    lines = (replace(line_of(seen), path=seen.path) for seen in found)
+    entries = tuple(line for line in lines if _is_wanted(line, search))
+    return FoundPage(top.path, time_ms, entries, tuple(unopened), next_of(time_ms, place))
+
+
+def _is_wanted(line: ListingLine, search: Search) -> bool:
+    if search.kind not in ("", line.kind) or (search.has_bounds and line.kind == "directory"):
+        return False
+    return (
+        (search.larger_bytes is None or line.size_bytes > search.larger_bytes)
+        and (search.smaller_bytes is None or line.size_bytes < search.smaller_bytes)
+        and (search.newer_unix_ms is None or line.mtime_unix_ms > search.newer_unix_ms)
+        and (search.older_unix_ms is None or line.mtime_unix_ms <= search.older_unix_ms)
+    )
+
+
+def line_of(seen: DirEntry) -> ListingLine:
+    if seen.row is None:
+        return ListingLine(seen.name, "", kind="directory")
+    content, facts = seen.row.content, decode_facts(seen.row.facts)
+    kind = "directory" if seen.is_folder else "symlink" if content.kind is Kind.LINK else "file"
+    root = cid.to_text(content.root) if content.root else ""
+    return ListingLine(seen.name, root, content.size_bytes, kind, facts.target, facts.mtime_ms or seen.row.born)

@@ -1,0 +1,410 @@
+"""`NodeTree`: the one tree behind commands, the page and gateways. Every change is one transaction."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
+from contextlib import aclosing
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from ralnode.api import (
+    ANY,
+    NO_FACTS,
+    ChangedError,
+    Condition,
+    Facts,
+    Instant,
+    Item,
+    NotEmptyError,
+    NotFoundError,
+    OccupiedError,
+    RefusedError,
+    Room,
+    Root,
+    Staged,
+    UsageError,
+)
+from ralnode.api.limits import MIB
+from ralnode.api.paths import path_argument
+from ralnode.api.tree_answers import MovedAnswer
+from ralnode.engine.engine import Engine
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.tree.browser import Browser
+from ralnode.files.tree.contents import ContentWriter
+from ralnode.files.tree.history import History
+from ralnode.files.tree.item_rows import (
+    check_condition,
+    checked_facts,
+    complete_facts,
+    item_at,
+    item_of,
+    list_items,
+    require_item,
+    version_rows,
+)
+from ralnode.files.tree.name_finder import NameFinder
+from ralnode.files.tree.policies import PathPolicies
+from ralnode.files.tree.replacement_guard import relocated
+from ralnode.files.tree.versions import FileVersions
+from ralnode.files.write.checks import check_not_hidden
+from ralnode.namespace.model import folders
+from ralnode.namespace.model.modes import inherit_mode, keep_private
+from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts, encode_facts, joined, split
+from ralnode.namespace.query import totals
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+_FOLDER: Final = Content(Kind.FOLDER)
+_KNOWN_MAX: Final = 4096
+"""Answers of `stat` that are remembered until any name changes: about 3 MiB, more with long names and facts."""
+_KNOWN_META_MAX: Final = 8
+"""Pairs of a file that is remembered. A program may give it hundreds, which take 34 KB."""
+
+
+class NodeTree:
+    """Implements `ralnode.api.PoolTree`. It changes names itself, and hands the other jobs to its parts."""
+
+    def __init__(
+        self,
+        namespace: NamespaceAccess,
+        contents: ContentWriter,
+        browser: Browser,
+        policies: PathPolicies,
+        engine: Engine,
+        now: Callable[[], Instant],
+    ) -> None:
+        self._namespace = namespace
+        self._contents = contents
+        self._engine = engine
+        self._now = now
+        self._known: dict[str, Item] = {}
+        self._known_at = 0
+        history = History(namespace, now)
+        self._versions = FileVersions(namespace, contents)
+        self.timeline = self._versions.timeline
+        self.deletion = self._versions.deletion
+        self.add_deletion = self._versions.add_deletion
+        self.withdraw = self._versions.withdraw
+        self.browse = browser.browse
+        self.search = browser.search
+        self.describe = browser.describe
+        names = NameFinder(namespace, now)
+        self.locate = names.locate
+        self.find = names.find
+        self.usage = names.usage
+        self.folder_sizes = names.folder_sizes
+        self.count_later = names.count_later
+        self.damaged = namespace.damaged.page
+        self.history = history.history
+        self.trash = history.trash
+        self.remove = history.remove
+        self.restore = history.restore
+        self.empty_trash = history.empty_trash
+        self.policy = policies.describe
+        self.preview_policy = policies.preview
+        self.set_policy = policies.set
+
+    # --- questions --------------------------------------------------------------------------------------------------
+
+    async def stat(self, path: str, version: str = "") -> Item:
+        if version:
+            found = next((item for item in await self.versions(path) if item.version == version), None)
+        else:
+            found = await self._present(path)
+            if found is None:  # it may be in a folder that came by its CID
+                await self._namespace.expander.above(path, must_exist=True)
+                found = await self._present(path)
+        if found is None:
+            raise NotFoundError(f"there is no file or folder {path[:200]!r}")
+        return found
+
+    async def _present(self, path: str) -> Item | None:
+        """Look up a path, cached until any name changes: programs ask again for each range that they read."""
+        if self._known_at != self._namespace.change_count or len(self._known) >= _KNOWN_MAX:
+            self._known, self._known_at = {}, self._namespace.change_count
+        known = self._known  # after a change it is another one, which this answer must not get into
+        found = known.get(path) or await self._namespace.look(partial(item_at, path=path))
+        if found is not None and len(found.facts.meta) <= _KNOWN_META_MAX:
+            known[path] = found
+        return found
+
+    async def resolve(self, path: str) -> str:
+        """Return the stored spelling of a path."""
+        return path if path.isascii() else await self._namespace.reader.resolve(path)
+
+    async def is_folder(self, path: str) -> bool:
+        if (entry := self._engine.files.entries.get(path)) is not None:
+            return entry.is_folder
+        try:
+            return (await self.stat(path)).is_folder
+        except NotFoundError:
+            return False
+
+    async def list(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
+        if not (await self.stat(folder)).is_folder:
+            raise OccupiedError(f"{folder} is a file, no folder")
+        await self._namespace.expander.above(joined(folder, "-"))
+        return await self._namespace.look(partial(list_items, folder=folder, start=start, limit=limit))
+
+    async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
+        try:
+            present = await self.list(folder, start, limit)
+        except (NotFoundError, OccupiedError):
+            present = ()
+        return await self._versions.with_deleted(present, folder, start, limit)
+
+    async def versions(self, path: str) -> Sequence[Item]:
+        rows = await self._namespace.look(partial(version_rows, path=path))
+        if not rows:
+            raise NotFoundError(f"there is no file {path[:200]!r}, and no old version of one")
+        return [item_of(path, row) for row in rows.values()]
+
+    async def open(self, file: Item, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
+        end = file.size_bytes if end is None else min(end, file.size_bytes)
+        pieces = (
+            _cut(self._namespace.reader.content(file.cid, start, end - start, file.path)) if start < end else _nothing()
+        )
+        first = await anext(pieces, b"")  # so that the caller hears of an error before it has answered
+        return _all(first, pieces)
+
+    # --- content ----------------------------------------------------------------------------------------------------
+
+    async def room(self) -> Room:
+        return await self._contents.room()
+
+    async def stage(
+        self,
+        source: AsyncIterator[bytes],
+        *,
+        is_part: bool = False,
+        path: str = "",
+        size_bytes: int | None = None,
+        earlier_bytes: int = 0,
+        upload_id: str = "",
+    ) -> Staged:
+        return await self._contents.stage(source, path, size_bytes, earlier_bytes, is_part=is_part, upload_id=upload_id)
+
+    def was_discarded(self, staged: Staged) -> bool:
+        return self._contents.was_discarded(staged)
+
+    async def forget(self, staged: Staged) -> None:
+        await self._contents.forget(staged)
+
+    async def put(self, path: str, parts: Sequence[Staged], facts: Facts = NO_FACTS, only_if: Condition = ANY) -> Item:
+        return await self._contents.put(path, parts, facts, only_if)
+
+    # --- names alone ------------------------------------------------------------------------------------------------
+
+    async def set_facts(self, path: str, facts: Facts) -> Item:
+        item = await self.stat(path)
+        data = checked_facts(complete_facts(self._now(), Facts(facts.mtime_ms) if item.is_folder else facts))
+
+        def work(writing: WriteBatch) -> Item:
+            before, row = require_item(writing, path), writing.table.shown_at(path)
+            if before.is_folder != item.is_folder:
+                raise ChangedError(f"{path} has been replaced meanwhile. Nothing was changed")
+            etag = facts.etag or before.facts.etag
+            given = replace(decode_facts(data), etag=etag)
+            changed = (
+                folders.folder_facts(replace(before.facts, mtime_ms=given.mtime_ms), is_marked=before.is_marked)
+                if item.is_folder
+                else encode_facts(given)
+            )
+            if item.is_folder or facts.mode is None:
+                changed = inherit_mode(changed, row)
+            writing.put(path, row.content if row is not None else _FOLDER, changed)
+            return require_item(writing, path)
+
+        return await self._namespace.change(work)
+
+    async def make_folder(self, path: str) -> Item:
+        await self._namespace.prepare(path)
+        data = checked_facts(complete_facts(self._now(), NO_FACTS))
+
+        def work(writing: WriteBatch) -> Item:
+            writing.check_name(path)
+            there = item_at(ReadTransaction(writing.table), path)
+            if there is None:
+                writing.put(path, _FOLDER, data)
+            elif not there.is_folder:
+                raise OccupiedError(f"{path} is a file. Nothing was changed")
+            elif folders.is_implied(row := writing.table.shown_at(path)):
+                writing.put(path, _FOLDER, inherit_mode(data, row))
+            return require_item(writing, path)
+
+        return await self._namespace.change(work)
+
+    async def mark_folder(self, path: str, *, is_marked: bool = True, facts: Facts = NO_FACTS) -> None:
+        """Write or remove the key `folder/`."""
+        await self._namespace.prepare(joined(path, "-"))
+        await self._namespace.change(partial(WriteBatch.mark_folder, path=path, is_marked=is_marked, facts=facts))
+
+    async def delete(self, path: str, only_if: Condition = ANY, *, with_content: bool = True) -> None:
+        await self.stat(path)
+
+        def work(writing: WriteBatch) -> None:
+            check_condition(require_item(writing, path), path, only_if)
+            row = writing.table.shown_at(path)
+            if not with_content and (
+                folders.has_content(writing.table, path) or (row is not None and row.content.kind is Kind.DAG)
+            ):
+                raise NotEmptyError(f"{path} is not empty. Nothing was changed")
+            writing.delete(path)
+
+        await self._namespace.remove(work)
+
+    async def copy(
+        self,
+        source: Item,
+        new: str,
+        facts: Facts | None = None,
+        only_if: Condition = ANY,
+        *,
+        is_deep: bool = True,
+        replaces: bool = False,
+    ) -> Item:
+        await self._namespace.prepare(new)
+        data = None if facts is None else checked_facts(complete_facts(self._now(), facts, source.facts.etag))
+
+        def sources(names: ReadTransaction) -> Iterable[tuple[str, Row]]:
+            if source.is_folder:
+                return relocated(names, source.path, new) if replaces and is_deep else []
+            row = version_rows(names, source.path).get(source.version) if names.table.exists(new) else None
+            return [(new, row)] if row else []
+
+        def work(writing: WriteBatch) -> tuple[Item, Root]:
+            _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
+            if source.is_folder:
+                _copy_folder(writing, source.path, new, is_deep=is_deep)
+                return require_item(writing, new), b""
+            row = version_rows(ReadTransaction(writing.table), source.path).get(source.version)
+            if row is None:
+                raise NotFoundError(f"this version of {source.path} is not kept any more. Nothing was changed")
+            copied = row.facts if data is None else data
+            if facts is None or facts.mode is None:
+                copied = keep_private(inherit_mode(copied, row), Kind.FILE, writing.table.shown_at(new))
+            writing.put(new, row.content, copied, is_new=True)
+            is_there = writing.table.shown_at(source.path) == row
+            return require_item(writing, new), b"" if is_there else row.content.root
+
+        async with self._contents.syncing(new):
+            await self._namespace.replacements.check_copy(sources)
+            item, old = await self._namespace.change(work)
+        if old:
+            await self._namespace.copies.confirm([old])
+        return item
+
+    async def move(self, old: str, new: str, only_if: Condition = ANY, *, replaces: bool = False) -> Item:
+        source = await self.stat(old)
+        await self._namespace.prepare(new)
+        await self._namespace.replacements.check_move(old, new)
+
+        def work(writing: WriteBatch) -> Item:
+            _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
+            replaced = writing.table.shown_at(new)
+            writing.move(old, new, may_shorten=False)
+            if replaced and (row := writing.table.shown_at(new)):  # editors save by moving a new file over the old one
+                writing.put(new, row.content, keep_private(row.facts, row.content.kind, replaced), keeps=True)
+            return require_item(writing, new)
+
+        async with self._contents.syncing(new):
+            return await self._namespace.change(work)
+
+    async def rename(self, old: str, new: str, *, replaces: bool = False, into_folder: bool = False) -> MovedAnswer:
+        old = await self._namespace.reader.resolve(old)
+        if not old:
+            raise UsageError("the pool itself cannot be moved; say which file or folder. Nothing was changed")
+        check_not_hidden(old)
+        await self._namespace.expander.above(old, must_exist=True)
+        wants_folder, new = new.endswith("/"), new.rstrip("/")
+        if wants_folder and not await self.is_folder(old):  # a file must not take the name of a missing folder
+            new, into_folder = joined(new, split(old)[1]), False
+        is_respelled = new != old and await self._namespace.reader.resolve(new) == old
+        new = await self._namespace.reader.resolve_new(new, replaces=not is_respelled)
+        if into_folder and await self.is_folder(new):
+            new = await self.resolve(joined(new, split(old)[1]))
+        await self._namespace.prepare(new)
+        if replaces:
+            await self._namespace.replacements.check_move(old, new)
+
+        def work(writing: WriteBatch) -> MovedAnswer:
+            if not replaces and writing.table.exists(new):
+                raise RefusedError(f"{new} is there already. Nothing was changed. To replace it: ralnode mv --replace")
+            tails = {"", *(path[len(top) :] for top in (old, new) for path in writing.policies.within(top))}
+            before = _copies_at(writing, old, tails)
+            counts = totals.counts_by_nearest(writing.table, (old + tail for tail in tails), "r.root != x''")
+            writing.move(old, new)
+            after = _copies_at(writing, new, tails)
+            fewer = [(counts[old + tail], before[tail], after[tail]) for tail in tails if after[tail] < before[tail]]
+            return MovedAnswer(old, new, _fewer_copies(new, [each for each in fewer if each[0]]))
+
+        async with self._contents.syncing(new):
+            return await self._namespace.change(work)
+
+
+# --- within a transaction ---------------------------------------------------------------------------------------------
+
+
+def _copies_at(writing: WriteBatch, path: str, tails: set[str]) -> dict[str, int]:
+    """Return the wanted copies at a path with each of these endings."""
+    policies, top = writing.policies, writing.table.shown_at(path)
+    own = top.path if top else path  # files that stand beside each other share their settings
+    inherited = policies.for_write(path, default_copies=0).copies
+    return {tail: policies.at(own + tail, inherited).copies for tail in tails}
+
+
+def _fewer_copies(path: str, fewer: Sequence[tuple[int, int, int]]) -> str:
+    """Word the warning for files that lost copies by moving to a path, given as (how many, copies before, after)."""
+    if not fewer:
+        return ""
+    count, had, has = sum(each[0] for each in fewer), max(each[1] for each in fewer), min(each[2] for each in fewer)
+    return (
+        f"{count:,} {'file now gets' if count == 1 else 'files now get'} {has} {'copy' if has == 1 else 'copies'} "
+        f"instead of {had}. To keep {had}: ralnode set --copies {had} {path_argument(path)}"
+    )
+
+
+def _make_free(writing: WriteBatch, path: str, only_if: Condition, *, is_folder: bool, replaces: bool) -> None:
+    """Clear the target of a copy or move. A file replaces a file; anything else needs `replaces`."""
+    writing.check_name(path)
+    there = item_at(ReadTransaction(writing.table), path)
+    check_condition(there, path, only_if)
+    if there is not None and (there.is_folder or is_folder):
+        if not (replaces or there.is_vacant):
+            raise OccupiedError(f"{path} is there already. Nothing was changed")
+        writing.delete(path)
+
+
+def _copy_folder(writing: WriteBatch, old: str, new: str, *, is_deep: bool) -> None:
+    if new == old or new.startswith(old + "/"):
+        raise RefusedError(f"{old} cannot be copied into itself. Nothing was changed")
+    require_item(writing, old)
+    top, below = writing.table.shown_at(old), writing.seen_below(old) if is_deep else []
+    is_whole = top is not None and (is_deep or top.content.kind is Kind.FOLDER)
+    writing.put(new, top.content if top is not None and is_whole else _FOLDER, top.facts if top is not None else b"")
+    for path, row in below:
+        writing.put(new + path[len(old) :], row.content, row.facts)
+
+
+# --- pieces -----------------------------------------------------------------------------------------------------------
+
+
+async def _nothing() -> AsyncGenerator[bytes, None]:
+    return
+    yield b""
+
+
+async def _cut(contents: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+    async with aclosing(contents):
+        async for content in contents:
+            for start in range(0, len(content), MIB):
+                yield content[start : start + MIB]
+
+
+async def _all(first: bytes, pieces: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+    async with aclosing(pieces):
+        if first:
+            yield first
+        async for piece in pieces:
+            yield piece

@@ -1,0 +1,168 @@
+"""`PathPolicies`: reads and changes the policy of paths, and activates the feature that this needs."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import replace
+from functools import partial
+
+from ralnode.api import Instant, Liveness, NotFoundError, RefusedError, UsageError
+from ralnode.api.policy import Policy, PolicyChange, check_policy_change
+from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview, QuotaUse
+from ralnode.engine.cluster.features import PATH_POLICY
+from ralnode.engine.engine import Engine
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.write.checks import check_not_hidden
+from ralnode.namespace.model import retention
+from ralnode.namespace.model.policy import Policies, needs_no_feature
+from ralnode.namespace.model.rows import DAY_MS, Content, Kind, is_within, split
+from ralnode.namespace.model.table import within
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+
+class PathPolicies:
+    """Implements the policy methods of `PoolTree`. `require_feature` is `Node.require_feature`."""
+
+    def __init__(
+        self,
+        namespace: NamespaceAccess,
+        engine: Engine,
+        now: Callable[[], Instant],
+        default_copies: int,
+        require_feature: Callable[[str, str], Awaitable[None]],
+    ) -> None:
+        self._namespace = namespace
+        self._engine = engine
+        self._now = now
+        self._default_copies = default_copies
+        self._require_feature = require_feature
+
+    async def at(self, path: str) -> Policy:
+        """Return the policy in force at a path, whether or not anything is there yet."""
+        return await self._namespace.look(lambda looking: Policies(looking.table).for_write(path, self._default_copies))
+
+    async def describe(self, path: str) -> PolicyAnswer:
+        path = await self._namespace.reader.resolve(path)
+
+        def read(looking: ReadTransaction) -> PolicyAnswer:
+            table, policies = looking.table, Policies(looking.table)
+            own = _settings_path(looking, path)
+            quotas = tuple(
+                QuotaUse(folder, settings["quota_bytes"], *retention.usage(table, folder))
+                for folder, settings in reversed(policies.along(own).items())
+                if "quota_bytes" in settings
+            )
+            inside = sorted(policies.within(path).items())
+            below = {each: dict(settings) for each, settings in inside if each != path and table.exists(each)}
+            return PolicyAnswer(path, policies.for_write(own, self._default_copies), quotas, below)
+
+        answer = await self._namespace.look(read)
+        return replace(answer, warnings=tuple(self._warnings(answer)))
+
+    def _warnings(self, answer: PolicyAnswer) -> Iterator[str]:
+        engine, policy = self._engine, answer.policy
+        members = [
+            each.id for each in engine.nodes() if not each.draining and engine.liveness(each.id) is not Liveness.LEFT
+        ]
+        count, online_count = map(engine.machines().count, (members, set(members).intersection(engine.live())))
+        need = f"{policy.copies} copies need {policy.copies} machines"
+        if policy.sync and online_count < policy.copies:
+            yield f"{need}, and the pool has {online_count} online. With sync, writes here are refused until it has enough."
+        elif count < policy.copies:
+            yield f"{need}, and the pool has {count}. `ralnode invite` adds one."
+        for use in answer.quotas:
+            if use.used_bytes > use.quota_bytes:
+                advice = retention.trash_advice(use.trash_bytes, use.folder)
+                advice += retention.names_advice(use.name_bytes, use.folder)
+                yield f"{use.folder} is over its quota. Its files stay, but new ones are refused until they fit. {advice}".strip()
+
+    async def preview(self, path: str, change: PolicyChange) -> PolicyPreview:
+        path = await self._namespace.reader.resolve(path)
+        _check(path, change)
+        if "keep_seconds" not in change:
+            return PolicyPreview()
+        now_ms = self._now().unix_ms
+        return await self._namespace.look(
+            partial(_expiring, path=path, keep_seconds=change["keep_seconds"], now_ms=now_ms)
+        )
+
+    async def set(self, path: str, change: PolicyChange, *, makes_folder: bool = False) -> PolicyAnswer:
+        path = await self._namespace.reader.resolve(path)
+        _check(path, change)
+        has_key = any(is_within(key.folder, path) for key in self._engine.files.keys.values())
+        is_there = await self._namespace.look(partial(ReadTransaction.stat, path=path))
+        if not (is_there or makes_folder or has_key or await self._namespace.expander.is_within(path)):
+            raise NotFoundError(f"{await self._namespace.reader.unknown(path)}. To make this folder: --create")
+        if not (change or makes_folder):
+            return await self.describe(path)
+        await self._check_honoured(path, change)
+        await self._namespace.prepare(path)
+
+        def work(writing: WriteBatch) -> None:
+            if not writing.table.exists(path):
+                if not (makes_folder or has_key):
+                    raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")
+                with writing.with_free_names():  # or the quota of a deleted folder could not be raised
+                    writing.put(path, Content(Kind.FOLDER))
+            writing.set_policy(path, change)
+
+        await self._namespace.change(work)
+        if change.get("sync"):  # or a write through another machine would not wait yet
+            await self._namespace.spread(path)
+        return await self.describe(path)
+
+    async def prepare(self, path: str, change: PolicyChange) -> None:
+        """Make sure that the pool can take a write with these settings. Raises as `WriteChecks.check`."""
+        await self._namespace.check_write(path)
+        await self._check_honoured(path, change)
+
+    async def _check_honoured(self, path: str, change: PolicyChange) -> None:
+        """Make sure that the pool can honour a change. Raises RefusedError that names the machines to upgrade."""
+        check_policy_change(change)
+        if not change:
+            return
+        try:
+            await self._require_feature(PATH_POLICY, f"a setting for {path}")
+        except RefusedError:
+            if not needs_no_feature(path, change, await self.at(path)):
+                raise
+
+
+def _check(path: str, change: PolicyChange) -> None:
+    if not path:
+        raise UsageError("say which file or folder. Nothing was changed")
+    check_not_hidden(path)
+    check_policy_change(change)
+
+
+def _settings_path(looking: ReadTransaction, path: str) -> str:
+    """Return the path that holds a path's settings: conflicting versions of a file share those of its plain name."""
+    row = looking.table.shown_at(path)
+    return row.path if row else path
+
+
+def _expiring(looking: ReadTransaction, path: str, keep_seconds: int | None, now_ms: int) -> PolicyPreview:
+    """Count the trash that is older than a new `keep`. Rows whose content is in a present file, as after a move, lose nothing."""
+    policies, path = Policies(looking.table), _settings_path(looking, path)
+    if keep_seconds is None:
+        keep_seconds = policies.at(split(path)[0]).keep_seconds
+        if keep_seconds * 1000 >= DAY_MS:  # inheriting changes no dates; only `retention.overdue` goes by the setting
+            return PolicyPreview()
+    where, values = within(path)
+    since_ms = max(now_ms, looking.table.value("clock")) - keep_seconds * 1000
+    older = looking.table.rows(
+        f"{retention.ENDED} AND r.ended <= :since AND {where} AND NOT {retention.HAS_PRESENT_CONTENT}",
+        since=since_ms,
+        **values,
+    )
+    rows = []
+    for row in older:
+        policy = policies.at(row.path)
+        is_governed = is_within(path, policy.set_at.get("keep_seconds", ""))
+        kept_seconds = (
+            policy.keep_seconds if policy.keep_seconds * 1000 < DAY_MS else (row.kept_until - row.ended) // 1000
+        )
+        if is_governed and keep_seconds < kept_seconds:
+            rows.append(row)
+    return PolicyPreview(len(rows), sum({row.content.root: row.content.size_bytes for row in rows}.values()))

@@ -1,0 +1,110 @@
+"""`ReplacementGuard`: keeps content that cannot be read from taking the place of a file.
+
+Copying, moving and restoring only write names, so they would succeed with a damaged source. Where such a change replaces
+other content, the guard reads the source first. Reading verifies every block, and also finds damage that nobody knew of.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import aclosing
+from functools import partial
+from typing import Final, TypeAlias
+
+from ralnode.api import Root, UnavailableError
+from ralnode.api.limits import GIB, MIB
+from ralnode.blocks.reader import Reader
+from ralnode.blocks.replica_counts import Copies
+from ralnode.dag import cid
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import DAY_MS, Content, Kind, Row
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.service.database import NamespaceDb
+
+_MOVE_READ_BYTES_MAX: Final = 16 * MIB
+"""A larger move reads only the files that `_doubtful` returns, since many programs end every upload with a move."""
+_RESTORE_READ_BYTES_MAX: Final = GIB
+"""A larger restore reads only the versions that `_doubtful` returns, since its command would otherwise wait for hours."""
+
+Sources: TypeAlias = Callable[[ReadTransaction], Iterable[tuple[str, Row]]]
+"""Lists the paths that a change would write, each with the row whose content it would get."""
+
+
+class ReplacementGuard:
+    """Each method is called before the change that it is named for. None of them changes anything."""
+
+    def __init__(self, names: NamespaceDb, reader: Reader, copies: Copies) -> None:
+        self._names = names
+        self._reader = reader
+        self._copies = copies
+
+    async def check_copy(self, sources: Sources) -> None:
+        """Raise UnavailableError if a source that would replace a file cannot be read."""
+        refuse_unreadable(await self._unreadable(await self._replacements(sources)))
+
+    async def check_move(self, old: str, new: str) -> None:
+        """Raise UnavailableError if a moved file that would replace another one cannot be read."""
+        suspects = await self._replacements(partial(relocated, old=old, new=new))
+        if sum(content.size_bytes for content in suspects.values()) > _MOVE_READ_BYTES_MAX:
+            suspects = await self._doubtful(suspects)
+        refuse_unreadable(await self._unreadable(suspects))
+
+    async def unreadable_in_restore(self, path: str, time_ms: int) -> list[str]:
+        """Return the files at and below a path whose version of that time differs from today's and cannot be read."""
+        suspects = await self._replacements(lambda names: ((row.path, row) for row in names.at(path, time_ms)))
+        if len(suspects) > 1 and sum(content.size_bytes for content in suspects.values()) > _RESTORE_READ_BYTES_MAX:
+            suspects = await self._doubtful(suspects)
+        return await self._unreadable(suspects)
+
+    async def _doubtful(self, contents: Mapping[str, Content]) -> dict[str, Content]:
+        """Return the contents that seem to lack blocks, and those that replace a file which is then kept for less than a day."""
+
+        def find_unkept(names: ReadTransaction) -> set[str]:
+            policies = Policies(names.table)
+            return {path for path in contents if policies.at(path).keep_seconds * 1000 < DAY_MS}
+
+        unkept = await self._names.look(find_unkept)
+        whole = await self._copies.whole(content.root for path, content in contents.items() if path not in unkept)
+        return {path: content for path, content in contents.items() if path in unkept or content.root not in whole}
+
+    async def _replacements(self, sources: Sources) -> dict[str, Content]:
+        """Return, by path, the contents of files that would replace different content."""
+
+        def find(names: ReadTransaction) -> dict[str, Content]:
+            files = [(path, row.content) for path, row in sources(names) if row.content.kind is Kind.FILE]
+            return {path: new for path, new in files if new.root and _has_other_content(names, path, new.root)}
+
+        return await self._names.look(find)
+
+    async def _unreadable(self, contents: Mapping[str, Content]) -> list[str]:
+        return sorted([path for path, content in contents.items() if not await self._is_readable(content)])
+
+    async def _is_readable(self, content: Content) -> bool:
+        try:  # `Reader.content` is not used, because it may answer from memory
+            file = await self._reader.dag(content.root, "", cid.to_text(content.root))
+            async with aclosing(file.read(0, content.size_bytes)) as pieces:
+                async for _ in pieces:
+                    pass
+        except UnavailableError:
+            return False
+        return True
+
+
+def relocated(names: ReadTransaction, old: str, new: str) -> Iterable[tuple[str, Row]]:
+    """List the rows at and below `old` under the paths that they would have at `new`; none if nothing is there yet."""
+    return [(new + path[len(old) :], row) for path, row in names.below(old)] if names.table.exists(new) else []
+
+
+def refuse_unreadable(paths: list[str]) -> None:
+    """Raise UnavailableError if there are paths whose new content cannot be read."""
+    if paths:
+        more = f" and {len(paths) - 1:,} more" if len(paths) > 1 else ""
+        raise UnavailableError(
+            f"{paths[0]}{more} would be replaced by content that cannot be read: it is damaged, or on machines that are "
+            "offline. Nothing was changed. See: ralnode status"
+        )
+
+
+def _has_other_content(names: ReadTransaction, path: str, root: Root) -> bool:
+    row = names.table.shown_at(path)
+    return names.table.has_below(path) if row is None else row.content.root != root

@@ -1,0 +1,163 @@
+"""`SharedLinks`: makes, lists, revokes and opens links to one file or folder.
+
+What a visitor sends is never resolved as a reference: no time, CID or other spelling is read into it.
+"""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import re
+import secrets
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from typing import Final
+
+from ralnode.api import Identity, Instant, Listed, NotFoundError, Reading, UsageError
+from ralnode.api.filenames import escape_name
+from ralnode.blocks.reader import Present
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.write.checks import check_not_hidden
+from ralnode.namespace.model import shared_links as rows
+from ralnode.namespace.model.rows import check_path, split
+from ralnode.namespace.model.shared_links import ID_CHARS, Found, SharedLink
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.service.database import NamespaceDb
+
+LINK_SECONDS_MAX: Final = 3650 * 86_400
+_SECRET_BYTES: Final = 20
+_SECRET: Final = re.compile(r"[a-z2-7]{32}")
+"""Only letters and digits, which no chat program cuts off a URL."""
+_NOTHING: Final = "this link opens nothing"
+
+
+class SharedLinks:
+    """Secrets are hashed with the pool's secret, so `ralnode rotate` ends all links."""
+
+    def __init__(
+        self, identity: Identity, keeper: NamespaceDb, namespace: NamespaceAccess, now: Callable[[], Instant]
+    ) -> None:
+        self._identity = identity
+        self._keeper = keeper
+        self._namespace = namespace
+        self._now = now
+
+    async def add(self, path: str, seconds: float) -> tuple[SharedLink, str]:
+        """Return a new link and its secret, which is not kept. Raises UsageError, NotFoundError, RefusedError."""
+        if not 1 <= seconds <= LINK_SECONDS_MAX:
+            raise UsageError("a link lasts from a second to ten years. Nothing was changed")
+        path = await self._namespace.reader.resolve(path.strip("/"))
+        try:
+            check_path(path)
+        except ValueError as error:
+            raise UsageError(f"say which file or folder to share: {error}. Nothing was changed") from None
+        check_not_hidden(path)
+        if (await self._namespace.reader.open(path)).kind == "symlink":
+            raise UsageError(f"{path} is a symbolic link; share what it points to. Nothing was changed")
+        secret, now_ms = base64.b32encode(secrets.token_bytes(_SECRET_BYTES)).decode().lower(), self._now().unix_ms
+        asked = SharedLink(self._digest(secret), self._pool(), path, now_ms, now_ms + round(seconds * 1000))
+        return await self._namespace.change(partial(rows.add_link, asked=asked)), secret
+
+    async def all(self) -> list[tuple[SharedLink, bool]]:
+        """List the links that have not ended, each with whether its file or folder is still there."""
+        pool, now_ms = self._pool(), self._now().unix_ms
+
+        def question(looking: ReadTransaction) -> list[tuple[SharedLink, bool]]:
+            live = (each for each in rows.links_in(looking) if rows.is_live(each, pool, now_ms))
+            return [(each, rows.find_through(looking, each) is not None) for each in live]
+
+        return await self._namespace.look(question)
+
+    async def remove(self, word: str) -> SharedLink:
+        """Revoke a link by its id or URL. Raises NotFoundError, RefusedError."""
+        secret = _SECRET.search(word.partition("/s/")[2] or word)
+        link_id = self._digest(secret[0])[:ID_CHARS] if secret else word
+        if not re.fullmatch(f"[0-9a-f]{{{ID_CHARS}}}", link_id):
+            raise NotFoundError("there is no such link; give its URL, or its ID from: ralnode link list")
+        return await self._namespace.remove(partial(rows.remove_link, link_id=link_id))
+
+    async def open(self, secret: str, rest: str) -> Reading:
+        """See `NodeApi.open_link`."""
+        self._namespace.check_clock()  # a wrong clock cannot tell what has expired
+        if not _SECRET.fullmatch(secret) or (rest and not _is_path(rest)):
+            raise NotFoundError(_NOTHING)
+        link, found = await self._namespace.look(partial(self._find, digest=self._digest(secret), rest=rest))
+        reader, row = self._namespace.reader, found.entry.row
+        if row is not None and found.rest:
+            opened: Reading = await reader.dag(row.content.root, found.rest, found.rest)
+            opened.name = split(found.rest)[1]
+        else:
+            opened = await reader.opened(_SharedRows(self._keeper, link), found.entry)
+        if opened.kind == "symlink":
+            raise NotFoundError(_NOTHING)
+        return _confined(opened)
+
+    def _find(self, looking: ReadTransaction, digest: str, rest: str) -> tuple[SharedLink, Found]:
+        link = rows.link_with_id(looking, digest[:ID_CHARS])
+        if (
+            link is None
+            or not hmac.compare_digest(link.digest.encode(), digest.encode())
+            or not rows.is_live(link, self._pool(), self._now().unix_ms)
+            or (found := rows.find_through(looking, link, rest)) is None
+        ):
+            raise NotFoundError(_NOTHING)
+        return link, found
+
+    def _digest(self, secret: str) -> str:
+        return self._identity.derive("shared link", secret.encode()).hex()
+
+    def _pool(self) -> str:
+        return self._identity.derive("pool of shared links", length=8).hex()
+
+
+class _SharedRows(Present):
+    """The tree as it is now, without what a link does not open."""
+
+    def __init__(self, keeper: NamespaceDb, link: SharedLink) -> None:
+        super().__init__(keeper)
+        self._link = link
+
+    async def list(self, folder: str) -> AsyncIterator[DirEntry]:
+        async for entry in super().list(folder):
+            if entry.row is not None and not entry.is_folder:
+                is_shared = rows.is_shared_row(self._link, entry.row)
+            else:
+                is_shared = await self._keeper.look(partial(rows.is_shared, link=self._link, entry=entry))
+            if is_shared:
+                yield entry
+
+
+class _SharedFolder:
+    """`Reading` of a folder. Where it came by its CID, this leaves out symbolic links and names that are paths."""
+
+    def __init__(self, folder: Reading) -> None:
+        self.name, self.cid, self.kind, self.target = folder.name, folder.cid, folder.kind, folder.target
+        self.size_bytes, self.mtime_ms, self.is_executable = folder.size_bytes, folder.mtime_ms, folder.is_executable
+        self._folder = folder
+
+    def read(self, offset: int = 0, length: int | None = None) -> AsyncIterator[bytes]:
+        return self._folder.read(offset, length)
+
+    async def entries(self) -> AsyncIterator[Listed]:
+        async for listed in self._folder.entries():
+            if listed.is_folder is not None:
+                yield listed
+                continue
+            name, child = escape_name(listed.name.encode("utf-8", "surrogateescape")), await self._folder.child(listed)
+            if child.kind != "symlink" and "/" not in name and _is_path(name):
+                yield listed._replace(name=name, size_bytes=child.size_bytes, is_folder=child.kind == "directory")
+
+    async def child(self, listed: Listed) -> Reading:
+        return _confined(await self._folder.child(listed))
+
+
+def _confined(opened: Reading) -> Reading:
+    return _SharedFolder(opened) if opened.kind == "directory" else opened
+
+
+def _is_path(path: str) -> bool:
+    try:
+        check_path(path)
+    except ValueError:
+        return False
+    return True

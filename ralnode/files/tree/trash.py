@@ -1,0 +1,188 @@
+"""`Trash`: applies the rules of namespace/model/retention.py as time passes, copies are confirmed, and room runs out."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Instant, Liveness, RalnodeError, Root
+from ralnode.api.measures import host_rooms
+from ralnode.core.limits import ROOM_SECONDS
+from ralnode.engine.engine import Engine
+from ralnode.engine.health.replica_reports import has_disk_problem
+from ralnode.engine.placement.space_offer import storable_bytes
+from ralnode.namespace.model import retention
+from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.model.trash_expiry import TrashExpiry
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.write.batch import WriteBatch
+
+_LOOK_SECONDS: Final = 15.0
+_RELEASE_SECONDS: Final = 10.0
+_ADVISED_MAX: Final = 2000
+"""A refusal looks for shared blocks in so many of the largest files in the trash."""
+
+
+class Trash:
+    """`run` is an essential service. `confirm` returns those contents that have the given numbers of copies.
+
+    Sizes are those of all copies together. Nothing goes while this machine's clock may be wrong.
+    """
+
+    def __init__(
+        self,
+        keeper: NamespaceDb,
+        engine: Engine,
+        clock: Callable[[], Instant],
+        confirm: Callable[[Mapping[Root, int]], Awaitable[set[Root]]],
+    ) -> None:
+        self._keeper = keeper
+        self._engine = engine
+        self._clock = clock
+        self._confirm = confirm
+        self._expiry = TrashExpiry()
+        self._keeping_up = asyncio.Lock()
+        keeper.judge_ages_by(lambda now_ms: engine.clocks.ages(clock(), now_ms))
+        self._lock = asyncio.Lock()
+        self._freed_bytes = 0
+        """The total that `make_room` has freed."""
+        self._lacked_room = False
+        self._unfreed_bytes = 0
+        """The part of the trash's size that takes no room of its own, as of `_advised_turn` of the engine's files."""
+        self._advised_turn = -1
+
+    async def run(self) -> None:
+        """Tend the trash until cancelled."""
+        while True:
+            await asyncio.sleep(_LOOK_SECONDS)
+            with suppress(RalnodeError):  # the disk, or a peer: it is tried again
+                await self.look()
+                await self._make_room_for_repair()
+
+    async def look(self) -> None:
+        """Release holds, and let go of what is kept no longer."""
+        async with self._keeping_up:
+            now = self._clock()
+            if (dates := self._engine.clocks.trusted_dates(now)) is None:
+                return
+            for task in self._expiry.due(self._engine.files, dates, now):
+                await self._keeper.run_expiry_task(task)
+            self._expiry.done(self._engine.files, dates)
+        await self.release_holds()
+        if await self._keeper.look(lambda looking: retention.overdue(looking.table, now.unix_ms)):
+            await self._keeper.remove(lambda writing: writing.evict(retention.overdue(writing.table, now.unix_ms)))
+
+    async def wait_for_release(self, path: str) -> None:
+        """Look, and go on for some seconds while a version of this file is held and peers may be copying the next."""
+        deadline = self._clock().seconds + _RELEASE_SECONDS
+        await self.look()
+        while len(self._engine.live()) > 1 and self._clock().seconds < deadline:
+            if not await self._keeper.look(lambda names: any(row.is_held for row in names.versions_at(path))):
+                return
+            await asyncio.sleep(ROOM_SECONDS)
+            await self.look()
+
+    async def release_holds(self) -> None:
+        """Release the versions whose successors have as many copies as the members, online or not, allow."""
+        holds = await self._keeper.look(lambda looking: retention.holds(looking.table))
+        if not holds:
+            return
+        engine = self._engine
+        count = engine.machines().count
+        members = count(
+            each.id for each in engine.nodes() if not each.draining and engine.liveness(each.id) is not Liveness.LEFT
+        )
+        sources = (engine.files.get(row.content.root) for hold in holds for row in hold.versions)
+        wanted = {source.root: max(1, min(source.copies, members)) for source in sources if source}
+        confirmed = await self._confirm(
+            {root: copies for root, copies in wanted.items() if copies <= count(engine.live())}
+        )
+        if rows := [row for hold in holds for row in hold.released_by(confirmed)]:
+            await self._keeper.remove(lambda writing: writing.release(rows))
+
+    async def reclaimable_bytes(self, path: str = "") -> int:
+        """Return the most that `make_room` could free now for a write to this path."""
+        return int(self._freed_by(await self._victims(path)).sum())
+
+    async def make_room(self, size_bytes: int, path: str = "") -> bool:
+        """Let the oldest trash go that frees this much for a write to `path`. False, with nothing gone, if none would."""
+        freed_before = self._freed_bytes
+        async with self._lock:
+            if meanwhile := self._freed_bytes - freed_before:  # callers that wait here have measured the same shortage
+                size_bytes -= meanwhile
+                if size_bytes <= 0:
+                    return True
+            await self.look()
+            victims = await self._victims(path)
+            freed = self._freed_by(victims)
+            count = int(np.searchsorted(np.cumsum(freed), max(1, size_bytes))) + 1
+            if count > len(victims):
+                return False
+            chosen, now_ms = {victim.root for victim in victims[:count]}, self._clock().unix_ms
+
+            def evict(writing: WriteBatch) -> bool:
+                still = [each for each in retention.victims(writing.table, now_ms, path) if each.root in chosen]
+                if len(still) == len(chosen):  # else one was brought back, or given a `keep`, meanwhile
+                    writing.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
+                return len(still) == len(chosen)
+
+            if is_evicted := await self._keeper.remove(evict):
+                self._freed_bytes += int(freed[:count].sum())
+            return is_evicted
+
+    async def check_quotas(self, path: str, size_bytes: int) -> None:
+        """Raise QuotaError if new content of this size could not be named `path`. Nothing goes before it is named."""
+        content = Content(Kind.FILE, size_bytes=size_bytes)
+        await self._keeper.change(
+            lambda writing: retention.room_in_quotas(writing.table, writing.policies, path, content, writing.clock)
+        )
+
+    async def advice(self) -> str:
+        """Return the sentence for a refused write that says how large the trash is and what emptying it would free."""
+        files = self._engine.files
+        if files.trash_bytes and self._advised_turn != files.turn:
+            turn = files.turn
+            roots = await self._keeper.look(lambda looking: retention.largest_trash(looking.table, _ADVISED_MAX))
+            sizes = [source.size_bytes if (source := files.get(root)) else None for root in roots]
+            if None in sizes or not self._engine.is_listed():
+                return retention.trash_advice(files.trash_bytes)
+            self._unfreed_bytes = sum(filter(None, sizes)) - int(self._engine.table.freed_by(roots, 1).sum())
+            self._advised_turn = turn
+        return retention.trash_advice(files.trash_bytes, unfreed_bytes=self._unfreed_bytes)
+
+    async def _victims(self, path: str) -> Sequence[retention.Victim]:
+        now = self._clock()
+        if not self._engine.files.trash_bytes or self._engine.clocks.trusted_dates(now) is None:
+            return []
+        if self._engine.is_freeing_paused:  # the trash would go without freeing any room
+            return []
+        return await self._keeper.look(lambda looking: retention.victims(looking.table, now.unix_ms, path))
+
+    def _freed_by(self, victims: Sequence[retention.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
+        made = self._engine.made
+        return self._engine.table.freed_by(
+            [each.root for each in victims], max(1, len(host_rooms(made.view.nodes))) if made else 1
+        )
+
+    async def _make_room_for_repair(self) -> None:
+        """Free the room that copies have lacked for two looks. Nodes that do so at once choose the same rows."""
+        engine = self._engine
+        made, copies = engine.made, engine.copies()
+        lacks_room = bool(copies.unplaced_bytes) and not copies.disagreeing and engine.table.is_planned
+        # What is lacking because of the planner, or of a disk that may be back in a minute, is not worth the trash.
+        lacks_room &= not copies.is_crowded and not any(
+            map(has_disk_problem, filter(None, map(engine.node, engine.live())))
+        )
+        is_lasting, self._lacked_room = lacks_room and self._lacked_room, lacks_room
+        if is_lasting and made is not None and made.demand.block_count:
+            self._lacked_room = False
+            # Where one disk is much larger than the others, a byte less on it helps no copy to a place.
+            rooms = host_rooms(made.view.nodes)
+            total_bytes = made.demand.wanted_bytes(len(rooms))
+            mean_copies = total_bytes / made.demand.wanted_bytes(1)
+            fitting_bytes = mean_copies * storable_bytes(rooms, mean_copies)
+            await self.make_room(max(copies.unplaced_bytes, total_bytes - int(fitting_bytes)))

@@ -1,0 +1,78 @@
+"""`FileVersions`: history as gateways show it. It only ever adds to history."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from contextlib import nullcontext
+
+from ralnode.api import ANY, Condition, FileVersion, Item
+from ralnode.files.tree.access import NamespaceAccess
+from ralnode.files.tree.contents import ContentWriter
+from ralnode.files.tree.item_rows import check_condition, item_at, item_of, version_of
+from ralnode.namespace.model.rows import joined
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.query.timeline import Step, deletion, kept_names, timeline
+from ralnode.namespace.write import version_delete
+from ralnode.namespace.write.batch import WriteBatch
+
+
+class FileVersions:
+    """Implements what `ralnode.api.VersionedTree` adds to `Tree`."""
+
+    def __init__(self, namespace: NamespaceAccess, contents: ContentWriter) -> None:
+        self._namespace = namespace
+        self._contents = contents
+
+    async def with_deleted(self, present: Sequence[Item], folder: str, start: str, limit: int) -> Sequence[Item]:
+        """Add what is only kept to a page of `Tree.list`."""
+        found = {item.name + "/" * item.is_folder: item for item in present}
+        for name in await self._namespace.look(lambda names: kept_names(names.table, folder, start, limit)):
+            if name not in found or found[name].is_vacant:
+                found[name] = Item(joined(folder, name.removesuffix("/")), is_folder=name.endswith("/"))
+        return [found[name] for name in sorted(found)[:limit]]
+
+    async def timeline(self, path: str) -> Sequence[FileVersion]:
+        return await self._namespace.look(lambda names: [_version(path, step) for step in timeline(names.table, path)])
+
+    async def deletion(self, path: str) -> FileVersion | None:
+        step = await self._namespace.look(lambda names: deletion(names.table, path))
+        return _version(path, step) if step else None
+
+    async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion | None:
+        def work(writing: WriteBatch) -> FileVersion | None:
+            if only_if != ANY:
+                check_condition(item_at(ReadTransaction(writing.table), path), path, only_if)
+            step = version_delete.add_deletion(writing, path)
+            return _version(path, step) if step else None
+
+        await self._namespace.prepare(path)
+        return await self._namespace.remove(work)
+
+    async def withdraw(self, path: str, versions: Collection[str]) -> Sequence[FileVersion]:
+        def is_chosen(step: Step) -> bool:
+            return _id(step) in versions
+
+        def work(writing: WriteBatch) -> tuple[Sequence[FileVersion], bytes, bool]:
+            earlier = version_delete.successor(timeline(writing.table, path), is_chosen)
+            found = [_version(path, step) for step in version_delete.withdraw(writing, path, is_chosen)]
+            return found, earlier.content.root if earlier else b"", writing.policies.at(path).sync
+
+        await self._namespace.prepare(path)
+        steps = await self._namespace.look(lambda names: timeline(names.table, path))
+        async with self._contents.syncing(path) if version_delete.successor(steps, is_chosen) else nullcontext():
+            found, root, has_sync = await self._namespace.remove(work)
+        if root:
+            await self._namespace.copies.confirm([root])
+        if has_sync:  # a mark alone touches no row of this path
+            await self._namespace.spread(path)
+        return found
+
+
+def _id(step: Step) -> str:
+    return version_of(step.id) + "-deleted" * step.is_deletion
+
+
+def _version(path: str, step: Step) -> FileVersion:
+    if step.is_deletion:
+        return FileVersion(Item(path, False, version=_id(step), written_ms=step.time_ms), is_deletion=True)
+    return FileVersion(item_of(path, step.row))

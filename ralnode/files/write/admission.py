@@ -1,0 +1,591 @@
+"""Decides whether a write fits, and finds room for its blocks: here, then on peers, then in old trash.
+
+A write is refused if it exceeds a quota, or if neither this machine has room for it nor the pool for all its copies.
+Where a user has set `copies` or `sync`, only the pool counts. Only new blocks count, so an upper bound never refuses
+a write: a source that can be read twice is measured first, and a stream is judged as it arrives. Interrupted writes,
+idle uploads and trash go, in this order, when blocks that have arrived need their room. The last two go only
+if the upper bound of the write fits its quotas, and the upper bound of its rest fits the room that can be made.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, replace
+from typing import Final, Protocol
+
+import numpy as np
+import numpy.typing as npt
+
+from ralnode.api import Block, Demand, Held, Keys, Reservation, Storage, StorageFullError
+from ralnode.api.limits import MIB
+from ralnode.api.measures import host_rooms
+from ralnode.api.policy import QuotaError
+from ralnode.api.quantities import format_size
+from ralnode.blocks.writer import Put
+from ralnode.core.clock import clock
+from ralnode.core.limits import ROOM_SECONDS
+from ralnode.dag import cid as cids
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.engine import Engine
+from ralnode.engine.placement.space_offer import lacking_bytes, storable_bytes
+from ralnode.files.write.commit import Committer
+from ralnode.files.write.destination import Destination
+from ralnode.files.write.spill import Spill, Spiller
+from ralnode.files.write.upload_evictor import UploadEvictor
+from ralnode.namespace.model.rows import is_within
+
+_INDEX_BYTES: Final = 256
+"""Reserved for each block beside its content."""
+_HEADROOM_BYTES: Final = 6 * MIB
+"""Left when spilling begins: a full machine could not even tell its peers what to take."""
+_MARGINS_BYTES: Final = (0, MIB // 4, MIB, 4 * MIB)
+"""Reserved beside a group, in one attempt after the other."""
+_PATIENCE_SECONDS: Final = 600.0
+"""Without room for so long a write fails: nobody takes what is here."""
+_SETTLED_SECONDS: Final = 60.0
+"""So long a write waits for machines to come back before it is refused."""
+_LISTED_COPIES_MAX: Final = 200_000
+"""A larger store is not looked through each time that a write waits for room."""
+_FREEING_SECONDS: Final = 30.0
+"""The longest that the blocks of evicted trash may take to become free."""
+_STEP_PARTS: Final = 8
+"""Room for a stream is freed in steps of an eighth of what it has stored so far, since the rest may need no room."""
+
+
+@dataclass(frozen=True, slots=True)
+class Interrupted:
+    """The blocks that a resumable write has left staged."""
+
+    since: float
+    keys: Keys
+    size_bytes: int
+
+
+class Trash(Protocol):
+    """What admission needs of files/tree/trash.py. Sizes are those of all copies, except for quotas."""
+
+    async def look(self) -> None: ...
+
+    async def wait_for_release(self, path: str) -> None: ...
+
+    async def reclaimable_bytes(self, path: str = "") -> int: ...
+
+    async def make_room(self, size_bytes: int, path: str = "") -> bool: ...
+
+    async def check_quotas(self, path: str, size_bytes: int) -> None: ...
+
+    async def advice(self) -> str: ...
+
+
+@dataclass(slots=True)
+class Claim:
+    """One write's demand for room."""
+
+    destination: Destination
+    spill: Spill
+    most_charged_bytes: int = 0
+    """The most that a quota can charge for the write, or for what has arrived of a write without a length."""
+    is_withdrawn: bool = False
+    can_link: bool = False
+    storing_count: int = 0
+    """How many groups of blocks the store is writing. Until they are durable, the store overestimates their size."""
+
+
+class Admission:
+    """One per node."""
+
+    def __init__(
+        self,
+        storage: Storage,
+        engine: Engine,
+        spiller: Spiller,
+        trash: Trash,
+        committer: Committer,
+        upload_evictor: UploadEvictor,
+    ) -> None:
+        self.interrupted: dict[str, Interrupted] = {}
+        """By path. They yield to whatever needs their room."""
+        self._storage = storage
+        self._engine = engine
+        self._spiller = spiller
+        self._trash = trash
+        self._committer = committer
+        self._upload_evictor = upload_evictor
+        self._queue: list[object] = []
+        """Groups get room in the order in which they came: leaves can only become a part after those before them."""
+        self._queue_moved = asyncio.Event()
+        self._refused: dict[str, float] = {}
+        """By spill: until when others wait for the room of a write that was refused halfway."""
+        self._unnamed = (0, 0.0)
+        """A checksum of the copies that no file has, and when it last changed."""
+        self._offers: dict[tuple[bytes, int], list[tuple[int, float]]] = {}
+        """By node and capacity: recent offers in falling order, and until when each counts."""
+        self._overcommitted: tuple[object, bool] = (None, False)
+
+    # --- the pool ---------------------------------------------------------------------------------------------------
+
+    def lacking_bytes(self, size_bytes: int = 0, copies: int = 0) -> int | None:
+        """Return how much the pool must free for its files, the open writes and this content. None without peers."""
+        spills = self._spiller.spills.values()
+        pending = [(each.new_bytes + each.left_bytes * each.is_active, each.copies) for each in spills]
+        return self._shortfall([*pending, (size_bytes, copies)])[1] if self._has_peers() else None
+
+    def unplaced_bytes(self) -> int:
+        """Return the size of those copies of committed files for which the pool has no room."""
+        return self._shortfall()[0]
+
+    def is_overcommitted(self) -> bool:
+        """Tell whether the plan in force lacks room for some copies. Cheap enough for every small file."""
+        made = self._engine.made
+        if made is not None and made is not self._overcommitted[0]:
+            self._overcommitted = made, bool(self._shortfall(demand=made.demand)[0])
+        return self._overcommitted[1]
+
+    def note_offers(self) -> list[int]:
+        """Record the room that each node offers to the plan, and return the most that each machine has offered lately.
+
+        An offer dips between deleting blocks and getting their space back. That must not refuse a write or cost trash.
+        """
+        made, now, offers = self._engine.made, time.monotonic(), {}
+        for node in made.view.nodes if made else ():
+            info = self._engine.node(node.id)
+            key = node.id, info.capacity_bytes if info else 0  # a new capacity counts at once
+            higher = [each for each in self._offers.get(key, ()) if each[0] > node.room_bytes and each[1] > now]
+            offers[key] = [*higher, (node.room_bytes, now + _FREEING_SECONDS)]
+        self._offers = offers
+        nodes = made.view.nodes if made else ()
+        return host_rooms(
+            [replace(node, room_bytes=each[0][0]) for node, each in zip(nodes, offers.values(), strict=True)]
+        )
+
+    def _has_peers(self) -> bool:
+        return self._engine.made is not None and len(self._engine.made.view.nodes) > 1
+
+    def _machine_count(self) -> int:
+        return max(1, len(host_rooms(self._engine.made.view.nodes))) if self._engine.made else 1
+
+    def new_sizes(self, keys: Keys, sizes: npt.ArrayLike, copies: int) -> npt.NDArray[np.int64]:
+        """Return the bytes that each block adds to the pool, per copy, if it is kept with `copies` copies.
+
+        A new block adds its size, and a block with enough copies adds nothing. A block that has two of three wanted
+        copies adds a third of its size.
+        """
+        table, found = self._engine.table, np.array(sizes, np.int64)
+        if self._has_peers():
+            rows, are_pooled = table.lookup(keys)
+            wanted = min(copies, self._machine_count())
+            found[are_pooled] = found[are_pooled] * np.maximum(0, wanted - rows.copies.astype(np.int64)) // wanted
+        else:
+            found[table.held_of(keys) == COPY] = 0
+        return found
+
+    async def measure_blocks(self, short_keys: Sequence[int], sizes: Sequence[int], copies: int) -> list[int]:
+        """Return the `new_sizes` of the blocks of a source that is being measured.
+
+        Blocks that another open write has stored here are free too, and so are copies that the engine does not know yet.
+        """
+        keys = np.array(short_keys, np.uint64)
+        stored = await self._storage.find(np.unique(keys[~self._engine.table.has(keys)]))
+        stored_keys = cids.short_keys(stored)
+        are_copies = np.array([how is Held.COPY for how in await self._storage.held(stored)], bool)
+        found = self.new_sizes(keys, sizes, copies)
+        found[np.isin(keys, stored_keys[are_copies | self._committer.uncommitted.are_needed(stored_keys)])] = 0
+        return [int(each) for each in found]
+
+    def _shortfall(self, extra: Sequence[tuple[int, int]] = (), demand: Demand | None = None) -> tuple[int, int]:
+        """Return the bytes of copies without a place, given `extra` (size, copies), and the bytes to free for them."""
+        if not self._has_peers():
+            return 0, 0
+        rooms = self.note_offers()
+        demand = self._engine.table.demand if demand is None else demand
+        block_bytes = demand.wanted_bytes(1) + sum(size for size, _ in extra)
+        copy_bytes = demand.wanted_bytes(len(rooms)) + sum(size * min(copies, len(rooms)) for size, copies in extra)
+        if not (unplaced := lacking_bytes(rooms, block_bytes, copy_bytes)):
+            return 0, 0
+        # Where one disk is much larger than the others, a byte less on it helps no copy to a place.
+        mean_copies = copy_bytes / block_bytes
+        return unplaced, max(unplaced, copy_bytes - int(mean_copies * storable_bytes(rooms, mean_copies)))
+
+    def _may_grow(self) -> bool:
+        """Tell whether room may come soon: a machine was silent for a moment, or a failed write is being removed."""
+        is_aborting = time.monotonic() < max(self._refused.values(), default=0)
+        return is_aborting or bool(self._engine.left_out(clock())) or self._spiller.has_leftovers()
+
+    # --- before any block -------------------------------------------------------------------------------------------
+
+    async def check_quotas(self, destination: Destination, new_bytes: int) -> None:
+        """Raise QuotaError if this much new content exceeds a quota of its destination."""
+        if destination.policy.quota_bytes and new_bytes:
+            await self._wait_for_quotas(destination.path, new_bytes)
+
+    async def _wait_for_quotas(self, path: str, new_bytes: int) -> None:
+        """Check the quotas over a path, and again once the old versions there are no longer held. Raises QuotaError."""
+        try:
+            await self._trash.check_quotas(path, new_bytes)
+        except StorageFullError:
+            await self._trash.wait_for_release(path)
+            await self._trash.check_quotas(path, new_bytes)
+
+    async def check_copies(self, destination: Destination, new_bytes: int) -> None:
+        """Raise StorageFullError if the destination needs all its copies, and no room can be made for them."""
+        began = time.monotonic()
+        while to_free := self._lacking_for_copies(destination, new_bytes):
+            if await self._can_free(to_free, destination.path, with_staged=False):
+                return
+            if time.monotonic() - began > _SETTLED_SECONDS or not self._may_grow():
+                raise await self.refusal(destination, to_free)
+            await asyncio.sleep(ROOM_SECONDS)
+
+    def _lacking_for_copies(self, destination: Destination, new_bytes: int) -> int:
+        if not destination.needs_all_copies:
+            return 0
+        unplaced, to_free = self._shortfall([(new_bytes, destination.policy.copies)])
+        return to_free if unplaced and unplaced > self.unplaced_bytes() else 0
+
+    async def fits_policy(self, destination: Destination, size_bytes: int) -> bool:
+        """Tell whether the quotas and the copies of a destination allow this much, even if all of it is new."""
+        try:
+            await self.check_quotas(destination, size_bytes)
+        except StorageFullError:
+            return False
+        return not self._lacking_for_copies(destination, size_bytes)
+
+    async def try_reserve(self, size_bytes: int) -> Reservation | None:
+        """Reserve room on this machine, if it has that much."""
+        with suppress(StorageFullError):
+            return await self._storage.reserve(size_bytes)
+        return None
+
+    async def fits_here(self, size_bytes: int) -> bool:
+        reservation = await self.try_reserve(max(0, size_bytes))
+        if reservation is not None:
+            await reservation.release()
+        return reservation is not None
+
+    async def _would_fit_here(self, size_bytes: int, freeable_bytes: int) -> bool:
+        """Tell whether this much would fit once so much is freed, also in a store that is beyond its capacity now."""
+        if await self.fits_here(size_bytes - freeable_bytes):
+            return True
+        usage = self._storage.usage()
+        content_room_bytes = usage.room_bytes - self._engine.table.figures().copy_bytes
+        return size_bytes <= freeable_bytes + min(0, content_room_bytes) and not self._is_disk_full()
+
+    async def admit_stream(self, claim: Claim) -> None:
+        """Prepare for a stream whose upper bound does not fit here. If it fits the pool, peers take blocks at once.
+
+        It first waits until the parts of failed writes are erased. The stream may repeat one of them, and would otherwise
+        rely on blocks that are about to go.
+        """
+        deadline, has_waited = time.monotonic() + _SETTLED_SECONDS, False
+        while self._spiller.has_leftovers() or (has_waited and await self._is_freeing()):
+            if time.monotonic() >= deadline:
+                break
+            has_waited = True
+            await asyncio.sleep(ROOM_SECONDS)
+        self._spiller.expect(claim.spill, claim.spill.unseen_bytes)
+        if not self.interrupted and self.lacking_bytes(claim.spill.unseen_bytes, claim.spill.copies) == 0:
+            await self._spiller.activate(claim.spill)
+
+    async def admit_oversize(self, claim: Claim, size_bytes: int) -> None:
+        """Admit a measured write that does not fit here now, if peers have the room or it can be made.
+
+        Raises StorageFullError.
+        """
+        destination, began = claim.destination, time.monotonic()
+        yielding_bytes = sum(each.size_bytes for each in self.interrupted.values())
+        if yielding_bytes and await self.fits_here(size_bytes - yielding_bytes):
+            return
+        await self.drop_interrupted()
+        await self._expire_trash()
+        await self._storage.measure()  # the table of names may have shrunk a moment ago
+        while not await self.fits_here(size_bytes):
+            lacking = self._lacking_for(claim.spill, size_bytes)
+            freeable_bytes = sum(each.staged_bytes for each in await self._upload_evictor.candidates(destination.path))
+            if lacking is None:
+                freeable_bytes += await self._trash.reclaimable_bytes(destination.path)
+            elif not lacking or await self._can_free(lacking, destination.path):
+                await self._spiller.activate(claim.spill)
+                return
+            if freeable_bytes and await self._would_fit_here(size_bytes, freeable_bytes):
+                return
+            if time.monotonic() - began > _SETTLED_SECONDS or not (self._may_grow() or await self._is_freeing()):
+                if await self.fits_here(size_bytes):  # freed while the store was read
+                    return
+                missing_bytes = lacking or self._lacking_here(size_bytes)
+                raise await self.refusal(destination, missing_bytes, can_link=claim.can_link)
+            await asyncio.sleep(ROOM_SECONDS)
+
+    async def refusal(
+        self, destination: Destination, missing_bytes: int, *, can_link: bool = False, is_upper_bound: bool = False
+    ) -> StorageFullError:
+        """Return the error with which every entrance refuses a write for lack of room."""
+        copies = destination.policy.copies
+        purpose = f" for {copies} copies of it" if self._has_peers() and copies > 1 else ""
+        link = "share it from where it is (ralnode add --link), " if can_link and not self._has_peers() else ""
+        disk, remedy = "", "raise a capacity (ralnode capacity)"
+        if self._is_disk_full():
+            disk = f"The disk of {self._engine.me.name} is full, apart from what `[node] disk_floor` keeps free. "
+            remedy = "make room on that disk"
+        missing = f"{'up to ' if is_upper_bound else ''}{format_size(missing_bytes)} are missing{purpose}"
+        return StorageFullError(
+            f"there is no room for {destination.path or 'this upload'}: {missing}. Nothing was stored. {disk}"
+            f"{self._upload_evictor.advice()}{await self._trash.advice()}You can add a machine or a disk, {remedy}, {link}"
+            "or delete other files for good (ralnode rm --now)"
+        )
+
+    def _lacking_here(self, size_bytes: int) -> int:
+        usage = self._storage.usage()
+        free_bytes = max(0, usage.capacity_bytes - usage.used_bytes - usage.reserved_bytes + usage.cache_bytes)
+        return size_bytes - free_bytes if size_bytes > free_bytes else size_bytes
+
+    # --- while blocks come ------------------------------------------------------------------------------------------
+
+    async def with_room(self, claim: Claim, blocks: Sequence[Block], put: Put) -> None:
+        """Call `put` with room for a group of blocks, waiting while it is being made. Raises StorageFullError.
+
+        A full store may refuse in spite of a reservation, since the names and the index grow without one.
+        """
+        for margin_bytes in _MARGINS_BYTES:
+            reservation = await self._reserve(claim, blocks, margin_bytes)
+            if not margin_bytes:
+                self._count(claim, blocks)
+            claim.storing_count += 1
+            try:
+                await put(reservation)
+                break
+            except StorageFullError:
+                if not blocks or margin_bytes == _MARGINS_BYTES[-1]:  # the writer empties them once they are written
+                    raise
+            finally:
+                claim.storing_count -= 1
+                await asyncio.shield(reservation.release())
+
+    def _new_blocks(self, spill: Spill, blocks: Sequence[Block]) -> dict[int, int]:
+        """Return the bytes that these blocks add to the pool and to their write, by short key."""
+        keys = cids.short_keys([block.key for block in blocks])
+        sizes = self.new_sizes(keys, [len(block.data) for block in blocks], spill.copies)
+        found = zip(keys.tolist(), sizes.tolist(), strict=True)
+        return {key: size_bytes for key, size_bytes in found if size_bytes and key not in spill.new_sizes}
+
+    def _count(self, claim: Claim, blocks: Sequence[Block]) -> None:
+        """Record that a group of blocks has got its room."""
+        spill, new = claim.spill, self._new_blocks(claim.spill, blocks)
+        spill.count_new(new)
+        spill.left_bytes = max(0, spill.left_bytes - sum(new.values()))
+        spill.unseen_bytes = max(0, spill.unseen_bytes - _stored_bytes(blocks))
+
+    async def _reserve(self, claim: Claim, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
+        size_bytes = _stored_bytes(blocks) + margin_bytes
+        if self.interrupted and not await self.fits_here(size_bytes + _HEADROOM_BYTES):
+            await self.drop_interrupted()
+        is_roomy = not claim.spill.is_active
+        is_roomy = is_roomy and (not self._has_peers() or await self.fits_here(size_bytes + _HEADROOM_BYTES))
+        if is_roomy and (reservation := await self.try_reserve(size_bytes)) is not None:
+            return reservation
+        async with self._turn(claim):
+            return await self._wait_for_room(claim, blocks, margin_bytes)
+
+    def withdraw(self, claim: Claim) -> None:
+        """Stop looking for room for a write that has failed."""
+        claim.is_withdrawn = True
+        self._queue_moved.set()
+
+    def note_aborted(self, claim: Claim) -> None:
+        """Record that the blocks of a write have been discarded."""
+        self._refused.pop(claim.spill.name, None)
+
+    @asynccontextmanager
+    async def _turn(self, claim: Claim) -> AsyncIterator[None]:
+        """Wait for the groups that came earlier. Those of a failed write do not: others may be waiting for its end."""
+        self._queue.append(ticket := object())
+        try:
+            while self._queue[0] is not ticket and not claim.is_withdrawn:
+                self._queue_moved.clear()
+                await self._queue_moved.wait()
+            yield
+        finally:
+            self._queue.remove(ticket)
+            self._queue_moved.set()
+
+    async def _wait_for_room(self, claim: Claim, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
+        spill, began = claim.spill, time.monotonic()
+        held = await self._storage.held([block.key for block in blocks])
+        here = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)  # cache may have gone since the first attempt
+        absent = {block.key: block for block, how in zip(blocks, held, strict=True) if how not in here}
+        size_bytes = _stored_bytes(list(absent.values())) + margin_bytes
+        may_leave = self._engine.files.trash_bytes or self._may_grow() or self._spiller.has_blocks()
+        full_disk_seconds = _SETTLED_SECONDS if may_leave else 2 * ROOM_SECONDS
+        while True:
+            if self._has_peers():
+                await self._spiller.activate(spill)
+                if spill.is_due() and not self.lacking_bytes():
+                    await self._spiller.publish(spill)
+            if (reservation := await self.try_reserve(size_bytes)) is not None:
+                return reservation
+            if claim.storing_count and not claim.is_withdrawn:
+                await asyncio.sleep(ROOM_SECONDS / 10)
+                continue
+            if await self.drop_interrupted():
+                continue
+            group_bytes = sum(self._new_blocks(spill, blocks).values()) if self._has_peers() else size_bytes
+            waited, needed_bytes = time.monotonic() - began, max(group_bytes, spill.left_bytes)
+            lacking = self._lacking_for(spill, needed_bytes)
+            if not self._is_disk_full() or await self._disk_may_empty():
+                full_disk_seconds = max(full_disk_seconds, waited + _FREEING_SECONDS)
+            has_hope = not claim.is_withdrawn and waited < min(_PATIENCE_SECONDS, full_disk_seconds)
+            if has_hope and lacking == 0:
+                await self._spiller.publish_all(is_urgent=waited > 4 * ROOM_SECONDS)
+            elif not (has_hope and (self._may_grow() or await self._free_for(claim, needed_bytes))):
+                await self._storage.measure()
+                if (reservation := await self.try_reserve(size_bytes)) is not None:  # freed while the trash was read
+                    return reservation
+                if not claim.is_withdrawn:
+                    claim.is_withdrawn = True
+                    self._refused[spill.name] = time.monotonic() + _FREEING_SECONDS
+                rest_bytes = max(needed_bytes, spill.unseen_bytes)
+                missing_bytes = self._lacking_for(spill, rest_bytes) or self._lacking_here(max(size_bytes, rest_bytes))
+                raise await self.refusal(
+                    claim.destination, missing_bytes, can_link=claim.can_link, is_upper_bound=rest_bytes > needed_bytes
+                )
+            await asyncio.sleep(ROOM_SECONDS)
+
+    def _lacking_for(self, spill: Spill, rest_bytes: int) -> int | None:
+        """Return `lacking_bytes` if the rest of a write has this size."""
+        return self.lacking_bytes(rest_bytes - spill.left_bytes * spill.is_active, spill.copies)
+
+    async def _disk_may_empty(self) -> bool:
+        """Tell whether blocks are on their way out: copies that the plan gives to others, or those of files that have gone."""
+        figures = self._engine.table.figures()
+        return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes or await self._is_freeing()
+
+    def _is_disk_full(self) -> bool:
+        """Tell whether the disk has run out while the capacity has not."""
+        usage = self._storage.usage()
+        has_capacity = usage.capacity_bytes - usage.used_bytes > usage.disk_free_bytes + 2 * _HEADROOM_BYTES
+        return bool(usage.disk_total_bytes) and usage.disk_free_bytes < _HEADROOM_BYTES and has_capacity
+
+    async def drop_interrupted(self, older_than_seconds: float = 0, folder: str = "") -> bool:
+        """Turn the blocks of the interrupted writes at or below a path into cache. Return whether there were any."""
+        before = time.monotonic() - older_than_seconds
+        paths = [path for path, each in self.interrupted.items() if each.since <= before and is_within(path, folder)]
+        going = [self.interrupted.pop(path) for path in paths]
+        for each in going:
+            await self._committer.discard(each.keys)
+        return bool(going)
+
+    # --- idle uploads and trash -------------------------------------------------------------------------------------
+
+    async def _check_may_evict(self, destination: Destination, most_charged_bytes: int) -> None:
+        """Raise QuotaError unless every quota of a destination is sure to allow a write that needs others' room."""
+        for folder in destination.quota_folders:
+            if await self._fits_quota(destination.path, folder, most_charged_bytes):
+                continue
+            raise QuotaError(
+                f"there is no room for {destination.path} unless old trash or idle uploads go. They were kept, because "
+                f"with up to {format_size(most_charged_bytes)} it may exceed the quota of {folder}. Nothing was stored. "
+                f"{self._upload_evictor.advice()}{await self._trash.advice()}"
+                "You can also add a machine or a disk, or raise a capacity (ralnode capacity)"
+            )
+
+    async def _fits_quota(self, path: str, folder: str, size_bytes: int) -> bool:
+        """Tell whether the quota of a folder, above or below the path of a write, has room for so much."""
+        try:
+            await self._wait_for_quotas(path if is_within(path, folder) else folder, size_bytes)
+        except StorageFullError:
+            return False
+        return True
+
+    async def check_early_copies(self, destination: Destination, new_bytes: int, most_charged_bytes: int) -> None:
+        """Raise QuotaError if trash or idle uploads would go for the copies of a write that a quota may refuse.
+
+        Under `sync`, the copies are made before the commit checks the quotas.
+        """
+        lacks_room = new_bytes and self._shortfall([(new_bytes, destination.policy.copies)])[1]
+        if lacks_room and await self._can_free(1, destination.path, with_staged=False):
+            await self._check_may_evict(destination, most_charged_bytes)
+
+    async def make_room_for_copies(self, path: str) -> None:
+        """End idle uploads and evict old trash, if that gives every copy of the committed files a place."""
+        if not (self._engine.files.trash_bytes or self._spiller.has_blocks()):
+            return
+        if (to_free := self._shortfall()[1]) and await self._can_free(to_free, path, with_staged=False):
+            await self._expire_trash()
+            idle, to_free = await self._upload_evictor.candidates(path), self._shortfall()[1]
+            sizes = [each.pool_bytes(self._machine_count(), with_staged=False) for each in idle]
+            await self._upload_evictor.end(idle, sizes, to_free, path)
+            if to_free > sum(sizes):
+                await self._trash.make_room(to_free - sum(sizes), path)
+
+    async def make_room_for_planned(self, size_bytes: int) -> None:
+        """End idle uploads if that lets this machine store so many bytes of the copies that are planned here."""
+        idle = await self._upload_evictor.candidates(None)
+        sizes = [each.staged_bytes for each in idle]
+        if idle and not await self.fits_here(size_bytes) and await self.fits_here(size_bytes - sum(sizes)):
+            await self._upload_evictor.end(idle, sizes, self._lacking_here(size_bytes), "copies of files")
+
+    async def _free_for(self, claim: Claim, needed_bytes: int) -> bool:
+        """End idle uploads or evict old trash, if the rest of a write can fit that way. Return whether room is coming.
+
+        `needed_bytes` is the room that the write is sure to need.
+        """
+        path, spill = claim.destination.path, claim.spill
+        rest_bytes = max(needed_bytes, spill.unseen_bytes)
+        if await self._expire_trash() or await self._is_freeing():
+            return True
+        step_bytes = min(rest_bytes, max(needed_bytes, (spill.new_bytes + spill.spilled_bytes) // _STEP_PARTS))
+        idle, reclaimable = await self._upload_evictor.candidates(path), await self._trash.reclaimable_bytes(path)
+        rest_bytes += self._announced_bytes(beside=spill)
+        sizes, lacking = [each.staged_bytes for each in idle], self._lacking_for(spill, rest_bytes)
+        if lacking is None:
+            if await self.fits_here(needed_bytes):
+                return True
+            can_fit, to_free = await self._would_fit_here(rest_bytes, sum(sizes) + reclaimable), step_bytes
+        elif any(sizes) and await self.fits_here(rest_bytes - sum(sizes)):
+            can_fit, to_free = True, step_bytes
+        else:
+            sizes = [each.pool_bytes(self._machine_count()) for each in idle]
+            can_fit, to_free = lacking <= sum(sizes) + reclaimable, self._lacking_for(spill, step_bytes) or 0
+        if not (can_fit and to_free and (any(sizes) or reclaimable)):
+            return False
+        await self._check_may_evict(claim.destination, claim.most_charged_bytes)
+        if any(sizes):
+            await self._upload_evictor.end(idle, sizes, to_free, path or "an upload")
+            return True
+        return await self._trash.make_room(min(to_free, reclaimable), path)
+
+    def _announced_bytes(self, beside: Spill) -> int:
+        """Return the most that the other open writes will still store, apart from what `lacking_bytes` counts."""
+        others = [each for each in self._spiller.spills.values() if each is not beside]
+        return sum(each.unseen_bytes + (0 if each.is_active else each.left_bytes) for each in others)
+
+    async def _can_free(self, size_bytes: int, path: str, *, with_staged: bool = True) -> bool:
+        """Tell whether idle uploads and old trash hold this much of the pool's room."""
+        idle = await self._upload_evictor.candidates(path)
+        size_bytes -= sum(each.pool_bytes(self._machine_count(), with_staged=with_staged) for each in idle)
+        return size_bytes <= await self._trash.reclaimable_bytes(path)
+
+    async def _expire_trash(self) -> bool:
+        """Let go of trash whose time is up. Return whether there was any."""
+        before = self._engine.files.trash_bytes
+        if before:
+            await self._trash.look()
+        return self._engine.files.trash_bytes < before
+
+    async def _is_freeing(self) -> bool:
+        """Tell whether files that have just gone still have copies in the store."""
+        if self._storage.usage().block_count > _LISTED_COPIES_MAX:
+            return self._engine.is_freeing
+        if not self._engine.is_listed():
+            return False
+        keys, now = self._engine.table.of_no_file(await self._storage.copies()), time.monotonic()
+        keys = keys[~self._committer.uncommitted.are_needed(keys)]  # a write must not wait for its own blocks to go
+        if (checksum := int(keys.sum())) != self._unnamed[0]:
+            self._unnamed = checksum, now
+        return len(keys) > 0 and now < self._unnamed[1] + _FREEING_SECONDS
+
+
+def _stored_bytes(blocks: Sequence[Block]) -> int:
+    return sum(len(block.data) + _INDEX_BYTES for block in blocks)

@@ -1,0 +1,134 @@
+"""Turns staged blocks into copies and names, or back into cache. Both happen under the GC guard."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import TypeAlias, TypeVar
+
+import numpy as np
+
+from ralnode.api import BlockKey, Held, Keys, Root, Storage, UnavailableError
+from ralnode.blocks.block_listing import all_keys, aside, count_of, keep_all, list_files
+from ralnode.blocks.gc_guard import GcGuard
+from ralnode.blocks.replica_counts import Copies
+from ralnode.core.limits import DELETE_BLOCKS_MAX
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Built
+from ralnode.dag.keys import KeyList
+from ralnode.dag.walk import Dag
+from ralnode.engine.blockmap.block_rows import ABSENT
+from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct
+from ralnode.engine.engine import Engine
+from ralnode.engine.events import Listed
+from ralnode.files.write.uncommitted import UncommittedBlocks
+from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.write.batch import WriteBatch
+
+T = TypeVar("T")
+Dags: TypeAlias = Sequence[tuple[Root, Dag]]
+
+
+class Committer:
+    """One per node."""
+
+    def __init__(self, storage: Storage, guard: GcGuard, names: NamespaceDb, engine: Engine, copies: Copies) -> None:
+        self.uncommitted = UncommittedBlocks()
+        self._storage = storage
+        self._guard = guard
+        self._names = names
+        self._engine = engine
+        self._copies = copies
+
+    @asynccontextmanager
+    async def keeping(self, keys: KeyList) -> AsyncIterator[Keys]:
+        """Make copies of stored blocks, and protect them meanwhile. Yield the short keys of those absent or only linked."""
+        async with self._guard.protecting(await aside(len(keys), partial(_distinct_short_keys, keys))):
+            not_kept = await keep_all(self._storage, keys)
+            del keys  # up to 18 MiB, which would stay for as long as the caller publishes
+            yield not_kept
+
+    async def commit(self, path: str, dags: Dags, change: Callable[[WriteBatch], T]) -> T:
+        """Make copies of the stored blocks of these DAGs, then apply the change that names them.
+
+        Raises what `change` raises, and UnavailableError if a block is neither here nor on a peer.
+        """
+        each = [dag for _, dag in dags]
+        async with self.keeping(await aside(count_of(each), lambda: all_keys(each))) as not_kept:
+            return await self._publish(path, await list_files(self._storage, dags), change, not_kept)
+
+    async def commit_kept(
+        self, path: str, pages: Iterator[Dags], change: Callable[[WriteBatch], T], not_kept: Keys
+    ) -> T:
+        """As `commit`, for a caller that is `keeping` the blocks and passes what that has yielded. Reads `pages` in a thread."""
+        blocks: list[Listed] = []
+        while (dags := await asyncio.to_thread(lambda: next(pages, None))) is not None:
+            blocks += await list_files(self._storage, dags)
+        result = await self._publish(path, blocks, change, not_kept)
+        blocks.clear()  # the writer of names refers to its last work until the next one comes
+        return result
+
+    async def _publish(
+        self, path: str, blocks: Sequence[Listed], change: Callable[[WriteBatch], T], not_kept: Keys
+    ) -> T:
+        lacking = distinct(await aside(len(blocks), partial(_absent, blocks)))
+        lacks_interior = (
+            len(not_kept) and np.isin(np.concatenate([NO_KEYS, *(b.interior for b in blocks)]), not_kept).any()
+        )
+        if lacks_interior or (len(lacking) and not await self._copies.are_elsewhere(lacking)):
+            raise UnavailableError(
+                f"blocks of {path} have gone while it was added. Nothing was published. Add it again"
+            )
+        return await self._names.change(change, blocks)
+
+    async def discard(self, keys: Keys) -> None:
+        """Turn these blocks into cache, except those that a file or an open transaction needs."""
+        engine = self._engine
+        for start in range(0, len(keys), DELETE_BLOCKS_MAX):
+            found = await self._storage.find(distinct(keys[start : start + DELETE_BLOCKS_MAX]))
+            short = cids.short_keys(found)
+            unneeded = short[self._guard.free(short) & ~self.uncommitted.are_needed(short)]
+            unused = engine.table.of_no_file(unneeded)
+            are_files_known = engine.is_listed() and not engine.files.is_lost
+            chosen = set(unused.tolist())
+            with self._guard.removing(unused):
+                going = [key for key in found if cids.short_key(key) in chosen]
+                await self._storage.release(going, staged_only=not are_files_known)
+            if shared := set(unneeded.tolist()) - chosen:
+                await self._unstage([key for key in found if cids.short_key(key) in shared])
+
+    async def _unstage(self, keys: Sequence[BlockKey]) -> None:
+        """Clear the staged mark of blocks that also belong to files. Otherwise they would outlast those files by a day."""
+        async with self._guard.protecting(distinct(cids.short_keys(keys))):
+            held = await self._storage.held(keys)
+            are_needed = self.uncommitted.are_needed(cids.short_keys(keys))
+            free = [(key, how) for key, how, is_needed in zip(keys, held, are_needed, strict=True) if not is_needed]
+            await asyncio.gather(
+                self._storage.release([key for key, how in free if how is Held.CACHED], staged_only=True),
+                self._storage.keep([key for key, how in free if how is Held.COPY]),
+            )
+
+
+def _distinct_short_keys(keys: KeyList) -> Keys:
+    return distinct(keys.short_keys())
+
+
+def _absent(blocks: Sequence[Listed]) -> Keys:
+    """Return the leaves that are not in the store."""
+    known = [(listed.leaves.keys, listed.held) for listed in blocks if listed.leaves is not None]
+    if not known:
+        return NO_KEYS
+    keys, states = (np.concatenate(column) for column in zip(*known, strict=True))
+    absent: Keys = keys[states == ABSENT]
+    return absent
+
+
+def content_of(built: Built, dag: Dag) -> Content:
+    """Describe a DAG as a row of the namespace does."""
+    return Content(
+        Kind.DAG if dag.is_directory else Kind.FILE, built.cid, dag.content_bytes, built.tsize, len(dag.leaves),
+        dag.leaves.total_bytes, len(dag.interior), dag.interior_bytes,
+    )  # fmt: skip

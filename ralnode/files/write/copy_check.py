@@ -1,0 +1,63 @@
+"""Asks peers whether written content would outlive this machine: the evidence for `sync` and `add --wait`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from ralnode.api import Root
+from ralnode.blocks.dag_index import DagIndex
+from ralnode.blocks.finder import BlockFinder
+from ralnode.blocks.replica_counts import Copies
+from ralnode.engine.engine import Engine
+from ralnode.engine.health.replica_reports import has_disk_problem
+
+
+class CopyCheck:
+    def __init__(self, engine: Engine, finder: BlockFinder, index: DagIndex) -> None:
+        self._engine = engine
+        self._finder = finder
+        self._index = index
+        self._copies = Copies(engine, finder)
+        self.have_all_seen = self._copies.have_all_seen
+
+    def machine_count(self) -> int:
+        """Return how many machines are online, can be reached from here, and take copies."""
+        cut_off = self._engine.cut_off - {self._engine.me.id}
+        infos = filter(None, (self._engine.node(node) for node in self._engine.live() if node not in cut_off))
+        return self._engine.machines().count(each.id for each in infos if not (each.draining or has_disk_problem(each)))
+
+    async def count(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int]) -> tuple[int, bool]:
+        """Return the fewest copies of any leaf, and whether each content has those `wanted`, on peers that have `seen`."""
+        found = await self._copies.of(wanted, seen, is_urgent=True)
+        least = min((found.get(root, 0) for root in wanted), default=self.machine_count())
+        has_leaves = all(found.get(root, 0) >= copies for root, copies in wanted.items())
+        return least, has_leaves and await self._have_interiors(wanted)
+
+    async def confirmed(self, wanted: Mapping[Root, int], seen: Mapping[bytes, int] | None = None) -> set[Root]:
+        """Return the contents that have the `wanted` copies, of their interior nodes too. With `seen`, a write waits for it."""
+        found = await self._copies.of(wanted, seen, is_urgent=seen is not None)
+        copied = {root: copies for root, copies in wanted.items() if found.get(root, 0) >= copies}
+        if self._plans_agree():
+            return set(copied)
+        return {root for root, copies in copied.items() if await self._have_interiors({root: copies})}
+
+    def _plans_agree(self) -> bool:
+        """Tell whether all nodes have made the same plan, which takes the interior nodes of the same files."""
+        engine = self._engine
+        reports = (engine.node(node) for node in (engine.made.holders if engine.made else ()) if node != engine.me.id)
+        digest = engine.made.digest if engine.made else None
+        return engine.table.is_planned and all(each and each.report.digest == digest for each in reports)
+
+    async def _have_interiors(self, wanted: Mapping[Root, int]) -> bool:
+        """Check the interior nodes: a peer may have the leaves from a spill, and no way yet to put them together."""
+        engine = self._engine
+        if self._plans_agree():
+            return True
+        for root, copies in wanted.items():
+            source = engine.files.get(root)
+            if source is not None and source.interior_count and copies > 1:
+                interior = (await self._index.dag(source)).interior
+                peers = await self._finder.peers_with(interior[len(interior) - 1])  # the last one sent
+                if engine.machines().count([engine.me.id, *peers]) < copies:
+                    return False
+        return True

@@ -1,0 +1,135 @@
+"""Where a write goes, and the policy that it will have there."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from ralnode.api import Root
+from ralnode.api.policy import Policy, PolicyChange
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import Content, Kind, is_within
+from ralnode.namespace.model.table import within
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.write.add_rules import Place
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """A path, and its policy once the settings that were `asked` for with the write apply."""
+
+    path: str
+    policy: Policy = field(default_factory=Policy)
+    asked: PolicyChange = field(default_factory=dict)
+    has_sync: bool = False
+    """Whether `sync` is in force at the path or anywhere below it."""
+    quota_folders: tuple[str, ...] = ()
+    """The paths whose quotas can refuse the write: those above the path, the path itself, and those below it."""
+
+    @property
+    def needs_all_copies(self) -> bool:
+        """Tell whether room for a first copy is not enough. A raised priority takes its room from other files."""
+        return self.policy.sync or ("copies" in self.policy.set_at and self.policy.priority <= 0)
+
+
+class QuotaFolders(NamedTuple):
+    """The paths that have a quota."""
+
+    every: frozenset[str]
+
+    def over(self, path: str) -> frozenset[str]:
+        """Return those whose quotas count a file at this path."""
+        return frozenset(folder for folder in self.every if is_within(path, folder))
+
+
+class Destinations:
+    """Reads policies for writes. `prepare` raises RefusedError if the pool cannot take a change with these settings."""
+
+    def __init__(
+        self, names: NamespaceDb, default_copies: int, prepare: Callable[[str, PolicyChange], Awaitable[None]]
+    ) -> None:
+        self._names = names
+        self.default_copies = default_copies
+        self._prepare = prepare
+
+    async def resolve(self, place: Place) -> Destination:
+        """Return the destination of a write. Raises UsageError and RefusedError for settings that cannot be honoured."""
+        path, asked = place.path, place.asked
+        await self._prepare(path, asked)
+
+        def read(names: ReadTransaction) -> Destination:
+            policies = Policies(names.table)
+            found = policies.for_write(path, place.copies or self.default_copies)
+            priority = asked.get("priority")
+            policy = replace(
+                found,
+                copies=asked.get("copies") or found.copies,
+                priority=found.priority if priority is None else priority,
+                set_at={**found.set_at, **dict.fromkeys(asked, path)},
+            )
+            below = policies.within(path) if path else {}
+            has_sync = policy.sync or any(each.get("sync") for each in below.values())
+            quota_folders = [
+                each for each, set_ in {**policies.along(path), **below}.items() if set_.get("quota_bytes")
+            ]
+            return Destination(path, policy, asked, has_sync, tuple(quota_folders))
+
+        return await self._names.look(read)
+
+    async def quota_folders(self) -> QuotaFolders:
+        """Return all paths of the pool that have a quota."""
+        found = await self._names.look(lambda names: Policies(names.table).within(""))
+        return QuotaFolders(frozenset(path for path, settings in found.items() if "quota_bytes" in settings))
+
+    async def least_charged_bytes(self, path: str, size_bytes: int) -> int:
+        """Return a lower bound on what quotas will charge for a write of this size, whose content may be there already."""
+
+        def read(names: ReadTransaction) -> int:
+            settings = Policies(names.table).along(path)
+            folder = min((each for each in settings if "quota_bytes" in settings[each]), key=len, default=path)
+            where, values = within(folder)
+            if list(names.table.rows(f"r.size = :size AND {where} LIMIT 1", size=size_bytes, **values)):
+                return 0
+            is_file = names.table.kind_at(path) is Kind.FILE
+            return size_bytes if is_file else size_bytes - _shown_bytes(names, path, size_bytes)
+
+        return await self._names.look(read)
+
+    async def wanted_copies(self, path: str) -> dict[Root, int]:
+        """Return the contents at and below a path, with the most copies that one of their files there inherits."""
+
+        def read(names: ReadTransaction) -> dict[Root, int]:
+            policies, found = Policies(names.table), dict[Root, int]()
+            inherited = policies.for_write(path, self.default_copies).copies
+            for _, row in names.below(path):
+                if root := row.content.root:
+                    found[root] = max(policies.at(row.path, inherited).copies, found.get(root, 0))
+            return found
+
+        return await self._names.look(read)
+
+    async def under_sync(self, destination: Destination, files: Iterable[tuple[str, Content]]) -> dict[Content, int]:
+        """Return the contents of those files whose paths have `sync`, with the copies that each needs."""
+
+        def read(names: ReadTransaction) -> dict[Content, int]:
+            policies, found = Policies(names.table), dict[Content, int]()
+            for path, content in files:
+                policy = policies.at(path, destination.policy.copies)
+                if policy.sync and content.root:
+                    is_own = len(policy.set_at.get("copies", "")) > len(destination.path)
+                    copies = policy.copies if is_own else destination.policy.copies
+                    found[content] = max(copies, destination.asked.get("copies") or 0, found.get(content, 0))
+            return found
+
+        return await self._names.look(read)
+
+
+def _shown_bytes(names: ReadTransaction, path: str, limit_bytes: int) -> int:
+    size_bytes = 0
+    for _, row in names.below(path):
+        size_bytes += row.content.size_bytes
+        if size_bytes >= limit_bytes:
+            return limit_bytes
+    return size_bytes

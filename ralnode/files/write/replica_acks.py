@@ -1,0 +1,104 @@
+"""`Confirmations`: all writes that wait for other machines share one series of questions to them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from contextvars import Context
+from dataclasses import dataclass
+from typing import Final
+
+from ralnode.api import RalnodeError, Root
+from ralnode.core.limits import ROOM_SECONDS
+from ralnode.files.write.copy_check import CopyCheck
+
+FIRST_PAUSE_SECONDS: Final = 0.01
+"""About what a peer needs to merge a change; asking sooner only slows it down."""
+
+
+def next_pause(seconds: float) -> float:
+    return min(1.3 * seconds, ROOM_SECONDS)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Waiter:
+    wanted: Mapping[Root, int]
+    check: Callable[[], None]
+    done: asyncio.Future[None]
+
+
+class Confirmations:
+    """`seen` returns how far this node knows the changes of names."""
+
+    def __init__(self, copies: CopyCheck, seen: Callable[[], Mapping[bytes, int]]) -> None:
+        self._copies = copies
+        self._seen = seen
+        self._reached: Mapping[bytes, int] | None = None
+        """What all have confirmed since the last waiter came."""
+        self._waiters: set[_Waiter] = set()
+        self._has_come = asyncio.Event()
+        self._asking: asyncio.Task[None] | None = None
+
+    async def wait(self, wanted: Mapping[Root, int], check: Callable[[], None] = lambda: None) -> None:
+        """Return once every reachable machine knows all names written so far, and each content has its `wanted` copies.
+
+        Raises what `check` raises, which is called between the questions.
+        """
+        loop = asyncio.get_running_loop()
+        self._waiters.add(waiter := _Waiter(wanted, check, loop.create_future()))
+        self._has_come.set()
+        self._asking = self._asking or loop.create_task(self._ask(), name="confirm writes", context=Context())
+        try:
+            await waiter.done
+        finally:
+            self._waiters.remove(waiter)
+            if not self._waiters and self._asking is not None:
+                self._asking.cancel()
+                self._asking = None
+
+    async def _ask(self) -> None:
+        pause = FIRST_PAUSE_SECONDS
+        while True:
+            if self._has_come.is_set():
+                pause, self._reached = FIRST_PAUSE_SECONDS, None
+            self._has_come.clear()
+            group = _checked(list(self._waiters))
+            try:
+                await self._ask_for(group, dict(self._seen()))
+            except Exception as error:
+                for waiter in group:
+                    if not waiter.done.done():
+                        waiter.done.set_exception(error)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    await self._has_come.wait()
+            pause = next_pause(pause)
+
+    async def _ask_for(self, group: list[_Waiter], seen: Mapping[bytes, int]) -> None:
+        """Keep to one mark until all have reached it: beside other writers they would never reach a moving one."""
+        pause = FIRST_PAUSE_SECONDS
+        while (group := _checked(group)) and seen != self._reached:
+            if await self._copies.have_all_seen(seen):
+                self._reached = seen
+            else:
+                await asyncio.sleep(pause)
+                pause = next_pause(pause)
+        most: dict[Root, int] = {}
+        for waiter in group:
+            most.update({root: max(copies, most.get(root, 0)) for root, copies in waiter.wanted.items()})
+        confirmed = await self._copies.confirmed(most, seen)
+        for waiter in group:
+            if not waiter.done.done() and confirmed.issuperset(waiter.wanted):
+                waiter.done.set_result(None)
+
+
+def _checked(group: list[_Waiter]) -> list[_Waiter]:
+    """End the waiters whose check fails, and return those that still wait."""
+    for waiter in group:
+        try:
+            if not waiter.done.done():
+                waiter.check()
+        except RalnodeError as error:
+            waiter.done.set_exception(error)
+    return [waiter for waiter in group if not waiter.done.done()]

@@ -1,0 +1,245 @@
+"""Moves the blocks of uncommitted writes to peers, so that a write may be larger than this machine.
+
+The leaves stored so far are published as a *part*: a UnixFS file under a hidden name. Peers take their copies of it as
+of any file, and this machine lets go of what the plan gives to them. When the write has ended its parts are erased; the
+blocks of a committed file stay, since it has them too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Final
+
+from ralnode.api import Block, RalnodeError, Reservation, Source, Storage, StorageFullError, UnavailableError
+from ralnode.api.limits import MIB
+from ralnode.blocks.dag_index import DagIndex
+from ralnode.core.clock import clock
+from ralnode.core.limits import ROOM_SECONDS
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Built, FileBuilder, Leaf, make_leaf
+from ralnode.dag.errors import DagError
+from ralnode.dag.node import open_node
+from ralnode.dag.profile import V1_2025
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.engine.engine import Engine
+from ralnode.files.write.commit import Committer, content_of
+from ralnode.namespace.model.rows import Content
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.write.batch import WriteBatch
+
+_PART_BYTES: Final = 64 * MIB
+_PARTS: Final = 256
+"""About so many parts at most, unless there is no room before one is full."""
+_PART_LEAVES: Final = 16_384
+_SPARE_BYTES: Final = 1 * MIB
+"""For the interior nodes of the next part: 46 bytes a leaf."""
+_AGREEMENT_SECONDS: Final = 600.0
+_TEND_SECONDS: Final = 60.0
+_ABANDONED_MS: Final = 24 * 3_600_000
+
+
+@dataclass(slots=True)
+class Spill:
+    """The hidden folder of one write, and the leaves that may go into it next."""
+
+    copies: int
+    priority: int = 0
+    name: str = field(default_factory=lambda: HIDDEN + secrets.token_hex(8))
+    left_bytes: int = 0
+    """The new bytes of a measured write that are still to be stored."""
+    unseen_bytes: int = 0
+    """The part of an upper bound that has not arrived yet. A measured write has `left_bytes` instead."""
+    part_bytes: int = _PART_BYTES
+    part_count: int = 0
+    is_active: bool = False
+    """Whether the write is storing blocks and short of room here."""
+    leaves: list[Leaf] = field(default_factory=list)
+    """Durable, and in no part yet."""
+    leaf_bytes: int = 0
+    new_sizes: dict[int, int] = field(default_factory=dict)
+    """The bytes that the stored blocks add to the pool, by short key, until they are in a part."""
+    new_bytes: int = 0
+    """The sum of `new_sizes`."""
+    spilled_bytes: int = 0
+    """The bytes that the parts have added to the pool."""
+
+    def count_new(self, sizes: Mapping[int, int]) -> None:
+        """Add blocks to `new_sizes`. A block that is there already counts once."""
+        self.new_bytes += sum(size_bytes - self.new_sizes.get(key, 0) for key, size_bytes in sizes.items())
+        self.new_sizes.update(sizes)
+
+    def count_spilled(self, leaves: Sequence[Leaf]) -> None:
+        """Record that these leaves are in a part, where the pool's own figures count them."""
+        size_bytes = sum(self.new_sizes.pop(cids.short_key(leaf.cid), 0) for leaf in leaves)
+        self.new_bytes -= size_bytes
+        self.spilled_bytes += size_bytes
+
+    def add(self, leaves: Sequence[Leaf]) -> None:
+        self.leaves += leaves
+        self.leaf_bytes += sum(leaf.stored_bytes for leaf in leaves)
+
+    def is_due(self, share: int = 1) -> bool:
+        """Tell whether there are enough leaves for a part, or for a `share`th of one."""
+        return self.leaf_bytes >= self.part_bytes // share or len(self.leaves) >= _PART_LEAVES
+
+    def write_parts(self, contents: Iterable[Content], batch: WriteBatch) -> None:
+        """Name contents in the hidden folder."""
+        batch.claim(self.name, self.copies, self.priority)
+        for content in contents:
+            batch.put_new(f"{self.name}/{self.part_count}", content)
+            self.part_count += 1
+
+
+class Spiller:
+    """One per node. `run` is an essential service."""
+
+    def __init__(
+        self, storage: Storage, index: DagIndex, engine: Engine, names: NamespaceDb, committer: Committer
+    ) -> None:
+        self.spills: dict[str, Spill] = {}
+        """Those of open transactions, by name."""
+        self._storage = storage
+        self._index = index
+        self._engine = engine
+        self._names = names
+        self._committer = committer
+        self._spare: Reservation | None = None
+        """One for all active spills: a dozen would leave a small machine no room for a block."""
+        self._closed = asyncio.Event()
+
+    def open(self, copies: int, priority: int) -> Spill:
+        """Register a hidden folder. Its parts stay until `close`."""
+        spill = Spill(copies, priority)
+        self.spills[spill.name] = spill
+        return spill
+
+    def close(self, spill: Spill) -> None:
+        """Have the parts of a spill erased soon. Idempotent."""
+        if self.spills.pop(spill.name, None) is not None and spill.part_count:
+            self._closed.set()
+
+    def expect(self, spill: Spill, size_bytes: int) -> None:
+        """Make the parts of a write large enough for this much content."""
+        spill.part_bytes = max(spill.part_bytes, size_bytes // _PARTS)
+
+    async def activate(self, spill: Spill) -> None:
+        """Mark a write as short of room, and set aside what publishing its parts will take."""
+        spill.is_active = True
+        self.expect(spill, spill.left_bytes)
+        if self._spare is None:
+            await self._renew_spare()
+
+    async def deactivate(self, spill: Spill) -> None:
+        """Note that a write stores no more blocks."""
+        spill.is_active, spill.left_bytes, spill.unseen_bytes = False, 0, 0
+        if self._spare is not None and not any(each.is_active for each in self.spills.values()):
+            await self._set_spare(None)
+
+    async def publish_all(self, *, is_urgent: bool) -> None:
+        """Publish a part of every open write that has enough for a small one; if `is_urgent`, that has anything."""
+        for spill in list(self.spills.values()):
+            if is_urgent or not spill.is_active or spill.is_due(8):
+                with suppress(UnavailableError):  # blocks of that write have gone: its commit will say so
+                    await self.publish(spill)
+
+    async def publish(self, spill: Spill) -> None:
+        """Publish the waiting leaves as a part. They wait on if there is no room for the part's own blocks."""
+        leaves, spill.leaves = spill.leaves[:_PART_LEAVES], spill.leaves[_PART_LEAVES:]
+        spill.leaf_bytes -= sum(leaf.stored_bytes for leaf in leaves)
+        if not leaves or spill.name not in self.spills:
+            return
+        built, blocks = await asyncio.to_thread(_part_file, f"{spill.name}/{spill.part_count}", leaves)
+        try:
+            await self._storage.put(blocks, self._spare, staged=True)
+        except StorageFullError:
+            spill.add(leaves)
+            return
+        dag = await self._index.walk(built.cid)
+        spill.count_spilled(leaves)
+        await self._committer.commit("a file", [(built.cid, dag)], partial(spill.write_parts, [content_of(built, dag)]))
+        if spill.name not in self.spills:
+            self._closed.set()
+        await self._renew_spare()
+
+    def has_blocks(self) -> bool:
+        """Tell whether open writes have stored something that peers could take."""
+        return any(each.leaves or each.part_count for each in self.spills.values())
+
+    def has_leftovers(self) -> bool:
+        """Tell whether parts of ended writes still take room."""
+        return any(map(self._is_over, self._engine.files.parts()))
+
+    async def run(self) -> None:
+        """Erase the parts of ended writes until cancelled, also those of a run that was killed."""
+        while True:
+            await self._wait_for_agreement()
+            for name in {_folder_of(part) for part in self._engine.files.parts() if self._is_over(part)}:
+                with suppress(RalnodeError):  # a wrong clock, a full disk: it is tried again
+                    await self._names.remove(partial(WriteBatch.erase, path=name))
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_TEND_SECONDS):
+                    await self._closed.wait()
+            self._closed.clear()
+
+    async def _renew_spare(self) -> None:
+        with suppress(StorageFullError):  # what is left of the last one does for some more
+            await self._set_spare(await self._storage.reserve(_SPARE_BYTES))
+
+    async def _set_spare(self, spare: Reservation | None) -> None:
+        before, self._spare = self._spare, spare
+        if before is not None:
+            await before.release()
+
+    async def _wait_for_agreement(self) -> None:
+        """Wait until peers know the blocks of the committed file, so that none moves when its parts go.
+
+        After a start, also wait until the blocks of the parts are known here, or they would stay.
+        """
+        deadline = time.monotonic() + _AGREEMENT_SECONDS
+        while self._engine.files.parts() and time.monotonic() < deadline:
+            table, me = self._engine.table, self._engine.me.id
+            are_known = all(part.root in table for part in self._engine.files.parts() if part.author == me)
+            if are_known and table.is_planned and not self._engine.copies().disagreeing:
+                return
+            await asyncio.sleep(ROOM_SECONDS)
+
+    def _is_over(self, part: Source) -> bool:
+        if _folder_of(part) in self.spills:
+            return False
+        is_old = part.added_unix_ms < self._engine.clocks.ages(clock()).date_before(_ABANDONED_MS)
+        return part.author == self._engine.me.id or (is_old and part.author not in self._engine.live())
+
+
+def leaves_among(blocks: Sequence[Block]) -> list[Leaf]:
+    """Return the blocks without links. Each counts as all content, so that no walk of a part needs to read it."""
+    return [Leaf(block.key, len(block.data), len(block.data)) for block in blocks if _is_leaf(block)]
+
+
+def _is_leaf(block: Block) -> bool:
+    if not block.data or not cids.is_hash(block.key):
+        return False
+    try:
+        return cids.codec_of(block.key) == cids.RAW or not open_node(block.key, block.data).link_count
+    except DagError:
+        return False
+
+
+def _folder_of(part: Source) -> str:
+    return part.name.partition("/")[0]
+
+
+def _part_file(name: str, leaves: Sequence[Leaf]) -> tuple[Built, list[Block]]:
+    """Build a part. It begins with a leaf of its own, so that it has neither another part's CID nor a user's file's."""
+    first, block = make_leaf(V1_2025, name.encode())
+    builder = FileBuilder(V1_2025)
+    blocks = [block, *builder.add(first)]
+    for leaf in leaves:
+        blocks += builder.add(leaf)
+    built, last = builder.finish()
+    return built, [*blocks, *last]

@@ -1,0 +1,321 @@
+"""The data directory: made, locked against a second process, and the few facts that must survive a restart before the
+store is open: the declared capacity and the peers' addresses, in a small file that is replaced whole, and the boot nonce.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import fcntl
+import json
+import os
+import stat
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api import Address, ConfigError, LocalError, NodeId, UnavailableError
+from ralnode.api.ballast import Ballast
+from ralnode.api.database import check_sqlite_version
+from ralnode.api.disk_errors import ErrorClass, classify, is_full
+from ralnode.api.files import atomic_write, sync_folder
+from ralnode.api.limits import CAPACITY_BYTES_MIN, DISK_TIMEOUT_SECONDS
+from ralnode.api.migrations import check_version
+from ralnode.engine.encoding.fields import INT_MAX
+from ralnode.identity.data_dir_record import TEMPORARY
+from ralnode.identity.disk.monitor import FolderMonitor
+from ralnode.identity.disk.open_folder import DiskGoneError, OpenFolder
+from ralnode.identity.identity import KEY_FILE
+from ralnode.identity.move_marker import refuse_if_moved
+from ralnode.identity.suitability import find_flaw
+from ralnode.namespace.model import table
+
+FORMAT: Final = 2
+"""The data format of the folder as a whole. A release that changes anything in it raises `format` in node.json first."""
+LOCK_FILE: Final = "lock"
+NODE_FILE: Final = "node.json"
+BOOT_FILE: Final = "boot.json"
+"""The last boot nonce, always of the same length and written over in place: so a node starts on a full disk, too."""
+RESERVE_FILE: Final = "reserve"
+"""Keeps room on the disk while no node runs, given free at the start: SQLite opens no index without its shared memory."""
+_RESERVE_BYTES: Final = 32 * 1024
+_START_BYTES: Final = 512 * 1024
+"""Enough for what a start writes into the databases."""
+_NONCE_DIGITS: Final = len(str(INT_MAX))
+_HINTS_MAX: Final = 64
+"""Addresses remembered; more than any home lab has nodes."""
+
+_FILE_BYTES_MAX: Final = 64 * 1024
+
+_IS_SOUND: Final[Mapping[str, Callable[[Any], bool]]] = {
+    "capacity_bytes": lambda value: type(value) is int and CAPACITY_BYTES_MIN <= value <= INT_MAX,
+    "configured_bytes": lambda value: value is None or type(value) is int,
+    "boot_nonce": lambda value: type(value) is int and 0 <= value < INT_MAX,  # data format 1 had no boot.json
+    "draining": lambda value: type(value) is bool,
+    "one_copy": lambda value: type(value) is bool,
+    "replaces": lambda value: type(value) is str and len(value) in (0, 64) and set(value) <= set("0123456789abcdef"),
+    "sources": lambda value: type(value) is str and value[:1] in ("", "/") and "\0" not in value,
+    "hints": lambda value: type(value) is list and all(map(_is_address, value)),
+}
+"""What each stored value must be like, or it counts as not there: one bad value must not keep a node from starting."""
+
+
+class DataDir:
+    """Open for one process at a time; use as a context manager."""
+
+    monitor: FolderMonitor
+    """Set while the folder is open."""
+
+    def __init__(self, path: Path, disk_timeout_seconds: float = DISK_TIMEOUT_SECONDS) -> None:
+        self.path = path
+        self._disk_timeout_seconds = disk_timeout_seconds
+        self._folder: OpenFolder | None = None
+        self._writing = threading.Lock()
+        self._lock: int | None = None
+        self._facts: dict[str, Any] = {}
+        self.notes: list[str] = []
+        """What the owner should know of what was found, and of what was made of it."""
+        self.is_first_start = True
+        self._keeps_ballast = False
+
+    def __enter__(self) -> DataDir:
+        """Raises LocalError when it cannot be used, UnavailableError when another process uses it."""
+        check_sqlite_version()
+        try:
+            self._check_format()
+            self._acquire()
+            refuse_if_moved(self.path)
+            self._facts = self._read()
+            self._watch()
+            self.is_first_start = not (self.path / BOOT_FILE).exists() and "boot_nonce" not in self._facts
+        except BaseException as error:
+            self._release()
+            if isinstance(error, OSError):
+                raise LocalError(
+                    f"cannot use the data directory {self.path}: {error.strerror}. Nothing was changed. {_cure(error)}"
+                ) from error
+            raise
+        return self
+
+    def _watch(self) -> None:
+        self._folder = OpenFolder(self.path)
+        self.monitor = FolderMonitor(self._folder, self._disk_timeout_seconds)
+        self._node_file, self._ballast_files = self.monitor.file(NODE_FILE), self.monitor.file("ballast")
+        self._node_file.retry = partial(asyncio.to_thread, self._write)
+
+    def __exit__(self, *exc_info: object) -> None:
+        with suppress(OSError, DiskGoneError):
+            self._ballast_files.check_folder()
+            with (self.path / RESERVE_FILE).open("wb") as file:
+                os.posix_fallocate(file.fileno(), 0, _RESERVE_BYTES)
+        if self._keeps_ballast:
+            self.refill_ballast(leaves_room=False)
+        self._release()
+
+    def refill_ballast(self, *, leaves_room: bool = True) -> None:
+        """Fit the ballast to the declared capacity: now, when that changes, and when the folder is closed."""
+        self._keeps_ballast = True
+        with self._ballast_files.using(), suppress(OSError, DiskGoneError):  # the next call tries again
+            self._ballast_files.check_folder()
+            Ballast(self.path).refill(self._facts.get("capacity_bytes", CAPACITY_BYTES_MIN), leaves_room=leaves_room)
+
+    def _release(self) -> None:
+        if self._folder is not None:
+            self._folder.close()
+            self._folder = None
+        if self._lock is not None:
+            os.close(self._lock)
+            self._lock = None
+
+    def _check_format(self) -> None:
+        """Raise LocalError for a folder of a newer release, before anything in it is touched."""
+        with suppress(FileNotFoundError, NotADirectoryError, ValueError, AttributeError):  # `_acquire`, `_read` explain
+            found = json.loads((self.path / NODE_FILE).read_bytes()[:_FILE_BYTES_MAX]).get("format")
+            if type(found) is int and found > FORMAT:
+                raise LocalError(
+                    f"cannot use the data directory {self.path}: made by a newer ralnode (data format {found}, this one "
+                    f"knows {FORMAT}). Nothing was changed. Upgrade ralnode, or point [node] data_dir elsewhere"
+                )
+        with suppress(OSError):
+            check_version(self.path / table.FILE, table.SCHEMA)
+
+    def _acquire(self) -> None:
+        try:
+            self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self._check_file_system()
+            self._check_others()
+            self._lock = os.open(self.path / LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600)
+            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            (self.path / RESERVE_FILE).unlink(missing_ok=True)
+            Ballast(self.path).make_room(_START_BYTES)
+            text = b"%d\n" % os.getpid()
+            os.pwrite(self._lock, text, 0)
+            os.ftruncate(self._lock, len(text))
+        except BlockingIOError:
+            raise UnavailableError(self._taken()) from None
+
+    def _check_file_system(self) -> None:
+        """Raise ConfigError for an unsuitable file system. A node that already works there is only warned."""
+        try:
+            flaw = find_flaw(self.path)
+        except OSError:  # full, which must not stop a start, or not writable, which the next step reports
+            return
+        if flaw is None or (flaw.is_volatile and any(map(self.path.is_relative_to, TEMPORARY))):
+            return
+        key = self.path / KEY_FILE
+        has_usable_key = key.exists() and not key.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO)
+        if not has_usable_key and not flaw.is_volatile:
+            raise ConfigError(
+                f"cannot use the data directory {self.path}: it is {flaw.found}. Nothing was changed. "
+                f"To fix this, {flaw.remedy}"
+            )
+        self.notes.append(f"the data directory {self.path} is {flaw.found}. To fix this, {flaw.remedy}")
+
+    def _check_others(self) -> None:
+        """Raises ConfigError when any user may put files into the directory, or take this node's away."""
+        mode = stat.S_IMODE(self.path.stat().st_mode)
+        if mode & stat.S_IWOTH:
+            raise ConfigError(
+                f"cannot use the data directory {self.path}: every user of this machine may write there (mode {mode:04o}). "
+                "Nothing was changed. Set [node] data_dir to a directory for ralnode alone, or, if this is one: "
+                f"chmod o-w {self.path}"
+            )
+
+    def next_boot_nonce(self) -> int:
+        """Greater than at every start before, written down first. The clock is its floor, so that it grows even when
+        the file was lost: the gossip's packet keys depend on it. Raises LocalError."""
+        path = self.path / BOOT_FILE
+        try:
+            descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+            try:
+                found = os.pread(descriptor, _NONCE_DIGITS, 0).strip()
+                last = int(found) if found.isdigit() and int(found) < INT_MAX else 0
+                nonce = max(last + 1, int(self._facts.get("boot_nonce", 0)) + 1, time.time_ns() // 1_000_000)
+                os.pwrite(descriptor, b"%-*d" % (_NONCE_DIGITS, nonce), 0)
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
+            if not last:  # the file is new
+                sync_folder(self.path)
+        except OSError as error:
+            raise LocalError(f"cannot write {path}: {error.strerror}. Nothing was started. {_cure(error)}") from error
+        return nonce
+
+    def wanted_capacity(self, configured_bytes: int | None) -> int | None:
+        """What the owner wants this node to give: the configured capacity when it is new, otherwise what was declared last.
+        None when nothing ever was, or it was lost. How much of it the disk has room for is another question (blocks/capacity.py)."""
+        is_known = "capacity_bytes" in self._facts and configured_bytes == self._facts.get("configured_bytes")
+        if configured_bytes is not None and not is_known:
+            self._write(capacity_bytes=configured_bytes, configured_bytes=configured_bytes)
+        return self._facts.get("capacity_bytes")
+
+    def declare_capacity(self, capacity_bytes: int) -> None:
+        """From now on, until the configuration says something new."""
+        self._write(capacity_bytes=capacity_bytes)
+        if self._keeps_ballast:
+            self.refill_ballast()
+
+    def is_draining(self) -> bool:
+        return bool(self._facts.get("draining", False))
+
+    def declare_draining(self, draining: bool) -> None:
+        """Until it is taken back, also after a restart."""
+        self._write(draining=draining)
+
+    def least_copies(self) -> int:
+        """1 if the owner accepts that files are on one machine only, for less capacity or a drain; else 2."""
+        return 1 if self._facts.get("one_copy", False) else 2
+
+    def declare_one_copy(self, one_copy: bool) -> None:
+        self._write(one_copy=one_copy)
+
+    def replaced(self) -> NodeId:
+        """The node whose share this one has taken over; empty if none."""
+        return bytes.fromhex(self._facts.get("replaces", ""))
+
+    def declare_replaced(self, node: NodeId) -> None:
+        self._write(replaces=node.hex())
+
+    def sources(self) -> Path | None:
+        """The folder that `ralnode run --sources` named last."""
+        return Path(self._facts["sources"]) if self._facts.get("sources") else None
+
+    def declare_sources(self, folder: str) -> None:
+        """Empty: none any more."""
+        if folder != self._facts.get("sources", ""):
+            self._write(sources=folder)
+
+    def hints(self) -> list[Address]:
+        """Addresses at which peers were once said to listen, latest first."""
+        return [Address(str(host), int(port)) for host, port in self._facts.get("hints", [])]
+
+    def remember_hints(self, addresses: Sequence[Address]) -> None:
+        merged = list(dict.fromkeys([*addresses, *self.hints()]))[:_HINTS_MAX]
+        if merged != self.hints():
+            self._write(hints=[[address.host, address.port] for address in merged])
+
+    def _taken(self) -> str:
+        owner = (self.path / LOCK_FILE).read_text(encoding="utf-8").strip() or "?"
+        return (
+            f"cannot use the data directory {self.path}: another ralnode (process {owner}) uses it. Nothing was changed. "
+            "Stop that one, or give this one its own with --data FOLDER"
+        )
+
+    def _read(self) -> dict[str, Any]:
+        path = self.path / NODE_FILE
+        try:
+            facts = json.loads(path.read_text(encoding="utf-8")[:_FILE_BYTES_MAX])
+        except FileNotFoundError:
+            return {}
+        except OSError as error:
+            raise LocalError(f"cannot read {path}: {error.strerror}. Nothing was changed. {_cure(error)}") from error
+        except ValueError:
+            facts = None
+        if isinstance(facts, dict):
+            return self._sound(facts)
+        self.notes.append(
+            f"{path} is damaged and not used. No files depend on it, only this node's capacity, its watched folder, whether it was drained, and "
+            "addresses of other nodes"
+        )
+        return {}
+
+    def _sound(self, facts: dict[str, Any]) -> dict[str, Any]:
+        bad = [name for name, is_sound in _IS_SOUND.items() if name in facts and not is_sound(facts[name])]
+        self.notes += [
+            f"{self.path / NODE_FILE}: {name} = {str(facts[name])[:40]} cannot be right and is not used; as at a first start"
+            for name in bad
+        ]
+        return {name: value for name, value in facts.items() if name not in bad}
+
+    def _write(self, **changes: Any) -> None:
+        """Durable on return. Raises LocalError."""
+        path = self.path / NODE_FILE
+        try:
+            with self._writing, self._node_file.using():
+                facts = self._facts | changes
+                self._node_file.check_folder()
+                atomic_write(path, json.dumps(facts, indent=1).encode(), 0o644)
+                self._facts = facts
+        except OSError as error:
+            raise LocalError(
+                f"cannot write {path}: {error.strerror}. The file that was there is unchanged. {_cure(error)}"
+            ) from error
+
+
+def _cure(error: OSError) -> str:
+    if is_full(error):
+        return "Make room on that disk and start again, or set [node] data_dir to a directory on another one"
+    if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM):
+        return f"Give the node more {'memory' if error.errno == errno.ENOMEM else 'file descriptors'}, and try again"
+    if error.errno not in (errno.ENOENT, errno.ENOTDIR) and classify(error) is ErrorClass.DISK_MISSING:
+        return "Check that disk (dmesg) and its cable"
+    return f"Give the user that runs ralnode (uid {os.geteuid()}) the right to write there, or set [node] data_dir"
+
+
+def _is_address(value: Any) -> bool:
+    """As `remember_hints` writes them."""
+    return type(value) is list and list(map(type, value)) == [str, int] and 0 < value[1] < 65536

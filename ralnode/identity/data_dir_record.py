@@ -1,0 +1,120 @@
+"""`DataDirRecord`: remembers, outside the data folder, which node has its data folder on a disk of its own.
+
+Without that disk the folder looks like that of a node which never ran: a start would make a new node, on the system's
+disk. So a start without the node that is on record is refused. The record is one small file in the state folder of the
+service (STATE_DIRECTORY) or of the user (XDG_STATE_HOME); what lies on the same disk as that needs none.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api import LocalError, NodeId
+from ralnode.api.files import atomic_write
+from ralnode.core.config.effective import SYSTEM_DATA_DIR, user_dir
+from ralnode.dag import cid
+from ralnode.identity.identity import stored_id
+from ralnode.identity.move_marker import refuse_if_moved
+
+FOLDER: Final = "data-folders"
+TEMPORARY: Final = tuple(map(Path, dict.fromkeys(("/tmp", "/var/tmp", os.environ.get("TMPDIR") or "/tmp"))))  # noqa: S108
+"""Emptied by others, and may be forgotten. `tempfile.gettempdir` would fail when the system's disk is full."""
+_RECORD_BYTES_MAX: Final = 16 * 1024
+
+
+class DataDirRecord:
+    """For one data folder. `place` is where its record belongs, None where there is no such place; `others` are looked at
+    too."""
+
+    def __init__(
+        self, data_dir: Path, place: Path | None, others: Sequence[Path] = (), temporary: Sequence[Path] = TEMPORARY
+    ) -> None:
+        self._data_dir = data_dir.absolute()
+        self._place = place
+        self._temporary = temporary
+        self._places = [each for each in (place, *others) if each is not None]
+        self._name = f"{hashlib.sha256(os.fsencode(self._data_dir)).hexdigest()[:16]}.json"
+
+    @classmethod
+    def of(cls, data_dir: Path, environ: Mapping[str, str]) -> DataDirRecord:
+        return cls(data_dir, state_folder(environ), (SYSTEM_DATA_DIR,))
+
+    def check(self) -> None:
+        """Before anything is made. Raises LocalError when another node was here, and its disk may come back; ConfigError
+        when the node has moved."""
+        refuse_if_moved(self._data_dir)
+        for place in dict.fromkeys(self._places):
+            record = self._read(place)
+            if record is None:
+                continue
+            found = stored_id(self._data_dir)
+            if found is None or cid.peer_id(found) != record["node"]:
+                raise LocalError(self._refusal(record, place / FOLDER / self._name, is_empty=found is None))
+
+    def note(self, node: NodeId, folder: Path | None = None) -> None:
+        """Once the node is open. What cannot be noted is no reason not to run. `folder` is the records' folder, held."""
+        if self._place is None:
+            return
+        record = (folder or self._place / FOLDER) / self._name
+        with suppress(OSError):
+            if self._needs_record(self._place):
+                write_record(record, {"data_dir": str(self._data_dir), "node": cid.peer_id(node), "disk": self._disk()})
+            else:
+                record.unlink(missing_ok=True)
+
+    def _needs_record(self, place: Path) -> bool:
+        if any(self._data_dir.is_relative_to(each) for each in self._temporary):
+            return False
+        return not place.is_relative_to(self._data_dir) and _device(self._data_dir) != _device(place)
+
+    def _disk(self) -> str:
+        """Where the disk is mounted."""
+        return str(next((each for each in (self._data_dir, *self._data_dir.parents) if os.path.ismount(each)), "/"))
+
+    def _read(self, place: Path) -> dict[str, str] | None:
+        """None when there is nothing on record, or nothing that can be understood."""
+        try:
+            found = json.loads((place / FOLDER / self._name).read_text(encoding="utf-8")[:_RECORD_BYTES_MAX])
+        except (FileNotFoundError, NotADirectoryError, PermissionError, ValueError):  # or it is another user's
+            return None
+        except OSError as error:  # a start without the record might make a new node in a bare mount point
+            raise LocalError(f"cannot read {error.filename or place}: {error.strerror}. Nothing was changed") from error
+        is_whole = isinstance(found, dict) and found.get("data_dir") == str(self._data_dir)
+        return {key: str(found.get(key, "")) for key in ("node", "disk")} if is_whole else None
+
+    def _refusal(self, record: Mapping[str, str], file: Path, *, is_empty: bool) -> str:
+        now = "there is no node in it" if is_empty else "another node is in it"
+        return (
+            f"cannot use the data folder {self._data_dir}: node {record['node']} had its key and blocks there, on the disk "
+            f"mounted at {record['disk']}, and now {now}. Is that disk not mounted? Nothing was changed. Mount it and start "
+            f"again. If it is lost for good: ralnode restore FILE, or, to go on as another node, remove {file}"
+        )
+
+
+def state_folder(environ: Mapping[str, str]) -> Path | None:
+    """Return the state folder of the service or the user; None without a home."""
+    given = environ.get("STATE_DIRECTORY", "").split(":")[0]
+    if given:
+        return Path(given)
+    has_home = environ.get("HOME") or environ.get("XDG_STATE_HOME")
+    return user_dir(environ, "XDG_STATE_HOME", ".local/state") if has_home else None
+
+
+def _device(path: Path) -> int:
+    """Of the nearest folder above that exists."""
+    return next(each.stat().st_dev for each in (path, *path.parents) if each.exists())
+
+
+def write_record(file: Path, record: Mapping[str, Any]) -> None:
+    """Write a record durably, unless the file already says the same."""
+    text = json.dumps(record, indent=1) + "\n"
+    if file.exists() and file.read_bytes() == text.encode():
+        return
+    file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    atomic_write(file, text.encode(), 0o644)

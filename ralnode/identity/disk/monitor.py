@@ -1,0 +1,154 @@
+"""`FolderMonitor` turns failures of the data folder's own files into problems that the status names.
+
+The owner of a file gets a `FileMonitor`, and does all its blocking work within `using`. A failure is reported until
+the owner's `retry` succeeds. Nothing is retried while all is well, so an idle node leaves its disk asleep.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from typing import Final
+
+from ralnode.api import LocalError, RalnodeError
+from ralnode.api.disk_errors import describe, is_failed_file_operation, is_full
+from ralnode.api.problems import DISK_FILLED, DISK_GONE, DISK_KINDS, FILE_FAILING, Problem
+from ralnode.api.workers import Workers
+from ralnode.core import limits
+from ralnode.identity.disk.open_folder import DiskGoneError, OpenFolder
+from ralnode.identity.disk.stalls import StallTimer, activity_of_thread
+from ralnode.identity.disk.wal_index import lock_wal_indexes
+
+_LOOK_SECONDS: Final = 0.5
+"""A call is looked at only once it has taken this long, so that a status request costs nothing while all is well."""
+
+
+class FileMonitor:
+    """The health of one file. `using` and `check_folder` are for any thread, the rest is for the event loop."""
+
+    def __init__(self, name: str, folder: OpenFolder | None = None) -> None:
+        self.name = name
+        self.failure: Problem | None = None
+        self.is_stalled = False
+        """Whether a call had hung for too long at the last look."""
+        self.retry: Callable[[], Awaitable[object]] | None = None
+        """Reads and writes the file without changing it, and raises if that fails."""
+        self._folder = folder
+        self._calls: dict[int, tuple[float, int, StallTimer]] = {}
+        """The start, the CPU clock and the timer of each call that is under way, by the id of its thread."""
+        self._waits: dict[asyncio.Timeout, str] = {}
+        """The callers within `unless_stalled`, with the name of the thread that each waits for."""
+
+    def check_folder(self) -> None:
+        """Raise DiskGoneError or OSError unless files may be created in the data folder. Blocking."""
+        if self._folder is not None:
+            self._folder.check()
+
+    @contextmanager
+    def using(self) -> Iterator[None]:
+        """Watch blocking work on the file. If it fails because the disk has gone, raise DiskGoneError instead."""
+        thread = threading.get_native_id()
+        self._calls[thread] = time.monotonic(), time.pthread_getcpuclockid(threading.get_ident()), StallTimer()
+        try:
+            yield
+        except Exception as error:
+            if is_failed_file_operation(error):
+                kind = DISK_FILLED if is_full(error) else FILE_FAILING
+                self.failure = Problem(kind, text=f"{self.name}: {describe(error)}")
+                with suppress(OSError):
+                    self.check_folder()
+            raise
+        finally:
+            self._calls.pop(thread, None)
+
+    @asynccontextmanager
+    async def unless_stalled(self, thread_name: str) -> AsyncIterator[None]:
+        """Stop waiting with a LocalError once the thread of this name hangs. Its work goes on, so use this only for reads."""
+        wait = asyncio.timeout(None)
+        try:
+            async with wait:
+                self._waits[wait] = thread_name
+                yield
+        except TimeoutError:
+            if not wait.expired():
+                raise
+            raise LocalError(f"{self.name} cannot be read: its disk does not answer. Use another machine") from None
+        finally:
+            self._waits.pop(wait, None)
+
+    def problem(self, timeout_seconds: float) -> Problem | None:
+        """Return what is wrong with the file now, update `is_stalled`, and end the waits for threads that hang."""
+        now = time.monotonic()
+        stalled = {
+            thread
+            for thread, (began, cpu_clock, timer) in self._calls.copy().items()
+            if now - began >= _LOOK_SECONDS
+            and timer.stalled_seconds(activity_of_thread(thread, cpu_clock), now) >= timeout_seconds
+        }
+        self.is_stalled = bool(stalled)
+        if stalled:
+            names = {each.name for each in threading.enumerate() if each.native_id in stalled}
+            for wait, name in self._waits.items():
+                if name in names and not wait.expired():
+                    wait.reschedule(0)
+        return Problem(FILE_FAILING, text=f"{self.name}: the disk does not answer") if self.is_stalled else self.failure
+
+
+class FolderMonitor:
+    """`run` is an essential service, and `problems` a source of the node's problems."""
+
+    def __init__(self, folder: OpenFolder, timeout_seconds: float) -> None:
+        self._timeout_seconds = timeout_seconds
+        self._folder = folder
+        self._is_gone = False
+        self._itself = FileMonitor(str(folder.path))
+        self._files = [self._itself]
+
+    def file(self, name: str) -> FileMonitor:
+        """Begin to watch a file."""
+        self._files.append(monitor := FileMonitor(name, self._folder))
+        return monitor
+
+    def problems(self, of_store: Callable[[], Iterable[Problem]]) -> Iterator[Problem]:
+        """Yield at most one problem. A failing file is left out if the store has already named the disk."""
+        found = [problem for file in self._files if (problem := file.problem(self._timeout_seconds))]
+        if self._is_gone:
+            yield Problem(DISK_GONE, text=str(self._folder.path))
+        elif found and not any(problem.kind in DISK_KINDS for problem in of_store()):
+            yield found[0]
+
+    async def run(self) -> None:
+        """Look at the folder, and retry the files that have failed, until cancelled."""
+        thread = Workers("data folder")
+        try:
+            while True:
+                await thread.run(self._look)
+                await asyncio.sleep(limits.PROBE_SECONDS)
+                for file in self._files:
+                    await self._retry(file)
+        finally:
+            thread.stop()
+
+    def _look(self) -> None:
+        try:
+            with self._itself.using():
+                lock_wal_indexes(self._folder.path)
+                self._folder.check()
+                is_disk_full = self._folder.is_disk_full()
+        except DiskGoneError:
+            self._is_gone = True
+        except OSError:
+            return  # `using` has noted it
+        else:
+            self._is_gone, self._itself.failure = False, Problem(DISK_FILLED) if is_disk_full else None
+
+    async def _retry(self, file: FileMonitor) -> None:
+        failure = file.failure
+        if failure is not None and file.retry is not None and not self._is_gone:
+            with suppress(RalnodeError):
+                await file.retry()
+                if file.failure is failure:  # nothing else has failed meanwhile
+                    file.failure = None

@@ -1,0 +1,228 @@
+"""This node's key and the cluster's secret: who we are, and what makes us a member.
+
+`identity.key` (made once, never shared) and `cluster.secret` (the same on every node) lie in the data directory, 32
+bytes each. Only this module sees them; other code gets signatures, derived keys and TLS contexts.
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+from contextlib import suppress
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+from ralnode.api.errors import ConfigError, LocalError
+from ralnode.api.files import sync_folder
+from ralnode.api.model import NodeId
+from ralnode.identity import certificate, secret_file
+
+KEY_FILE: Final = "identity.key"
+SECRET_FILE: Final = "cluster.secret"  # noqa: S105  (a file name)
+NEXT_FILE: Final = "cluster.next"
+"""The secret that takes the other's place as soon as another node uses it."""
+YIELDING_FILE: Final = "cluster.yielding"
+"""SHA-256 of each secret that gives way to the stored one: those that were replaced, and those that came from outside before
+one was stored. So an old join code in a unit file does no harm."""
+SECRET_BYTES: Final = 32
+_KEY_BYTES: Final = 32
+_CA_LABEL: Final = "cluster-ca-v1"
+
+
+class NodeIdentity:
+    """Implements `ralnode.api.Identity`. Make one with `open_identity`."""
+
+    def __init__(self, key: Ed25519PrivateKey, secret: bytes, data_dir: Path) -> None:
+        """`data_dir` is where certificates may lie for an instant on systems without anonymous memory."""
+        self._key = key
+        self._secret = secret
+        self._data_dir = data_dir
+        self._id = key.public_key().public_bytes_raw()
+
+    @property
+    def id(self) -> NodeId:
+        return self._id
+
+    @property
+    def cluster_secret(self) -> bytes:
+        """For the join code only (`ralnode invite`); not part of the role, so no plugin can ask for it."""
+        return self._secret
+
+    def with_secret(self, secret: bytes) -> NodeIdentity:
+        """The same node as a member by another secret."""
+        return NodeIdentity(self._key, secret, self._data_dir)
+
+    def sign(self, data: bytes) -> bytes:
+        return self._key.sign(data)
+
+    def verify(self, author: NodeId, signature: bytes, data: bytes) -> bool:
+        try:
+            Ed25519PublicKey.from_public_bytes(author).verify(signature, data)
+        except (InvalidSignature, ValueError):
+            return False
+        return True
+
+    def derive(self, label: str, salt: bytes = b"", length: int = 32) -> bytes:
+        """RFC 5869 with the label as `info`; 1 to 8,160 bytes."""
+        return HKDF(SHA256(), length, salt or None, label.encode()).derive(self._secret)
+
+    def server_tls(self) -> ssl.SSLContext:
+        context = self._tls(ssl.PROTOCOL_TLS_SERVER)
+        context.num_tickets = 0  # no resumption: every connection proves its key
+        return context
+
+    def client_tls(self) -> ssl.SSLContext:
+        return self._tls(ssl.PROTOCOL_TLS_CLIENT)
+
+    def node_of_certificate(self, der: bytes) -> NodeId:
+        return certificate.node_of(der)
+
+    def _tls(self, protocol: int) -> ssl.SSLContext:
+        ca_key = Ed25519PrivateKey.from_private_bytes(self.derive(_CA_LABEL))
+        leaf = certificate.make_leaf(ca_key, self._key.public_key())
+        context = ssl.SSLContext(protocol)
+        context.minimum_version = ssl.TLSVersion.TLSv1_3
+        context.check_hostname = False  # nodes are known by their key, not by a name
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.verify_flags |= certificate.IGNORE_DATES
+        context.load_verify_locations(cadata=certificate.to_pem(certificate.make_ca(ca_key)).decode())
+        pem = certificate.to_pem(leaf) + certificate.key_to_pem(self._key)
+        with secret_file.readable_path(pem, self._data_dir) as path:
+            context.load_cert_chain(path)
+        return context
+
+
+def open_identity(data_dir: Path, secret: bytes | None = None, *, joins: bool = True) -> NodeIdentity:
+    """Loads this node's key and secret, and makes what is missing: on the first start a key, and, when no `secret` is
+    given (from a credential or the configuration) and none is stored, a secret that founds a new cluster.
+
+    A node that has a key and no secret is a member by a secret from outside, and founds nothing: without that secret it
+    can only be opened to look after its store (`joins` false).
+
+    Raises ConfigError when the secret given is not the one that this node was stored with or is missing, or a file is
+    damaged or open to other users; LocalError when the data directory cannot be used. Nothing that exists is ever
+    overwritten.
+    """
+    # The key first, since it is made last: a process that starts beside this one may be between the two.
+    raw = secret_file.read_secret(data_dir / KEY_FILE, _KEY_BYTES)
+    found = secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES)
+    if secret is None and found is None and raw is not None:
+        secret = _secret_from_outside(data_dir, joins=joins)
+    elif secret is None:
+        secret = found or _create(data_dir / SECRET_FILE, SECRET_BYTES)
+    elif found is None:
+        _let_yield(data_dir, secret)
+    _check_secret(data_dir, secret, found)
+    raw = raw or _create(data_dir / KEY_FILE, _KEY_BYTES)
+    return NodeIdentity(Ed25519PrivateKey.from_private_bytes(raw), secret, data_dir)
+
+
+def stored_id(data_dir: Path) -> NodeId | None:
+    """Who the node in this folder is; None when there is none. Makes nothing. Raises as `open_identity` for a damaged key."""
+    raw = secret_file.read_secret(data_dir / KEY_FILE, _KEY_BYTES)
+    return Ed25519PrivateKey.from_private_bytes(raw).public_key().public_bytes_raw() if raw else None
+
+
+def _secret_from_outside(data_dir: Path, *, joins: bool) -> bytes:
+    """A random one, for a node that will not talk to others; refused for one that would."""
+    if not joins:
+        return os.urandom(SECRET_BYTES)
+    raise ConfigError(
+        f"the node in {data_dir} is a member of a pool whose secret was given from outside (--join, the configuration, a "
+        "credential), and now it is not given. Nothing was changed. Give it again, or keep it here for good with: "
+        "ralnode join CODE"
+    )
+
+
+def store_secret(data_dir: Path, secret: bytes) -> None:
+    """Makes this node a member of the cluster with this secret (`ralnode join`). Again with the same one is fine.
+
+    Raises ConfigError when it belongs to another cluster already; nothing was changed then.
+    """
+    _check_secret(data_dir, secret, secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES))
+    try:
+        secret_file.write_secret(data_dir / SECRET_FILE, secret)
+    except FileExistsError:
+        _check_secret(data_dir, secret, secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES))
+
+
+# --- another secret for the same cluster ----------------------------------------------------------------------------
+
+
+def next_secret(data_dir: Path) -> bytes | None:
+    return secret_file.read_secret(data_dir / NEXT_FILE, SECRET_BYTES)
+
+
+def keep_next(data_dir: Path, secret: bytes) -> None:
+    """Durable on return; nothing uses it yet. Raises LocalError."""
+    secret_file.write_secret(data_dir / NEXT_FILE, secret, may_replace=True)
+
+
+def use_next(data_dir: Path, current: bytes | None) -> None:
+    """Puts the next secret in the place of the current one, wherever that came from. Raises LocalError."""
+    if current is not None:
+        _let_yield(data_dir, current)
+    try:
+        (data_dir / NEXT_FILE).replace(data_dir / SECRET_FILE)
+        sync_folder(data_dir)
+    except OSError as error:
+        raise LocalError(f"cannot write {data_dir / SECRET_FILE}: {error.strerror}. Nothing was changed.") from error
+
+
+def replace_secret(data_dir: Path, secret: bytes) -> None:
+    """As `store_secret`, for a node that missed the change of its cluster's secret (`ralnode join --again`)."""
+    current = secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES)
+    if current != secret:
+        keep_next(data_dir, secret)
+        use_next(data_dir, current)
+
+
+def successor(data_dir: Path, secret: bytes) -> bytes:
+    """The secret that has replaced this one here; itself when none has."""
+    if sha256(secret).hexdigest() not in _yielding(data_dir):
+        return secret
+    return secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES) or secret
+
+
+def _let_yield(data_dir: Path, secret: bytes) -> None:
+    known, mark = _yielding(data_dir), sha256(secret).hexdigest()
+    if mark not in known:
+        secret_file.write_secret(data_dir / YIELDING_FILE, "\n".join([*known, mark]).encode(), may_replace=True)
+
+
+def _yielding(data_dir: Path) -> list[str]:
+    try:
+        return (data_dir / YIELDING_FILE).read_text(encoding="ascii").split()
+    except FileNotFoundError:
+        return []
+    except (OSError, ValueError) as error:
+        raise LocalError(f"cannot read {data_dir / YIELDING_FILE}: {error}. Nothing was changed.") from error
+
+
+def _check_secret(data_dir: Path, secret: bytes, found: bytes | None) -> None:
+    if len(secret) != SECRET_BYTES:
+        raise ConfigError(f"the pool's secret has {len(secret)} bytes, not {SECRET_BYTES}. Nothing was changed.")
+    if found is not None and found != secret:
+        raise ConfigError(
+            f"cannot use the pool's secret that was given: {data_dir / SECRET_FILE} holds another one, so this node "
+            "belongs to another pool. Nothing was changed. If it is the same pool, whose code was changed by `ralnode "
+            "rotate`: ralnode join CODE --again. Else give this pool its own data_dir, or remove that file if the node "
+            "shall leave the old pool."
+        )
+
+
+def _create(path: Path, size_bytes: int) -> bytes:
+    with suppress(FileExistsError):  # a second process was faster; its key is the one
+        secret_file.write_secret(path, os.urandom(size_bytes))
+    stored = secret_file.read_secret(path, size_bytes)
+    if stored is None:
+        raise LocalError(
+            f"cannot keep {path}: it vanished right after it was written. Is something cleaning this folder?"
+        )
+    return stored

@@ -1,0 +1,182 @@
+"""`Assembly`: takes hashed parts in their order and makes the DAG of each file: interior blocks, links into files, checkpoints.
+
+One call at a time, in a thread unless it `is_quick`. Knows no store: it says what has to be stored, and what may be noted
+once it is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from ralnode.api import Block, FileSlice
+from ralnode.api.limits import MIB
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Built, FileBuilder, Leaf
+from ralnode.dag.profile import Profile
+from ralnode.dag.walk import Dag
+from ralnode.files.ingest.model import FILE, Item, Made
+from ralnode.localfs.hashing import Part
+
+CHECKPOINT_BYTES: Final = 64 * MIB
+"""Content between two checkpoints inside a file. An interruption costs this and what was being stored."""
+_QUICK_LINKS: Final = 2048
+_QUICK_LEAVES: Final = 32
+
+
+@dataclass(slots=True)
+class LinkedRun:
+    """Leaves that lie behind each other in a file."""
+
+    item: Item
+    slices: list[FileSlice]
+
+
+@dataclass(slots=True)
+class Checkpoint:
+    """Leaves `number * leaves_per_checkpoint(profile)` and following of a file that is not finished."""
+
+    item: Item
+    number: int
+    leaves: list[Leaf]
+
+
+@dataclass(slots=True)
+class Output:
+    """To be stored, and then noted."""
+
+    blocks: list[Block] = field(default_factory=list)
+    runs: list[LinkedRun] = field(default_factory=list)
+    checkpoints: list[Checkpoint] = field(default_factory=list)
+    made: list[Made] = field(default_factory=list)
+    file_count: int = 0
+    content_bytes: int = 0
+    reused_bytes: int = 0
+
+    @property
+    def finished(self) -> list[tuple[Item, Built]]:
+        """Files that were read to their end."""
+        return [(made.item, made.built) for made in self.made if made.built is not None and made.dag is not None]
+
+
+def leaves_per_checkpoint(profile: Profile) -> int:
+    return max(1, CHECKPOINT_BYTES // profile.chunk_bytes)
+
+
+class _OpenFile:
+    __slots__ = ("builder", "dag", "interior", "item", "leaf_count", "slices", "waiting")
+
+    def __init__(self, item: Item, profile: Profile) -> None:
+        self.item = item
+        self.builder = FileBuilder(profile)
+        self.dag = Dag()
+        self.interior: set[bytes] = set()
+        self.leaf_count = 0
+        self.waiting: list[Leaf] = []
+        """Since the last checkpoint."""
+        self.slices: list[FileSlice] = []
+        """Not handed out yet."""
+
+
+class Assembly:
+    def __init__(self, profile: Profile) -> None:
+        self._profile = profile
+        self._per_checkpoint = leaves_per_checkpoint(profile)
+        self._file: _OpenFile | None = None
+        self._failed: Item | None = None
+
+    def take(self, parts: Sequence[Part]) -> Output:
+        output = Output()
+        for part in parts:
+            self._take(part, output)
+        return output
+
+    def is_quick(self, parts: Sequence[Part]) -> bool:
+        """Whether `take` is done sooner than a thread could begin with it: the middle of a file. At most one node of
+        2,048 links is made then, in 2 ms."""
+        if self._profile.max_links > _QUICK_LINKS or len(parts) > 1:
+            return False
+        return all(part.item.kind == FILE and not part.is_last and len(part.leaves) <= _QUICK_LEAVES for part in parts)
+
+    def _take(self, part: Part, output: Output) -> None:
+        item = part.item
+        output.content_bytes += part.content_bytes
+        if part.has_failed or item is self._failed:
+            self._file, self._failed = None, item
+        elif item.kind != FILE:
+            output.made.append(Made(item))
+        elif part.same is not None:
+            output.reused_bytes += part.content_bytes
+            output.file_count += 1
+            output.made.append(Made(item, same=part.same))
+        elif part.known is not None:
+            output.reused_bytes += part.content_bytes
+            output.file_count += 1
+            output.made.append(Made(item, part.known))
+        elif part.is_last and len(part.leaves) == 1 and self._file is None and not part.is_resumed:
+            self._single_leaf(part, output)
+        else:
+            self._leaves(part, output)
+
+    @staticmethod
+    def _single_leaf(part: Part, output: Output) -> None:
+        """Finish a file whose only leaf is its root, which needs no builder and no checkpoint."""
+        (leaf,) = part.leaves
+        dag = Dag(content_bytes=leaf.content_bytes)
+        dag.leaves.append(cids.to_key(leaf.cid), leaf.stored_bytes)
+        output.blocks += part.blocks
+        output.runs += [LinkedRun(part.item, part.slices)] if part.slices else []
+        output.made.append(Made(part.item, Built(*leaf), dag))
+        output.file_count += 1
+
+    def _leaves(self, part: Part, output: Output) -> None:
+        file = self._file
+        if file is None or file.item is not part.item:
+            file = self._file = _OpenFile(part.item, self._profile)
+        output.blocks += part.blocks
+        output.reused_bytes += part.content_bytes if part.is_resumed else 0
+        file.slices += part.slices
+        keys = b"".join([cids.to_key(leaf.cid) for leaf in part.leaves])
+        file.dag.leaves.extend_known(keys, [leaf.stored_bytes for leaf in part.leaves])
+        self._interior(file, file.builder.add_all(part.leaves), output)
+        if part.is_resumed:
+            file.leaf_count += len(part.leaves)
+        else:
+            self._count(file, part.leaves, output)
+        if part.is_last:
+            self._end(file, output)
+
+    def _count(self, file: _OpenFile, leaves: Sequence[Leaf], output: Output) -> None:
+        """Slices are handed out with the checkpoint that they belong to, so that its blocks are durable before it is."""
+        file.waiting += leaves
+        file.leaf_count += len(leaves)
+        while len(file.waiting) >= self._per_checkpoint:
+            number = (file.leaf_count - len(file.waiting)) // self._per_checkpoint
+            output.checkpoints.append(Checkpoint(file.item, number, file.waiting[: self._per_checkpoint]))
+            del file.waiting[: self._per_checkpoint]
+            self._hand_out(file, output)
+
+    def _end(self, file: _OpenFile, output: Output) -> None:
+        self._hand_out(file, output)
+        built, blocks = file.builder.finish()
+        self._interior(file, blocks, output)
+        file.dag.content_bytes = built.content_bytes
+        output.made.append(Made(file.item, built, file.dag))
+        output.file_count += 1
+        self._file = None
+
+    @staticmethod
+    def _interior(file: _OpenFile, blocks: Sequence[Block], output: Output) -> None:
+        output.blocks += blocks
+        for block in blocks:
+            if block.key not in file.interior:  # zeros lead to the same node again and again
+                file.interior.add(block.key)
+                file.dag.interior.append(block.key)
+                file.dag.interior_bytes += len(block.data)
+
+    @staticmethod
+    def _hand_out(file: _OpenFile, output: Output) -> None:
+        if file.slices:
+            output.runs.append(LinkedRun(file.item, file.slices))
+            file.slices = []

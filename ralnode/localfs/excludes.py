@@ -1,0 +1,84 @@
+"""Which entries of a local folder are not meant to be stored: `--exclude`, `.ralignore` files, and litter."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import UsageError
+from ralnode.localfs.gitignore import Pattern, PatternError, split_lines
+
+IGNORE_FILE: Final = b".ralignore"
+_LITTER: Final = frozenset({
+    b".DS_Store", b".Spotlight-V100", b".Trashes", b".fseventsd", b"Thumbs.db", b"desktop.ini", b"$RECYCLE.BIN",
+    b"System Volume Information", b"@eaDir", b"#recycle", b"lost+found",
+})  # fmt: skip
+_LITTER_PREFIXES: Final = (b".Trash-", b".~lock.")
+
+
+@dataclass(frozen=True, slots=True)
+class Excludes:
+    """The patterns in force in one folder. As in git, the command's come first, then the nearest `.ralignore`."""
+
+    given: tuple[Pattern, ...] = ()
+    from_files: tuple[tuple[int, tuple[Pattern, ...]], ...] = ()
+    """Nearest first, each with the length of the path that leads to it."""
+    obeys_files: bool = True
+
+    @classmethod
+    def of(cls, patterns: Sequence[str], *, obeys_files: bool = True) -> Excludes:
+        """Compile patterns in gitignore syntax. A malformed one matches nothing; see `check_syntax`."""
+        return cls(_compile(map(os.fsencode, patterns)), obeys_files=obeys_files)
+
+    def entering(self, folder: bytes, local_path: bytes) -> Excludes:
+        """Add the `.ralignore` of a folder, given relative to the top and on disk. Raises OSError."""
+        file = Path(os.fsdecode(local_path + b"/" + IGNORE_FILE))
+        return self.with_file(folder, file.read_bytes()) if self.obeys_files and file.is_file() else self
+
+    def with_file(self, folder: bytes, content: bytes) -> Excludes:
+        """Add the patterns of a `.ralignore` that has this content, in a folder given relative to the top."""
+        patterns = _compile(split_lines(content))
+        return replace(self, from_files=((len(folder) + bool(folder), patterns), *self.from_files))
+
+    def match(self, path: bytes, *, is_folder: bool) -> bool | None:
+        """Tell whether an entry is excluded: False if `!pattern` asks for it, None if no pattern is about it.
+
+        The last matching pattern decides. The caller has already found that no folder above the entry is excluded.
+        """
+        for start, patterns in ((0, self.given), *self.from_files):
+            inside = path[start:]
+            for pattern in reversed(patterns):
+                if pattern.matches(inside, is_folder=is_folder):
+                    return not pattern.is_negated
+        return None
+
+
+def check_syntax(patterns: Iterable[str]) -> None:
+    """Raise UsageError if one of the patterns that a user has just given is malformed."""
+    for pattern in filter(None, patterns):
+        try:
+            Pattern.parse(os.fsencode(pattern))
+        except (PatternError, UnicodeError) as error:
+            raise UsageError(f"the pattern '{pattern}' would match nothing: {error}. Nothing was changed") from None
+
+
+def is_litter(name: bytes) -> bool:
+    """Tell whether an operating system or NAS makes entries of this name by itself."""
+    return name in _LITTER or name.startswith(_LITTER_PREFIXES)
+
+
+def is_data_folder(place: bytes) -> bool:
+    """Tell whether a folder holds a node's keys and blocks."""
+    return all(os.path.lexists(place + name) for name in (b"/cluster.secret", b"/storage.lock"))
+
+
+def _compile(lines: Iterable[bytes]) -> tuple[Pattern, ...]:
+    patterns = []
+    for line in lines:
+        with suppress(PatternError):  # as in git, the other lines still count
+            patterns.append(Pattern.parse(line))
+    return tuple(patterns)

@@ -1,0 +1,177 @@
+"""Walks a local file or folder depth first, names sorted, and tells what it would come to. Symlinks below are kept as such;
+the path that was given is itself followed. Blocking: call it in a thread."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from ralnode.api import LocalError, NotFoundError, UsageError
+from ralnode.api.filenames import escape_name, escape_path
+from ralnode.api.limits import FILE_NAME_BYTES_MAX
+from ralnode.api.paths import PATH_BYTES_MAX
+from ralnode.control.protocol.answers import SkippedFile
+from ralnode.dag.profile import Profile
+from ralnode.dag.tree import DEPTH_MAX
+from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
+from ralnode.localfs.excludes import IGNORE_FILE, Excludes, is_data_folder
+from ralnode.localfs.posix_acl import plain_mode
+
+
+@dataclass(frozen=True, slots=True)
+class Totals:
+    content_bytes: int
+    stored_bytes: int
+    """Upper bound of the blocks, with what the index needs for them."""
+    linked_bytes: int
+    """Likewise when the content stays where it is."""
+    here_bytes: int = 0
+    """Of the content, stored already by an earlier, interrupted add."""
+    entry_count: int = 0
+
+
+ENTRY_BYTES: Final = 512
+"""Upper bound of an entry's link in its directory and of a symlink, with 255-byte names."""
+_TARGET_BYTES_MAX: Final = 2028
+"""What a row's facts have room for beside the date."""
+LEAF_BYTES: Final = 256
+"""Upper bound of a leaf's link in its parent, and of its row in the index."""
+
+
+def resolve(path: Path) -> Path:
+    """The real place of what the user named. Raises NotFoundError."""
+    try:
+        return path.resolve(strict=True)
+    except (OSError, RuntimeError) as error:
+        raise NotFoundError(f"cannot read {path}: {_reason(error)}. Nothing was changed.") from error
+
+
+def pool_name(name: str) -> str:
+    """Return the name in the pool for a name on this machine's disk."""
+    return escape_name(os.fsencode(name))
+
+
+def text_of(name: str) -> str:
+    """Replace the bytes of a local path that are not UTF-8, as stored origins have it."""
+    return os.fsencode(name).decode("utf-8", "replace")
+
+
+def measure(items: Iterable[Item], profile: Profile) -> Totals:
+    """Add up what storing these items would take."""
+    content = stored = linked = 0
+    for item in items:
+        size = item.stamp.size_bytes
+        content += size
+        stored += ENTRY_BYTES + (profile.stored_bytes(size) if item.kind == FILE else 0)
+        linked += ENTRY_BYTES + LEAF_BYTES * (1 + size // profile.chunk_bytes)
+    return Totals(content, stored, linked)
+
+
+@dataclass(slots=True)
+class Selection:
+    """Makes one scan obey patterns and `.ralignore` files, and go on after a failure. Collects what became of the entries."""
+
+    excludes: Excludes
+    prefix_bytes: int | None = None
+    """The length of the destination, with its slash. None if the limits of the pool's paths do not apply."""
+    left_out: list[SkippedFile] = field(default_factory=list)
+    keeps_sent: bool = False
+    sent: list[Item] = field(default_factory=list)
+    """Only the links, unless it `keeps_sent`."""
+
+
+def scan(top: Path, *, hidden: bool, selection: Selection | None = None) -> Iterator[Item]:
+    """Yield every entry, directories before what is in them, except names that are too long once they are escaped.
+
+    Raises LocalError for what cannot be read and UsageError for what cannot be stored; with a `selection`, only for `top`.
+    """
+    try:
+        first = local_item(os.fsencode(top), (), top.stat())
+        if selection and is_data_folder(first.local_path):
+            raise UsageError(f"{top} is the data folder of a node, and cannot be added; see `ralnode backup`")
+        yield from _Scan(hidden, selection).walk(first, selection.excludes if selection else Excludes())
+    except OSError as error:
+        raise LocalError(f"cannot read {os.fsdecode(error.filename or top)}: {_reason(error)}") from error
+
+
+@dataclass(frozen=True, slots=True)
+class _Scan:
+    hidden: bool
+    selection: Selection | None
+
+    def walk(self, item: Item, excludes: Excludes) -> Iterator[Item]:
+        names = []
+        if item.kind == DIRECTORY:
+            if len(item.path) >= DEPTH_MAX:
+                raise UsageError(f"cannot add {item.display_name}: folders are more than {DEPTH_MAX} deep")
+            with os.scandir(item.local_path) as found:
+                names = sorted((entry.name, entry.is_dir(follow_symlinks=False)) for entry in found)
+            if self.selection and (IGNORE_FILE, False) in names:
+                excludes = excludes.entering(b"/".join(item.path), item.local_path)
+        yield item
+        for name, is_folder in names:
+            path, place = (*item.path, name), item.local_path + b"/" + name
+            try:
+                skipped = self._reason_to_skip(path, place, excludes, is_folder=is_folder)
+                if skipped is None:
+                    yield from self.walk(self._storable(local_item(place, path, os.lstat(place))), excludes)
+            except (OSError, UsageError) as error:
+                if self.selection is None:
+                    raise
+                skipped = "failed", brief_reason(error, os.fsdecode(place))
+            if skipped and self.selection:
+                self.selection.left_out.append(SkippedFile(escape_path(b"/".join(path)), *skipped))
+
+    def _reason_to_skip(
+        self, path: tuple[bytes, ...], place: bytes, excludes: Excludes, *, is_folder: bool
+    ) -> tuple[str, str] | None:
+        is_excluded = excludes.match(b"/".join(path), is_folder=is_folder)
+        if is_excluded:
+            return "excluded", "excluded"
+        if is_excluded is None and path[-1].startswith(b".") and not self.hidden:
+            is_obeyed = path[-1] == IGNORE_FILE and excludes.obeys_files
+            return ("excluded", "excluded") if is_obeyed else ("hidden", "hidden; --hidden adds them too")
+        if len(escape_name(path[-1]).encode()) > FILE_NAME_BYTES_MAX:
+            return "failed", "its name is too long"
+        if self.selection and is_folder and is_data_folder(place):
+            return "data folder", "the data folder of a node"
+        return None
+
+    def _storable(self, item: Item) -> Item:
+        if self.selection and self.selection.prefix_bytes is not None:
+            if self.selection.prefix_bytes + len(item.pool_path.encode()) > PATH_BYTES_MAX:
+                raise UsageError(f"its path is too long: more than {PATH_BYTES_MAX:,} bytes")
+            if item.target and len(item.facts.target.encode()) > _TARGET_BYTES_MAX:
+                raise UsageError("the target of the link is too long")
+        return item
+
+
+def brief_reason(error: Exception, name: str) -> str:
+    """Return an error's message for a list of files: without the file's name, and without what it says of the whole add."""
+    text = _reason(error).removeprefix("cannot add ").removeprefix("cannot read ")
+    text = text.removeprefix(f"{name}: ").removeprefix(f"{name} ")
+    return text_of(text.replace(". Nothing was added", "").rstrip("."))
+
+
+def local_item(place: bytes, path: tuple[bytes, ...], found: os.stat_result) -> Item:
+    """Describe an entry on disk. Raises UsageError for a pipe, socket or device, and OSError."""
+    origin, mode = os.fsdecode(place), plain_mode(place, found.st_mode)
+    if stat.S_ISREG(found.st_mode):
+        return Item(path, FILE, stamp_of(found), origin, place, is_executable=bool(mode & 0o100), mode=mode)
+    if stat.S_ISDIR(found.st_mode):
+        return Item(path, DIRECTORY, Stamp(0, found.st_mtime_ns, found.st_ino), origin, place, mode=mode)
+    if stat.S_ISLNK(found.st_mode):
+        return Item(path, SYMLINK, Stamp(0, found.st_mtime_ns, found.st_ino), origin, place, os.readlink(place))  # noqa: PTH115 - bytes
+    raise UsageError(f"cannot add {origin}: it is neither a file, a folder nor a symbolic link. Nothing was added.")
+
+
+def stamp_of(found: os.stat_result) -> Stamp:
+    return Stamp(found.st_size, found.st_mtime_ns, found.st_ino, found.st_ctime_ns)
+
+
+def _reason(error: BaseException) -> str:
+    return getattr(error, "strerror", None) or str(error) or type(error).__name__

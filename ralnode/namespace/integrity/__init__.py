@@ -1,0 +1,1 @@
+"""Detects damage to `names.db` and repairs it."""

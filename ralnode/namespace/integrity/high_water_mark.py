@@ -1,0 +1,74 @@
+"""`names.witness`: how far `names.db` had got at its last commit, so that an older table is recognised.
+
+It is overwritten after each commit and never synced. A power cut can thus leave it behind the table, but never ahead.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+import zlib
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from ralnode.api import LocalError
+from ralnode.api.disk_errors import is_damage
+from ralnode.namespace.integrity.checksums import digest_of
+from ralnode.namespace.model.rows import WRITER_BYTES, Writer
+from ralnode.namespace.model.table import FILE as TABLE_FILE
+from ralnode.namespace.model.table import Table
+
+FILE: Final = "names.witness"
+_HEAD: Final = struct.Struct(">II")
+"""The length and the CRC-32 of what follows: the digest of the rows, then the counters."""
+_DIGEST_BYTES: Final = 8
+_COUNTER: Final = struct.Struct(f">{WRITER_BYTES}sQ")
+
+
+class Testimony(NamedTuple):
+    digest: int | None
+    seen: Mapping[Writer, int]
+
+
+class Witness:
+    def __init__(self, folder: Path) -> None:
+        self._path = folder / FILE
+        self._written = b""
+
+    def read(self) -> Testimony:
+        """Return what was written last; nothing if the file is missing or damaged. Raises LocalError for a passing error."""
+        try:
+            data = self._path.read_bytes()
+        except OSError as error:
+            if not is_damage(error, disk_answers=True):
+                raise LocalError(f"cannot read {self._path}: {error.strerror}. Nothing was changed") from error
+            data = b""
+        with suppress(struct.error):
+            length, crc = _HEAD.unpack_from(data)
+            body = data[_HEAD.size :][:length]
+            if body and zlib.crc32(body) == crc:
+                return Testimony(int.from_bytes(body[:_DIGEST_BYTES]), dict(_COUNTER.iter_unpack(body[_DIGEST_BYTES:])))
+        return Testimony(None, {})
+
+    def write(self, table: Table) -> None:
+        """Record the table's state after a commit. That stands even if this fails, as on a full disk."""
+        with suppress(OSError, OverflowError, struct.error, table.db.Error):
+            counters = b"".join(_COUNTER.pack(*each) for each in table.seen().items())
+            body = digest_of(table.db).to_bytes(_DIGEST_BYTES) + counters
+            if body != self._written:
+                descriptor = self._open()
+                try:
+                    os.write(descriptor, _HEAD.pack(len(body), zlib.crc32(body)) + body)
+                finally:
+                    os.close(descriptor)
+                self._written = body
+
+    def _open(self) -> int:
+        """Create the file only beside its table, and so never in the mount point of a disk that has gone."""
+        try:
+            return os.open(self._path, os.O_WRONLY | os.O_NOFOLLOW)
+        except FileNotFoundError:
+            self._path.with_name(TABLE_FILE).stat()
+        return os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600)

@@ -1,0 +1,343 @@
+"""Makes a new `names.db` from every good record of a damaged one, which is kept aside. Everything here blocks.
+
+What is found is merged into an empty table like a peer's news. What is not found is recorded as in repair_state.py.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from functools import reduce
+from itertools import groupby
+from operator import xor
+from pathlib import Path
+from typing import Any, Final
+
+from ralnode.api import LocalError
+from ralnode.api.database import database_error, database_uri
+from ralnode.api.disk_errors import is_sqlite_io_failure
+from ralnode.api.files import sync_folder
+from ralnode.api.limits import MIB
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.integrity import loss_wait, repair_state
+from ralnode.namespace.integrity.checksums import (
+    ENTRIES,
+    META,
+    ROWS,
+    WRITERS,
+    DamagedError,
+    Part,
+    checksum,
+    row_checksum,
+)
+from ralnode.namespace.integrity.high_water_mark import Testimony, Witness
+from ralnode.namespace.integrity.page_reader import Pages
+from ralnode.namespace.integrity.readability import require_readable
+from ralnode.namespace.integrity.repair_state import RowSet
+from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Id, Row, Runs, Writer, entry_of, join, joined, node_of
+from ralnode.namespace.model.table import FILE, Table
+from ralnode.namespace.sync.merge import News, is_same_version, merge, read_entry, read_row
+from ralnode.namespace.write.batch import WriteBatch
+
+UNCHECKED_FILE: Final = f"{FILE}-unchecked"
+"""Left by a start that ended before its table was checked. Damage may be why, so the next start checks first."""
+_CHECKED_AT_ONCE_BYTES_MAX: Final = 16 * MIB
+"""40,000 rows, which take under a second."""
+_BUILDING: Final = f"{FILE}.new"
+_ENDINGS: Final = ("-wal", "-shm", "")
+_HEADER: Final = b"\x02\x02\x00\x40\x20\x20"
+"""Bytes 18 to 23 of every file in WAL mode. With others SQLite may read it, but never write."""
+_NUMBERS: Final = ("clock", "expired", "lost", loss_wait.REMAINING, repair_state.DIFFERING)
+_ROW, _SUM, _PAIR = (False, 19), (False, 5), (False, 2)
+_WRITER, _ENTRY, _DIGEST = (True, 5), (True, 10), (True, 3)
+"""The shapes of records, as page_reader.py names them. Pairs are those of `meta`, and of two indexes."""
+
+
+def open_table(
+    folder: Path, writer: Writer, machine: str, say: Callable[[str, str], None], *, may_defer: bool = False
+) -> Table:
+    """Open and check a node's table, and salvage it if it is damaged. No connection to it may be open.
+
+    `writer` is an unused name of this node; `say` takes a level and a line for the log. With `may_defer` the rows of
+    a large table are left unchecked (`Table.is_checked`), and `UNCHECKED_FILE` is made. Raises LocalError.
+    """
+    path = folder / FILE
+    try:
+        if not path.exists() and (folder / _BUILDING).exists():  # killed between the last two steps of a salvage
+            (folder / _BUILDING).rename(path)
+        try:
+            with suppress(DamagedError):  # a read that has failed once looks like damage, too
+                return _open(path, say, may_defer=may_defer)
+            require_readable(path)
+            return _open(path, say, may_defer=False)
+        except DamagedError as error:
+            require_readable(path)
+            saved = _rebuild(path, writer, machine)
+            aside = _move_aside(path)
+            (folder / _BUILDING).rename(path)
+            sync_folder(folder)
+            say("error", f"{error}. {saved} The damaged file is kept as {aside}")
+    except OSError as error:
+        raise LocalError(f"cannot use the table of names {path}: {error.strerror}. Nothing is lost") from error
+    except sqlite3.Error as error:
+        raise database_error(f"cannot repair {path}", error) from error
+    return Table(path)
+
+
+def _open(path: Path, say: Callable[[str, str], None], *, may_defer: bool) -> Table:
+    _check_header(path)
+    table = Table(path, defers_check=_may_defer(path) and may_defer, report=lambda line: say("info", line))
+    if not table.is_checked:
+        with suppress(OSError):
+            path.with_name(UNCHECKED_FILE).touch(0o600)
+    return table
+
+
+def _may_defer(path: Path) -> bool:
+    """Tell whether the table is large, and no earlier start has failed while it was unchecked."""
+    try:
+        path.with_name(UNCHECKED_FILE).unlink()
+    except FileNotFoundError:
+        return path.exists() and path.stat().st_size > _CHECKED_AT_ONCE_BYTES_MAX
+    except OSError:
+        pass
+    return False
+
+
+def _check_header(path: Path) -> None:
+    with suppress(OSError), path.open("rb") as file:
+        if (found := file.read(24)[18:]) and found != _HEADER and found[:2] != b"\x01\x01":
+            raise DamagedError("its header is wrong")
+
+
+def _move_aside(path: Path) -> Path:
+    number = 1
+    while (aside := path.with_name(f"{path.stem}-damaged-{number}{path.suffix}")).exists():
+        number += 1
+    for ending in _ENDINGS:  # the WAL first: the new table must not take the changes of the old one
+        with suppress(FileNotFoundError):
+            Path(f"{path}{ending}").rename(f"{aside}{ending}")
+    return aside
+
+
+def _rebuild(path: Path, writer: Writer, machine: str) -> str:
+    """Write the new table beside the old one, and return a sentence on what was saved."""
+    _checkpoint(path)
+    building = path.with_name(_BUILDING)
+    for ending in _ENDINGS:
+        Path(f"{building}{ending}").unlink(missing_ok=True)
+    with path.open("rb") as file:
+        remains = _Remains(Pages(file), Witness(path.parent).read())
+    with closing(Table(building)) as table:
+        table.db.execute("BEGIN")
+        remains.write(table, writer, machine)
+        table.db.execute("COMMIT")
+        if table.db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
+            raise LocalError(f"cannot repair {path}: another program has {building} open. Nothing is lost")
+    if remains.is_whole:
+        return f"All {len(remains.rows):,} rows were saved."
+    return f"{len(remains.rows):,} rows were saved; the others come back from any machine that knows them."
+
+
+def _checkpoint(path: Path) -> None:
+    """Move the WAL into the file, unless the damage prevents that. A failing disk must not cost the WAL's rows."""
+    try:
+        with suppress(ValueError), closing(sqlite3.connect(database_uri(path), uri=True)) as db:
+            db.execute("PRAGMA wal_checkpoint")
+    except sqlite3.Error as error:
+        if is_sqlite_io_failure(error):
+            raise
+        require_readable(path)
+
+
+@dataclass(slots=True)
+class _Sums:
+    """The checksums that were found of one part, by (id, number), and its digest."""
+
+    found: dict[tuple[Any, Any], Any] = field(default_factory=dict)
+    digest: Any = None
+
+    @property
+    def are_whole(self) -> bool:
+        return bool(_xor(self.found.values()) == self.digest)
+
+    def allows(self, key: tuple[Any, Any], computed: int) -> bool:
+        """Tell whether a record matches its checksum, or that checksum may be what is lost."""
+        return bool(self.found.get(key, computed) == computed)
+
+
+def _xor(sums: Iterable[Any]) -> int:
+    return reduce(xor, (each for each in sums if type(each) is int), 0)
+
+
+class _Remains:
+    """What can be trusted of a damaged file: a record that matches its checksum, or all of a part that match its digest."""
+
+    def __init__(self, pages: Pages, testimony: Testimony) -> None:
+        self._found: dict[tuple[bool, int], list[list[Any]]] = {each: [] for each in (_PAIR, _WRITER, _ENTRY, _DIGEST)}
+        self._sums = {number: _Sums() for number in (ROWS, META.number, WRITERS.number, ENTRIES.number)}
+        for has_rowid, values in pages.records({_SUM, *self._found}):
+            if (shape := (has_rowid, len(values))) != _SUM:
+                self._found[shape].append(values)
+            elif values[0] in self._sums:
+                self._sums[values[0]].found[values[1], values[2]] = values[3]
+        digests = {part: digest for part, _, digest in self._found[_DIGEST]}
+        for number, sums in self._sums.items():
+            sums.digest = digests.get(number)
+        has_sums = testimony.digest is not None or any(each.found or each.digest for each in self._sums.values())
+        self._is_checked = has_sums and not digests.get(0)
+        """False for the file of an earlier release, where only what is malformed can be told from the rest."""
+        self._meta: dict[str, Any] = {}
+        for key, value in self._good(META, [each for each in self._found[_PAIR] if _is_meta(*each)]):
+            self._meta.setdefault(key, value)  # `meta` begins earlier in the file
+        self._counted = {each[0]: each[1:] for each in self._good(WRITERS, self._found[_WRITER]) if _is_writer(each)}
+        self._writers = {number: name for name, number in self._found[_PAIR] if _is_name(name) and type(number) is int}
+        self._writers |= {number: each[0] for number, each in self._counted.items()}
+        self.rows: dict[Id, Row] = {}
+        self._read_rows(pages, testimony)
+        self._testimony = testimony
+
+    def _good(self, part: Part, records: list[list[Any]]) -> list[list[Any]]:
+        sums, records = self._sums[part.number], [each[: len(part.columns)] for each in records]
+        if not self._is_checked or _xor(checksum(*each) for each in records) == sums.digest:
+            return records
+        if sums.are_whole:
+            return [each for each in records if sums.found.get((each[0], 0)) == checksum(*each)]
+        return [each for each in records if sums.allows((each[0], 0), checksum(*each))]
+
+    def _read_rows(self, pages: Pages, testimony: Testimony) -> None:
+        sums, computed, doubtful = self._sums[ROWS], dict[Id, int](), dict[Id, Row]()
+        are_sums_whole = self._is_checked and _xor(sums.found.values()) in (sums.digest, testimony.digest)
+        for _, (number_of_writer, number, _entry, *values, _shown) in pages.records({_ROW}):
+            writer = self._writers.get(number_of_writer)
+            if writer is None or (row := _row(writer, number, values)) is None:
+                continue
+            found, key = row_checksum(writer, (number, *values)), (number_of_writer, number)
+            if self._is_checked and sums.found.get(key) == found:
+                self.rows[row.id], computed[row.id] = row, found
+            elif self._is_checked and (are_sums_whole or key in sums.found):
+                doubtful[row.id] = row
+                computed.setdefault(row.id, found)
+            elif (other := self.rows.setdefault(row.id, row)) is row:
+                computed[row.id] = found
+            elif is_same_version(row, other):
+                self.rows[row.id] = join(row, other)
+        for rows in (self.rows, doubtful | self.rows):
+            self._digest = _xor(computed[each] for each in rows)
+            self.is_whole = self._is_checked and self._digest in (sums.digest, testimony.digest)
+            if self.is_whole:
+                self.rows = rows
+                break
+        self._expected = [key for key in sums.found if type(key[1]) is int] if are_sums_whole else None
+        """The keys of all rows that there were, if that is known."""
+
+    def write(self, table: Table, me: Writer, machine: str) -> None:
+        """Fill an empty table. Each row that has ended counts as changed by `me`, which replaces the lost `changes`."""
+        entries = self._entries()
+        writers = self._counters(entries, {node_of(me): machine})
+        places = {each[0]: place for place, each in enumerate(writers)}
+        changed = [(len(writers), 1)]
+        times = (time for row in self.rows.values() for time in (row.born, row.ended) if time != NEVER)
+        news = News(
+            expired=self._meta.get("expired", 0),
+            latest=max(self._meta.get("clock", 0), max(times, default=0)),
+            writers=[*writers, (me, machine, 1, 0)],
+            entries=[(*each[:5], places[writer], each[6]) for each, writer in entries if writer],
+            held=None,
+            rows=lambda _text="": (
+                (row, changed if row.ended != NEVER or row.is_beside else []) for row in self.rows.values()
+            ),
+        )
+        table.number_of(me, machine)
+        merge(WriteBatch(table, me, 0), news)
+        for key in ("lost", repair_state.ENDED, *repair_state.FLAGS):
+            table.set_value(key, self._meta.get(key, 0))
+        if remaining_ms := self._meta.get(loss_wait.REMAINING):
+            table.set_value(loss_wait.REMAINING, remaining_ms)
+        if self._has_forgotten(repair_state.WANTED):
+            loss_wait.begin(table, news.latest)
+        table.set_value("is_used", int(bool(self.rows) or self.is_whole))  # else it is lost altogether
+        self._record_lack(table, {each[0]: each[2] for each in writers if each[2]}, {each[0] for each, _ in entries})
+
+    def _has_forgotten(self, key: str) -> bool:
+        """Tell whether a value of `meta` is damaged that was not 0."""
+        unset = checksum(key, 0)
+        return key not in self._meta and self._sums[META.number].found.get((key, 0), unset) != unset
+
+    def _entries(self) -> list[tuple[tuple[str, int, int, str, int, int, int], Writer | None]]:
+        """Return the good entries, each with the writer of its options if it has any."""
+        found = []
+        for _, *values in self._good(ENTRIES, self._found[_ENTRY]):
+            with suppress(ValueError):
+                entry = read_entry(values, NEVER)
+                if not entry[4] or entry[5] in self._writers:
+                    found.append((entry, self._writers.get(entry[5])))
+        return found
+
+    def _counters(
+        self, entries: Iterable[tuple[tuple[Any, ...], Writer | None]], machines: dict[bytes, str]
+    ) -> list[tuple[Writer, str, int, int]]:
+        """Return the writers. One whose record is damaged gets the highest number that it is known to have reached."""
+        seen = dict(self._testimony.seen) if self._digest == self._testimony.digest else {}
+        reached = [*self.rows, *((writer, each[6]) for each, writer in entries if writer), *self._expected_ids()]
+        for writer, number in reached:
+            seen[writer] = max(number, seen.get(writer, 0))
+        machines |= {node_of(writer): machine for writer, machine, _, _ in self._counted.values()}
+        found = {writer: (writer, machines.get(node_of(writer), ""), number, number) for writer, number in seen.items()}
+        for writer, machine, number, gone in self._counted.values():
+            found[writer] = (writer, machine, max(number, 0 if self._is_checked else seen.get(writer, 0)), gone)
+        return list(found.values())
+
+    def _expected_ids(self) -> Iterator[Id]:
+        return (Id(self._writers[writer], number) for writer, number in self._expected or () if writer in self._writers)
+
+    def _record_lack(self, table: Table, seen: Mapping[Writer, int], good_entries: set[str]) -> None:
+        named = {entry_of(row.path) for row in self.rows.values() if not row.path.startswith(HIDDEN)}
+        repair_state.want_options(table, named - good_entries, seen)
+        had_holes = self._meta.get(repair_state.HOLES) or self._has_forgotten(repair_state.HOLES)
+        runs: dict[Writer, list[tuple[int, int]]] = {}
+        if had_holes or (not self.is_whole and self._expected is None):  # nobody can tell the lost from the expired
+            taken = _runs_of(self.rows)
+            runs = {writer: repair_state.gaps(taken.get(writer, ()), 1, number) for writer, number in seen.items()}
+        elif not self.is_whole:
+            runs = _runs_of(set(self._expected_ids()) - self.rows.keys())
+        lacks_machines = not seen.keys() <= {each[0] for each in self._counted.values()}
+        if had_holes or not self.is_whole or lacks_machines or table.value(repair_state.OPTIONS_LOST):
+            RowSet(runs).store(table, repair_state.HOLES)
+        if not self.is_whole:
+            repair_state.want(table, {writer: each[-1][1] for writer, each in runs.items() if each}, also_if_seen=True)
+
+
+def _runs_of(rows: Iterable[Id]) -> dict[Writer, list[tuple[int, int]]]:
+    return {
+        writer: Runs.unpack(Runs.pack(row.number for row in group))
+        for writer, group in groupby(sorted(rows), key=lambda row: row.writer)
+    }
+
+
+def _is_meta(key: Any, value: Any) -> bool:
+    """Tell a pair of `meta` from most of the index of entries."""
+    if key in (repair_state.HOLES, repair_state.ENDED, repair_state.WANTED, repair_state.OPTIONS_LOST):
+        return value == 0 or type(value) is str
+    return key in _NUMBERS and type(value) is int and 0 <= value < NEVER
+
+
+def _is_name(value: Any) -> bool:
+    return type(value) is bytes and len(value) == WRITER_BYTES
+
+
+def _is_writer(record: list[Any]) -> bool:
+    _, name, machine, *numbers = record
+    return _is_name(name) and type(machine) is str and all(type(each) is int and 0 <= each < NEVER for each in numbers)
+
+
+def _row(writer: Writer, number: Any, values: list[Any]) -> Row | None:
+    """Return the row of these values, if any peer would accept it."""
+    parent, name, *rest = values
+    if type(parent) is str and type(name) is str:
+        with suppress(ValueError):
+            row, _ = read_row([0, number, joined(parent, name), *rest, []], [(writer, "", 0, 0)])
+            return row if (row.ended == NEVER) == (row.until == NEVER) else None
+    return None

@@ -1,0 +1,1 @@
+"""The rows of the namespace, their schema, and the rules that apply to them."""

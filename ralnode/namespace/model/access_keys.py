@@ -1,0 +1,44 @@
+"""Keys for programs, as rows that people are not shown: so every node knows them, and a removal reaches all of them. Their secrets are
+not here."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from ralnode.api import Facts, NotFoundError, RefusedError
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.engine.events import GivenKey
+from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts, joined
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+KEYS: Final = f"{HIDDEN}keys"
+KEYS_MAX: Final = 256
+
+
+def keys_in(table: Table) -> dict[str, GivenKey]:
+    found: dict[str, GivenKey] = {}
+    for name, row in islice(sorted(ReadTransaction(table).files_in(KEYS).items()), KEYS_MAX):
+        meta = decode_facts(row.facts).meta
+        if meta.keys() >= set(GivenKey._fields):
+            found[name] = GivenKey(**{field: meta[field] for field in GivenKey._fields})
+    return found
+
+
+def add_key(writing: WriteBatch, name: str, key: GivenKey) -> None:
+    """Raises RefusedError."""
+    there = keys_in(writing.table)
+    if name in there:
+        raise RefusedError(f"there is a key {name!r} already. Nothing was changed. To replace it, remove it first")
+    if len(there) >= KEYS_MAX:
+        raise RefusedError(f"there are {KEYS_MAX} keys already; remove one first. Nothing was changed")
+    writing.put(joined(KEYS, name), Content(Kind.FOLDER), encode_facts(Facts(meta=key._asdict())))
+
+
+def remove_key(writing: WriteBatch, name: str) -> None:
+    """Raises NotFoundError."""
+    if name not in keys_in(writing.table):
+        raise NotFoundError(f"there is no key {name[:80]!r}; see: ralnode key list")
+    writing.delete(joined(KEYS, name))

@@ -1,0 +1,67 @@
+"""Under which name people see each row, where several nodes have written to one path. Kept in the table (`shown`), so that looking is one
+query."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from ralnode.api import Root
+from ralnode.namespace.model.rows import NEVER, folders_above, joined, shown, split
+from ralnode.namespace.model.table import Table
+
+_FILE_AND_FOLDER: Final = """
+SELECT DISTINCT t.parent, t.name FROM (SELECT parent, name, iif(parent = '', name, parent || '/' || name) AS path FROM touched) t
+CROSS JOIN rows r ON r.parent = t.parent AND r.name = t.name AND r.ended = :never AND r.kind != 3
+WHERE EXISTS (SELECT 1 FROM rows x WHERE x.shown IS NOT NULL AND x.parent = t.path)
+OR EXISTS (SELECT 1 FROM rows x WHERE x.shown IS NOT NULL AND x.parent >= t.path || '/' AND x.parent < t.path || '0')
+"""
+
+
+def resolve(table: Table, paths: Iterable[str]) -> set[Root]:
+    """Brings what people see up to date at these paths, where rows have come or gone by merging. Returns as `resolve_one`."""
+    note_paths(table, paths)
+    return resolve_noted(table)
+
+
+def note_paths(table: Table, paths: Iterable[str]) -> None:
+    """Add paths to those that `resolve_noted` will look at in this transaction."""
+    groups = [split(path) for path in paths]
+    parents = {parent for parent, _ in groups if parent}
+    groups += {split(folder) for parent in parents for folder in (*folders_above(parent), parent)}
+    table.db.executemany("INSERT OR IGNORE INTO touched VALUES(?, ?)", groups)
+
+
+def resolve_noted(table: Table) -> set[Root]:
+    """Do `resolve` for the paths given to `note_paths`."""
+    db = table.db
+    several = (
+        "SELECT t.parent, t.name FROM touched t CROSS JOIN rows r ON r.parent = t.parent AND r.name = t.name AND r.ended = :never "
+        "GROUP BY t.parent, t.name HAVING count(*) > 1 OR max(r.beside) OR max(r.shown IS NOT r.name)"
+    )
+    clashing = {(parent, name) for parent, name in db.execute(several, {"never": NEVER})}
+    clashing |= set(db.execute(_FILE_AND_FOLDER, {"never": NEVER}))
+    taken = "SELECT r.parent, r.name FROM touched t CROSS JOIN rows r ON r.parent = t.parent AND r.shown = t.name AND r.name != t.name"
+    clashing |= {(parent, name) for parent, name in db.execute(taken)}
+    db.execute("DELETE FROM touched")
+    found = set[Root]()
+    for parent, name in sorted(clashing):
+        found |= resolve_one(table, joined(parent, name))
+    return found
+
+
+def resolve_one(table: Table, path: str) -> set[Root]:
+    """Returns the contents that may be under another name at the top of the pool now."""
+    rows, (parent, _) = table.live_at(path), split(path)
+
+    def is_taken(name: str) -> bool:
+        other = joined(parent, name)
+        return bool(table.live_at(other)) or table.has_below(other)
+
+    names = shown(rows, is_folder=table.has_below(path), machine_of=table.machine_of, is_taken=is_taken)
+    under = {each[0].id: name for name, each in names.items()}
+    table.db.executemany(
+        "UPDATE rows SET shown = ? WHERE writer = ? AND number = ?",
+        [(under.get(row.id), table.number_of(row.id.writer), row.id.number) for row in rows],
+    )
+    return {row.content.root for row in rows if row.content.root and not parent}

@@ -1,0 +1,97 @@
+"""What the rows of the table of names say of contents, as the engine is told it: each content once, as a `Source`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, Final, TypeAlias
+
+from ralnode.api import Root, Source
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.integrity.checksums import DamagedError
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import NEVER, Kind, entry_of, joined, node_of
+from ralnode.namespace.model.table import Table
+
+Position: TypeAlias = tuple[int, int]
+"""The key of a row."""
+
+START: Final[Position] = (-1, -1)
+_ROOTS_PER_QUERY: Final = 400
+"""Below what any SQLite allows of variables in one statement."""
+_COLUMNS: Final = (
+    "r.root, r.kind, r.parent, r.name, r.size, r.leaves, r.leaf_bytes, r.interiors, r.interior_bytes, r.born, r.writer, "
+    "iif(r.parent = '', coalesce(r.shown, e.name), e.name), e.copies, e.priority"
+)
+_BY_ENTRY: Final = (
+    f"SELECT {_COLUMNS}, count(r.shown), max(r.born + iif(r.shown IS NULL, 0, {NEVER})) AS last "
+    "FROM (VALUES {values}) t CROSS JOIN rows r ON r.root = t.column1 CROSS JOIN entries e ON e.id = r.entry "
+    "WHERE r.root != x'' GROUP BY r.root, r.entry ORDER BY r.root, last"
+)
+"""One for each entry that a content is in: of the latest row, those before that people see."""
+_IN_ORDER: Final = (
+    f"SELECT {_COLUMNS}, r.shown IS NOT NULL, r.number, "
+    "(SELECT 1 FROM rows o INDEXED BY by_root WHERE o.root = r.root AND o.root != x'' LIMIT 1 OFFSET 1) "
+    "FROM rows r CROSS JOIN entries e ON e.id = r.entry WHERE (r.writer, r.number) > (?, ?) AND r.root != x'' "
+    "ORDER BY r.writer, r.number LIMIT ?"
+)
+"""Rows as `_BY_ENTRY` would give them if they are alone with their content, their number, and whether they are not."""
+_TYPES: Final = (bytes, int, str, str, int, int, int, int, int, int, int, str, int, int)
+_ROOT, _PARENT, _NAME, _WRITER, _ENTRY, _COPIES, _PRIORITY, _SHOWN_COUNT = 0, 2, 3, 10, 11, 12, 13, 14
+
+
+def sources_of(table: Table, roots: Iterable[Root]) -> list[Source]:
+    """Return those of these contents that some row has, ascending by root."""
+    roots, found, maker = sorted(roots), list[Source](), _SourceMaker(table)
+    for start in range(0, len(roots), _ROOTS_PER_QUERY):
+        some = roots[start : start + _ROOTS_PER_QUERY]
+        rows = table.db.execute(_BY_ENTRY.format(values=",".join(["(?)"] * len(some))), some)
+        found += [maker.make(list(group)) for _, group in groupby(rows, itemgetter(_ROOT))]
+    return found
+
+
+def sources_after(table: Table, position: Position, row_count: int) -> tuple[list[Source], Position | None]:
+    """Return the contents of the next rows, and where to go on; None at the end. A content may come in several calls."""
+    rows, maker = table.db.execute(_IN_ORDER, (*position, row_count)).fetchall(), _SourceMaker(table)
+    found = [maker.make([row]) for row in rows if not row[-1]]
+    found += sources_of(table, {row[_ROOT] for row in rows if row[-1]})
+    return found, (rows[-1][_WRITER], rows[-1][-2]) if len(rows) == row_count else None
+
+
+class _SourceMaker:
+    def __init__(self, table: Table) -> None:
+        self._table = table
+        self._policies = Policies(table)
+        self._has_settings: dict[str, bool] = {}
+
+    def make(self, rows: Sequence[Sequence[Any]]) -> Source:
+        """Describe a content by one row of each entry that has it; the last one names it."""
+        for row in rows:
+            if tuple(map(type, row[: len(_TYPES)])) != _TYPES:  # a large table is read before it has been checked
+                raise DamagedError("a row has a field of the wrong type")
+        root, kind, parent, name, size, leaves, leaf_bytes, interiors, interior_bytes, born, writer = rows[-1][:11]
+        copies, priority = self._options(rows[0])
+        entries, file_count = [], 0
+        for row in rows:
+            if row is not rows[0]:
+                copies, priority = map(max, (copies, priority), self._options(row))
+            if row[_SHOWN_COUNT] and not row[_ENTRY].startswith(HIDDEN):
+                entries.append(row[_ENTRY])
+                file_count += row[_SHOWN_COUNT]
+        return Source(
+            root, joined(parent, name), size, leaves, leaf_bytes, interiors, interior_bytes, copies, priority,
+            kind == Kind.DAG, node_of(self._table.writer_of(writer)), born, tuple(sorted(entries)), file_count,
+        )  # fmt: skip
+
+    def _options(self, row: Sequence[Any]) -> tuple[int, int]:
+        """Return the most copies and the highest priority that any path of this entry with this content asks for."""
+        defaults, place = (row[_COPIES], row[_PRIORITY]), row[_PARENT] or row[_NAME]
+        if (has_settings := self._has_settings.get(place)) is None:
+            has_settings = self._has_settings[place] = bool(self._policies.in_entry(entry_of(place)))
+        if not has_settings:
+            return defaults
+        query = "SELECT DISTINCT parent, name FROM rows INDEXED BY by_root WHERE root = ? AND root != x''"
+        paths = (joined(*each) for each in self._table.db.execute(query, (row[_ROOT],)))
+        found = [self._policies.at(path, *defaults) for path in paths if entry_of(path) == entry_of(place)]
+        return max(each.copies for each in found), max(each.priority for each in found)

@@ -1,0 +1,67 @@
+"""What the row of a folder means.
+
+A folder needs no row while something is in it. It gets an *implied* row when something leaves it, so that it stays until it
+is deleted, or to hold an unusual mode.
+S3 knows only keys, so it is told which folders are *vacant* (nothing but implied rows) and which are *marked*
+(a client wrote the key `folder/`). Both stand in the facts, which older releases carry along unread. So does the
+metadata of a marked folder, with a sign before each name.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from ralnode.api import Facts, UsageError
+from ralnode.namespace.model.rows import Kind, Row, decode_facts, encode_facts
+from ralnode.namespace.model.table import Table
+
+IMPLIED: Final = encode_facts(Facts(meta={"folder": "implied"}))
+_IMPLIED_FIELDS: Final = IMPLIED[1:]
+"""Without the length of the array, since a mode may follow."""
+_MARKED: Final = {"folder": "marked"}
+_GIVEN: Final = "+"
+_CONTENT: Final = (
+    "SELECT 1 FROM rows WHERE shown IS NOT NULL AND (kind != 3 OR substr(facts, 2, length(:implied)) IS NOT :implied)"
+)
+_CONTENT_BELOW: Final = (
+    f"{_CONTENT} AND parent = :path UNION ALL {_CONTENT} AND parent >= :path || '/' AND parent < :path || '0' LIMIT 1"
+)
+
+
+def folder_facts(given: Facts, *, is_marked: bool) -> bytes:
+    """Encode the time and metadata of a folder that somebody made. Raises UsageError if they are too large."""
+    meta = {_GIVEN + name: value for name, value in given.meta.items()} | (_MARKED if is_marked else {})
+    facts = Facts(given.mtime_ms, meta=meta)
+    try:
+        encode_facts(replace(facts, mode=0o700), is_folder=True)  # a mode may be added later
+    except ValueError as error:
+        raise UsageError(f"{error}. Nothing was changed") from None
+    return encode_facts(facts)
+
+
+def given_facts(stored: Facts) -> Facts:
+    """Return what `folder_facts` was given."""
+    meta = {name.removeprefix(_GIVEN): value for name, value in stored.meta.items() if name.startswith(_GIVEN)}
+    return Facts(stored.mtime_ms, meta=meta)
+
+
+def is_implied(row: Row | None) -> bool:
+    """Tell whether a folder, given by its row if it has one, came about only by what was put into it."""
+    return row is None or (row.content.kind is Kind.FOLDER and row.facts.startswith(_IMPLIED_FIELDS, 1))
+
+
+def is_marked(row: Row | None) -> bool:
+    return (
+        row is not None and row.content.kind is Kind.FOLDER and _MARKED.items() <= decode_facts(row.facts).meta.items()
+    )
+
+
+def has_content(table: Table, folder: str) -> bool:
+    """Tell whether anything but implied folders is below a folder."""
+    return table.db.execute(_CONTENT_BELOW, {"path": folder, "implied": _IMPLIED_FIELDS}).fetchone() is not None
+
+
+def is_vacant(table: Table, folder: str, row: Row | None) -> bool:
+    """Tell whether nothing but implied folders is at and below a path."""
+    return bool(folder) and is_implied(row) and not has_content(table, folder)

@@ -1,0 +1,67 @@
+"""Settings that plugins keep for the whole pool, as hidden rows: every node knows them, and the latest write counts.
+
+The rows have the shape of those in access_keys.py, so 636bb0d stores and relays them without reading them. A value may be a
+secret: it lies in the row's facts, never in its path, and no entrance shows hidden rows.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from ralnode.api import Facts, RefusedError, UsageError
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.rows import Content, Kind, decode_facts, encode_facts, joined
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+SETTINGS: Final = f"{HIDDEN}settings"
+SETTINGS_MAX: Final = 4096
+"""Of one owner; they are read as a whole."""
+VALUE_BYTES_MAX: Final = 2000
+"""What a row's facts leave."""
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
+
+
+def read_settings(looking: ReadTransaction, owner: str) -> dict[str, str]:
+    """Return the values of one owner by key. Raises UsageError for a name that no owner can have."""
+    rows = looking.files_in(_folder(owner))
+    metas = {key: decode_facts(row.facts).meta for key, row in rows.items()}
+    return {key: meta["value"] for key, meta in metas.items() if "value" in meta}
+
+
+def write_settings(writing: WriteBatch, owner: str, changes: Mapping[str, str | None]) -> None:
+    """Set values, and delete the keys whose value is None. Raises UsageError or RefusedError before any change."""
+    folder = _folder(owner)
+    there = ReadTransaction(writing.table).files_in(folder).keys()
+    facts = {_checked(key): _facts(value) for key, value in changes.items() if value is not None}
+    deleted = (changes.keys() - facts.keys()) & there
+    if facts.keys() - there and len((there | facts.keys()) - deleted) > SETTINGS_MAX:
+        raise RefusedError(f"{owner} cannot have more than {SETTINGS_MAX} settings. Nothing was changed")
+    for key in sorted(deleted):
+        writing.delete(joined(folder, key))
+    for key, each in facts.items():
+        writing.put(joined(folder, key), Content(Kind.FOLDER), each)
+
+
+def _folder(owner: str) -> str:
+    return joined(SETTINGS, _checked(owner))
+
+
+def _checked(name: str) -> str:
+    if not _NAME.fullmatch(name):
+        raise UsageError(
+            f"{name[:80]!r} cannot name a setting: it needs 1 to 128 letters, digits, dots, hyphens or underscores, "
+            "a letter or digit first. Nothing was changed"
+        )
+    return name
+
+
+def _facts(value: str) -> bytes:
+    try:
+        if len(value.encode()) <= VALUE_BYTES_MAX:
+            return encode_facts(Facts(meta={"value": value}))
+    except ValueError:
+        pass  # the error below does not quote the value, which may be a secret
+    raise UsageError(f"a setting is UTF-8 text of at most {VALUE_BYTES_MAX} bytes. Nothing was changed")

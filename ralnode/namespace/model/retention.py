@@ -1,0 +1,291 @@
+"""Which deleted files and old versions may go, and which must stay. Only reads the table.
+
+1. A row that ends is kept for its path's `keep`.
+2. To make room, trash older than a week may go, but not under a `keep` that a user has set.
+3. Of the versions that a gateway replaced on one UTC day, those between the first and the latest get a day, and may go
+   earlier to make room for the same file. Not under a `keep` that a user has set.
+4. A replaced row is held until a later version has its copies, or the file is deleted. That overrides the rules above.
+5. Making room blanks rows, and never moves the date of the trash.
+6. A quota counts a folder's files, its trash and its names, and makes room only there. It never refuses a deletion.
+
+Holds and rule 3 are encoded in `until` (rows.py), which all releases merge by taking the minimum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from ralnode.api import Root
+from ralnode.api.paths import path_argument
+from ralnode.api.policy import QuotaError
+from ralnode.api.quantities import format_size
+from ralnode.namespace.model.hide_markers import marked_row
+from ralnode.namespace.model.name_sizes import FREE_NAME_BYTES, NAME_BYTES_SQL, name_bytes
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import DAY_MS, HOLD_MS, NEVER, STALE_MS, Content, Row, split
+from ralnode.namespace.model.table import Table, within
+
+ENDED: Final = f"r.until < {NEVER} AND r.root != x''"
+HAS_PRESENT_CONTENT: Final = (
+    f"EXISTS (SELECT 1 FROM rows p WHERE p.root = r.root AND p.root != x'' AND p.ended = {NEVER})"
+)
+HELD: Final = f"r.until < {NEVER} AND r.until >= {HOLD_MS}"
+
+
+class Victim(NamedTuple):
+    """A content that may go to make room, and the rows that name it."""
+
+    root: Root
+    size_bytes: int
+    rows: Sequence[Row]
+
+
+class Usage(NamedTuple):
+    """What counts against the quota of a folder."""
+
+    used_bytes: int
+    trash_bytes: int
+    """The part of `used_bytes` that only deleted files and old versions take."""
+    name_bytes: int
+    """The part of `used_bytes` that names take, present and former ones."""
+
+
+class Hold(NamedTuple):
+    """The held versions of one file, and all its versions that still have content."""
+
+    held: Sequence[Row]
+    versions: Sequence[Row]
+    was_moved: bool
+    """Whether its last version lives on under another name. That version is then held too, until it is confirmed."""
+
+    def released_by(self, confirmed: set[Root]) -> list[Row]:
+        """Return the rows of which a later version is among the confirmed contents, or no later version is left."""
+        last = max((row.born for row in self.versions), default=0)
+        safe = max((row.born for row in self.versions if row.content.root in confirmed), default=0)
+        is_waiting = self.was_moved and safe < last
+        return [row for row in self.held if row.ended <= safe or (row.ended > last and not is_waiting)]
+
+
+def holds(table: Table) -> list[Hold]:
+    """Return all files that have held versions. A mark is held with its row, and is among them once that is released."""
+    by_path: dict[str, list[Row]] = {}
+    for row in table.rows(HELD):
+        if not ((marked := marked_row(table, row)) and marked.is_held):
+            by_path.setdefault(row.path, []).append(row)
+    return [_hold(table, path, held) for path, held in by_path.items()]
+
+
+def held_within(table: Table, path: str) -> list[Row]:
+    """Return the held rows at and below a path, at a cost that does not depend on holds elsewhere."""
+    where, values = within(path)
+    return list(table.rows(f"+r.until BETWEEN {HOLD_MS} AND {NEVER - 1} AND {where}", **values))
+
+
+def _hold(table: Table, path: str, held: Sequence[Row]) -> Hold:
+    parent, name = split(path)
+    where = "r.parent = :parent AND r.name = :name AND r.root != x'' ORDER BY r.born"
+    versions = list(table.rows(where, parent=parent, name=name))
+    if not versions or (last := versions[-1]).ended == NEVER:
+        return Hold(held, versions, was_moved=False)
+    later = f"r.root = :root AND r.root != x'' AND r.born >= :ended AND r.until >= {HOLD_MS} LIMIT 1"
+    return Hold(held, versions, bool(list(table.rows(later, root=last.content.root, ended=last.ended))))
+
+
+def overdue(table: Table, now_ms: int) -> list[Row]:
+    """Return the rows whose time is up under a `keep` of less than a day, which the date of the trash cannot tell."""
+    policies, found = Policies(table), {}
+    for path, settings in policies.within("").items():
+        if settings.get("keep_seconds", NEVER) * 1000 < DAY_MS:
+            where, values = within(path)
+            ages, keep_ms = table.ages(now_ms), settings["keep_seconds"] * 1000
+            since_ms = ages.date_before(keep_ms + ages.skew_ms(keep_ms))
+            for row in table.rows(f"{ENDED} AND r.ended <= :since AND {where}", since=since_ms, **values):
+                if not row.is_held and policies.at(row.path).set_at["keep_seconds"] == path:
+                    found[row.id] = row
+    # Once an imported folder is expanded, a hold knows of the later version only by the row that has ended.
+    held_since = {row.path: row.ended for row in table.rows(f"{HELD} ORDER BY r.ended DESC")} if found else {}
+    return [row for row in found.values() if row.born < held_since.get(row.path, NEVER)]
+
+
+def would_shorten(table: Table, path: str, keep_seconds: int) -> bool:
+    """Tell whether `overdue` would take trash at or below a path earlier if the path had this `keep`."""
+    if keep_seconds * 1000 >= DAY_MS or keep_seconds >= Policies(table).at(path).keep_seconds:
+        return False
+    where, values = within(path)
+    return bool(list(table.rows(f"{ENDED} AND {where} LIMIT 1", **values)))
+
+
+def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list[Victim]:
+    """Return the contents that may go to make room for a write to `path`, in the order in which they should.
+
+    With a `folder`, only its rows count. A content is left out if any row that must stay names it too.
+    """
+    policies, due = Policies(table), {row.id for row in overdue(table, now_ms)}
+    stale_ms = table.ages(now_ms).date_before(STALE_MS)
+
+    def rank(row: Row) -> int:
+        if row.id in due:
+            return 0
+        is_spare = row.path == path and row.is_intermediate
+        if not (is_spare or row.ended <= stale_ms) or "keep_seconds" in policies.at(row.path).set_at:
+            return NEVER
+        return 0 if is_spare else row.ended
+
+    where, values = within(folder)
+    by_root: dict[Root, list[Row]] = {}
+    for row in table.rows(f"{ENDED} AND {where} ORDER BY r.ended", **values):
+        if not row.is_held and rank(row) < NEVER:
+            by_root.setdefault(row.content.root, []).append(row)
+    found = [
+        Victim(root, rows[0].content.size_bytes, rows)
+        for root, rows in by_root.items()
+        if len(rows) == _count_rows(table, root, folder, len(rows) + 1)
+    ]
+    return sorted(found, key=lambda victim: max(map(rank, victim.rows)))
+
+
+def usage(table: Table, folder: str) -> Usage:
+    """Return what counts against a folder's quota. Equal contents count once."""
+    content_bytes, trash_bytes, all_name_bytes = _totals(table, folder)
+    charged_bytes = max(0, all_name_bytes - FREE_NAME_BYTES)
+    return Usage(content_bytes + charged_bytes, trash_bytes, charged_bytes)
+
+
+def _totals(table: Table, folder: str) -> tuple[int, int, int]:
+    """Return the bytes of the contents at and below a path, of the trash among them, and of all names."""
+    where, values = within(folder)
+    content, trash, names = table.db.execute(
+        f"SELECT total(size), total(size * (ended < {NEVER})), total(names) FROM (SELECT max(r.size) AS size, "
+        f"max(r.ended) AS ended, total({NAME_BYTES_SQL}) AS names FROM rows r WHERE {where} GROUP BY +r.root)",
+        values,
+    ).fetchone()
+    return int(content), int(trash), int(names)
+
+
+def room_in_quotas(
+    table: Table, policies: Policies, path: str, content: Content, now_ms: int, new_name_bytes: int | None = None
+) -> list[Row]:
+    """Return the trash that must go for this content to fit every quota over `path`. Raises QuotaError if it cannot.
+
+    `new_name_bytes` is the size of the rows that come with it, by default that of one row without facts. Call this with
+    the connection that writes, which keeps an upper bound of each folder's usage, and write the content next.
+    """
+    new_name_bytes = name_bytes(path) if new_name_bytes is None else new_name_bytes
+    found, bounds, having_content = list[Row](), table.usage_bounds, list[str]()
+    for folder, settings in reversed(policies.along(path).items()):
+        quota_bytes, size_bytes = settings.get("quota_bytes"), content.size_bytes
+        if quota_bytes and bounds.get(folder, NEVER) + size_bytes + new_name_bytes > quota_bytes:
+            if content.root and _count_rows(table, content.root, folder, 1):
+                having_content.append(folder)
+                size_bytes = 0
+            if size_bytes + new_name_bytes and bounds.get(folder, NEVER) + size_bytes + new_name_bytes > quota_bytes:
+                going = {row.content.root for row in found}
+                found += _room_in_quota(
+                    table, _Charge(path, content.root, size_bytes, new_name_bytes), folder, quota_bytes, going, now_ms
+                )
+    # Writing the row will add its size to the bound, although its content is counted already.
+    for folder in bounds.keys() & having_content:
+        bounds[folder] -= content.size_bytes
+    return found
+
+
+class _Charge(NamedTuple):
+    """What a write adds to one folder."""
+
+    path: str
+    root: Root
+    size_bytes: int
+    name_bytes: int
+
+
+def _room_in_quota(
+    table: Table, charge: _Charge, folder: str, quota_bytes: int, going: set[Root], now_ms: int
+) -> list[Row]:
+    """Return the trash that must go from one folder, preferring the contents that are `going` for another quota."""
+    content_bytes, trash_bytes, all_name_bytes = _totals(table, folder)
+    charged_name_bytes = max(0, all_name_bytes - FREE_NAME_BYTES)
+    used_bytes = table.usage_bounds[folder] = content_bytes + charged_name_bytes
+    added_bytes = charge.size_bytes + max(0, all_name_bytes + charge.name_bytes - FREE_NAME_BYTES) - charged_name_bytes
+    lacking_bytes, found = used_bytes + added_bytes - quota_bytes if added_bytes else 0, list[Row]()
+    candidates = victims(table, now_ms, charge.path, folder) if lacking_bytes > 0 else []
+    for victim in sorted(candidates, key=lambda victim: victim.root not in going):
+        if lacking_bytes > 0 and victim.root != charge.root:
+            found += victim.rows
+            lacking_bytes -= victim.size_bytes
+    if lacking_bytes > 0:
+        used = Usage(used_bytes, trash_bytes, charged_name_bytes)
+        cause = QuotaExcessError(charge.path, added_bytes, folder, quota_bytes, used)
+        raise QuotaError(str(cause)) from cause
+    return found
+
+
+class QuotaExcessError(QuotaError):
+    """Holds the figures of a refusal, whose usage includes the rows that its change has written so far.
+
+    It is only the cause of a plain `QuotaError`, because programs see the name of an error's class.
+    """
+
+    def __init__(self, path: str, added_bytes: int, folder: str, quota_bytes: int, used: Usage) -> None:
+        self._path, self._added_bytes, self._folder, self._quota_bytes = path, added_bytes, folder, quota_bytes
+        self._used_bytes = used.used_bytes
+        super().__init__(self._message(used))
+
+    def after_rollback(self, table: Table) -> QuotaError:
+        """Return this refusal with the usage that the folder has without the change."""
+        return QuotaError(self._message(usage(table, self._folder)))
+
+    def _message(self, used: Usage) -> str:
+        folder, earlier_bytes = self._folder, self._used_bytes - used.used_bytes
+        earlier = f", after {format_size(earlier_bytes)} of other files" if earlier_bytes > 0 else ""
+        return (
+            f"{self._path} ({format_size(self._added_bytes)}{earlier}) does not fit the quota of {folder}: "
+            f"{format_size(used.used_bytes)} of {format_size(self._quota_bytes)} are used. Nothing was changed. "
+            f"{trash_advice(used.trash_bytes, folder)}{names_advice(used.name_bytes, folder)}"
+            f"To raise the quota: ralnode set --quota SIZE {path_argument(folder)}"
+        )
+
+
+def names_exceed_quota(table: Table, policies: Policies, path: str, factor: int = 1) -> bool:
+    """Tell whether the names alone take more than `factor` times one of the quotas over a path."""
+    for folder, settings in policies.along(path).items():
+        limit_bytes = factor * settings.get("quota_bytes", 0)
+        if limit_bytes and table.usage_bounds.get(folder, NEVER) > limit_bytes:
+            found = usage(table, folder)
+            table.usage_bounds[folder] = found.used_bytes
+            if found.name_bytes > limit_bytes:
+                return True
+    return False
+
+
+def names_advice(charged_bytes: int, folder: str) -> str:
+    """Return the sentence for a refusal that says how much of a quota the names take; empty if they take nothing."""
+    command = f"ralnode rm --trash {path_argument(folder)}"
+    return f"Names take {format_size(charged_bytes)}; `{command}` frees the former ones. " if charged_bytes else ""
+
+
+def largest_trash(table: Table, limit: int) -> list[Root]:
+    """Return the largest of the contents that only deleted files and old versions have."""
+    contents = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
+    query = f"SELECT root FROM ({contents}) r WHERE NOT {HAS_PRESENT_CONTENT} ORDER BY size DESC LIMIT ?"
+    return [root for (root,) in table.db.execute(query, (limit,))]
+
+
+def trash_advice(trash_bytes: int, folder: str = "", *, unfreed_bytes: int = 0) -> str:
+    """Return the sentence for a refusal that says how large the trash is and what empties it; empty without trash.
+
+    `unfreed_bytes` of it are holes, or blocks that other files have too. They are mentioned if they exceed a tenth.
+    """
+    command = f"ralnode rm --trash {path_argument(folder)}" if folder else "ralnode rm --trash"
+    if trash_bytes and 10 * unfreed_bytes > trash_bytes:
+        return (
+            f"The trash holds {format_size(trash_bytes)}, but `{command}` would free only "
+            f"{format_size(max(0, trash_bytes - unfreed_bytes))}, since equal blocks are stored once. "
+        )
+    return f"The trash holds {format_size(trash_bytes)}; `{command}` frees it. " if trash_bytes else ""
+
+
+def _count_rows(table: Table, root: Root, folder: str, limit: int) -> int:
+    where, values = within(folder)
+    rows = f"SELECT 1 FROM rows r INDEXED BY by_root WHERE r.root = :root AND r.root != x'' AND {where} LIMIT {limit}"
+    return int(table.db.execute(f"SELECT count(*) FROM ({rows})", {"root": root, **values}).fetchone()[0])

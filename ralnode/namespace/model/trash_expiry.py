@@ -1,0 +1,67 @@
+"""`TrashExpiry` decides what the passing of time changes in the table of names. Pure.
+
+The date of the trash is shared by all nodes and never goes back, so it only moves to a date that has certainly passed.
+A machine without peers cannot get its gaps closed (engine/cluster/trusted_time.py). It lets rows go by running time instead, and
+leaves the shared date alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeAlias
+
+from ralnode.api import Instant
+from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.cluster.clock_guard import TrustedDates
+from ralnode.engine.cluster.peer_clocks import EARLIEST_MS
+from ralnode.engine.cluster.trusted_time import Gap
+from ralnode.engine.events import NamesChanged
+from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS
+from ralnode.namespace.store import Names
+
+ExpiryTask: TypeAlias = Callable[[Names], NamesChanged]
+_AGEING_SECONDS: Final = 3600.0
+
+
+class TrashExpiry:
+    """One for each run of a node. The caller carries out what is `due` in order, and then reports it as `done`."""
+
+    def __init__(self) -> None:
+        self._age_at = float("-inf")
+        self._redated: tuple[int, int] | None = None
+        """The table's dates after the last re-dating, which may have had to leave rows in the future."""
+        self._renewed: Gap | None = None
+        self._is_redating = False
+        self._waiting_since: float | None = None
+        """Monotonic seconds since which the wait for a lost table has not been counted down."""
+
+    def due(self, files: Files, dates: TrustedDates, now: Instant) -> list[ExpiryTask]:
+        tasks: list[ExpiryTask] = []
+        if dates.misdated != self._renewed:
+            tasks.append(partial(Names.renew_trash, now_ms=now.unix_ms))
+        is_ahead = files.latest_ms > max(now.unix_ms + CLOCK_AHEAD_MS_MAX, dates.shared_until_ms)
+        is_ahead |= files.expired_ms > now.unix_ms + AHEAD_MS_MAX + DAY_MS
+        self._is_redating = dates.is_confirmed and is_ahead and self._redated != (files.latest_ms, files.expired_ms)
+        if self._is_redating:
+            tasks.append(
+                partial(Names.redate, now_ms=now.unix_ms, shared_until_ms=dates.shared_until_ms, nodes=dates.own_nodes)
+            )
+        today = dates.certain_date_ms // DAY_MS * DAY_MS
+        if today > max(files.expired_ms, EARLIEST_MS):
+            tasks.append(partial(Names.tend, until=today, now_ms=now.unix_ms))
+        if dates.ages_alone and files.latest_ms and now.seconds >= self._age_at:
+            self._age_at = now.seconds + _AGEING_SECONDS
+            tasks.append(partial(Names.age_trash, now_ms=now.unix_ms))
+        if not files.is_all_lost or self._waiting_since is None:
+            self._waiting_since = now.seconds if files.is_all_lost else None
+        elif (seconds := now.seconds - self._waiting_since) >= _AGEING_SECONDS:
+            self._waiting_since = now.seconds
+            tasks.append(partial(Names.count_down_loss_wait, running_ms=int(seconds * 1000), now_ms=now.unix_ms))
+        return tasks
+
+    def done(self, files: Files, dates: TrustedDates) -> None:
+        self._renewed = dates.misdated
+        if self._is_redating:
+            self._redated = (files.latest_ms, files.expired_ms)

@@ -1,0 +1,113 @@
+"""Searches and counts below a folder in steps of bounded work, so that other questions get their turn in between.
+
+A walk takes the names in a folder, then each of its subfolders. It keeps no state: a step returns the place where the
+next begins, as `FOLDER/NAME` for the names after that one, and "" at the end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.rows import Kind, folders_above, joined, split
+from ralnode.namespace.query.patterns import Pattern
+from ralnode.namespace.query.queries import DirEntry
+from ralnode.namespace.query.views import Stretch, View
+
+STEP_NAMES_MAX: Final = 10_000
+"""Some tens of milliseconds."""
+_FOLDER_NAMES: Final = 20
+"""Entering a folder costs as much as so many names."""
+
+Totals = dict[str, tuple[int, int]]
+"""The number and the bytes of files, by folder."""
+
+
+@dataclass(frozen=True, slots=True)
+class Walk:
+    top: str
+    start: str = ""
+    depth: int | None = None
+
+    def level(self, path: str) -> int:
+        """Return how far below the top a path is."""
+        return len(path.split("/")) - bool(self.top) - self.top.count("/") if path else 0
+
+    def is_read(self, folder: str) -> bool:
+        return self.depth is None or self.level(folder) < self.depth
+
+
+def find_step(
+    view: View, walk: Walk, pattern: Pattern, limit: int, visit: Callable[[Stretch], None] = lambda _stretch: None
+) -> tuple[list[DirEntry], str]:
+    """Return the next entries whose names match, and the place after them. Only conflict copies may exceed `limit`."""
+    found: list[DirEntry] = []
+    work, place = 0, walk.start
+    for stretch, end in _stretches(view, walk):
+        if work >= STEP_NAMES_MAX or len(found) >= limit:
+            return found, place
+        is_entered = not stretch.after and stretch.folder != walk.top and place != f"{stretch.folder}/"
+        if is_entered and pattern.matches(split(stretch.folder)[1]):
+            found.append(view.stat(stretch.folder) or DirEntry(stretch.folder, None))
+        last = stretch.after
+        for name, seen in view.matching(stretch, pattern):
+            if name != last and len(found) >= limit:
+                visit(Stretch(stretch.folder, stretch.after, [last] if last else []))
+                return found, f"{stretch.folder}/{last}"
+            last = name
+            if not seen.path.startswith(HIDDEN) and not (seen.is_folder and view.has_below(seen.path)):
+                found.append(seen)
+        visit(stretch)
+        work, place = work + len(stretch.names) + _FOLDER_NAMES, end
+    return found, ""
+
+
+def count_step(view: View, walk: Walk, totals: Totals, depth: int, work_max: int) -> tuple[str, int]:
+    """Add the next files to the totals of their folders down to `depth`. Return the place after them, and the work done."""
+    work, place = 0, walk.start
+
+    def add(folder: str, count: int, size_bytes: int) -> None:
+        for each in (walk.top, *(each for each in (*folders_above(folder), folder) if 0 < walk.level(each) <= depth)):
+            before = totals.get(each, (0, 0))
+            totals[each] = (before[0] + count, before[1] + size_bytes)
+
+    for stretch, end in _stretches(view, walk):
+        if work >= work_max:
+            return place, work
+        add(stretch.folder, *view.totals(stretch))
+        if walk.level(stretch.folder) < depth:
+            for path, kind, size_bytes in view.folder_rows(stretch):
+                before = totals.get(path, (0, 0))
+                totals[path] = (before[0] + 1, before[1] + size_bytes) if kind == Kind.DAG else before
+        work, place = work + len(stretch.names) + _FOLDER_NAMES, end
+    return "", work
+
+
+def _stretches(view: View, walk: Walk) -> Iterator[tuple[Stretch, str]]:
+    """Yield every stretch from the start on, with the place after it. Each folder has at least one."""
+    folder, _, after = walk.start.rpartition("/") if walk.start else (walk.top, "", "")
+    while True:
+        stretch = view.stretch(folder, after) if walk.is_read(folder) else Stretch(folder, after, [])
+        after = stretch.names[-1] if stretch.names else after
+        if f"{folder}/{after}" != walk.start:  # or a small step might never get past the end of a folder
+            yield stretch, f"{folder}/{after}"
+        if len(stretch.names) < view.STRETCH_NAMES_MAX:
+            folder, after = _next_folder(view, walk, folder), ""
+            if not folder:
+                return
+
+
+def _next_folder(view: View, walk: Walk, folder: str) -> str:
+    after = ""
+    while True:
+        name = view.subfolder_after(folder, after) if walk.is_read(folder) else ""
+        if name and joined(folder, name).startswith(HIDDEN):
+            after = name
+        elif name:
+            return joined(folder, name)
+        elif folder == walk.top:
+            return ""
+        else:
+            folder, after = split(folder)

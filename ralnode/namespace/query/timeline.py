@@ -1,0 +1,134 @@
+"""History as gateways show it: the versions and deletions of one file, and the names in a folder that have any. Only reads.
+
+The deletion of a file has no row. It is worked out from a row that ended while no other of its path went on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from heapq import merge
+from itertools import islice
+from typing import Final, NamedTuple
+
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.hide_markers import DELETION, END, VERSION, hidden_parts, is_hidden_sql, original_of
+from ralnode.namespace.model.rows import NEVER, Id, Kind, Row, joined, split
+from ralnode.namespace.model.table import Table
+
+_KEPT: Final = (
+    f"FROM rows r INDEXED BY by_place WHERE kind = {Kind.FILE} AND (root != x'' OR facts = x'{DELETION.hex()}') "
+    f"AND (ended = {NEVER} OR NOT ({is_hidden_sql(VERSION)} AND {is_hidden_sql(END)}))"
+)
+"""Live rows too: a search for ended ones alone would read all live rows in between, for every page."""
+
+
+class Step(NamedTuple):
+    """The beginning of a row, or its end."""
+
+    row: Row
+    is_deletion: bool
+
+    @property
+    def time_ms(self) -> int:
+        return self.row.ended if self.is_deletion else original_of(self.row).born
+
+    @property
+    def id(self) -> Id:
+        return self.row.id if self.is_deletion else original_of(self.row).id
+
+
+def timeline(table: Table, path: str) -> list[Step]:
+    """List what holds for a file now, and then its past, newest first. Without a file the first is a deletion."""
+    if path.startswith(HIDDEN):
+        return []
+    rows, shown = [row for row in table.ever_at(path) if row.content.kind is Kind.FILE], table.shown_at(path)
+    present = [shown] if shown and shown.content.kind is Kind.FILE else []
+    present += [row for row in rows if present and _is_twin(row, present[0])]
+    past = [row for row in rows if row.ended != NEVER]
+    steps = [Step(row, False) for row in visible(table, [*present, *past])]
+    steps += [Step(row, True) for row in _deleted([*past, *present]) if END not in hidden_parts(table, row)]
+    steps.sort(
+        key=lambda step: (step.row == shown and not step.is_deletion, step.time_ms, step.is_deletion, step.id),
+        reverse=True,
+    )
+    if steps and not (present or steps[0].is_deletion):  # what followed it has gone, or two machines have disagreed
+        last = Step(steps[0].row, True)
+        steps = [last, *(step for step in steps if step != last)]
+    return steps
+
+
+def deletion(table: Table, path: str) -> Step | None:
+    """Return the first step of a timeline if it is a deletion, mostly without reading the others."""
+    if path.startswith(HIDDEN) or table.kind_at(path) is Kind.FILE:
+        return None
+    parent, name = split(path)
+    past = f"parent = :parent AND name = :name AND kind = {Kind.FILE} AND +ended < {NEVER}"
+    rows = table.rows(f"{past} AND +ended = (SELECT max(ended) FROM rows WHERE {past})", parent=parent, name=name)
+    last = max(rows, key=lambda row: (row.born, row.id), default=None)
+    if last and (END in hidden_parts(table, last) or not (last.content.root or _is_deletion(last))):
+        return next(iter(timeline(table, path)), None)
+    return Step(last, True) if last else None
+
+
+def visible(table: Table, rows: Iterable[Row]) -> list[Row]:
+    """Return one row for each version that has content and is not hidden. A live row is never hidden."""
+    found: dict[Id, Row] = {}
+    for row in sorted(rows, key=lambda row: (row.ended, row.born, row.id)):
+        if row.content.root and (row.ended == NEVER or VERSION not in hidden_parts(table, row)):
+            found[original_of(row).id] = row
+    return sorted(found.values(), key=lambda row: original_of(row).born, reverse=True)
+
+
+def _is_twin(row: Row, shown: Row) -> bool:
+    """Tell whether another machine has written the same at the same time."""
+    return row.ended == NEVER and row != shown and (row.sameness, row.is_beside) == (shown.sameness, shown.is_beside)
+
+
+def _deleted(rows: Sequence[Row]) -> Iterator[Row]:
+    """Yield the rows of one path after whose end it had no file. What was erased leaves no deletion."""
+    yield from (row for row in rows if _is_deletion(row))
+    last: Row | None = None
+    for row in sorted((row for row in rows if not _is_deletion(row)), key=lambda row: (row.born, row.id)):
+        if last and last.ended < row.born and last.content.root and not last.was_rewritten:
+            yield last
+        if last is None or row.ended >= last.ended:
+            last = row
+    if last and last.ended != NEVER and last.content.root:
+        yield last
+
+
+def _is_deletion(row: Row) -> bool:
+    return row.facts == DELETION and not row.content.root
+
+
+def kept_names(table: Table, folder: str, start: str, limit: int) -> list[str]:
+    """List `name` for files with a kept version and `name/` for folders with such files, in order, from `start` on."""
+    names = merge(_files(table, folder, start), _folders(table, folder, start))
+    return list(
+        islice((name for name in names if name >= start and not joined(folder, name).startswith(HIDDEN)), limit)
+    )
+
+
+def _files(table: Table, folder: str, start: str) -> Iterator[str]:
+    query = (
+        f"SELECT name {_KEPT} AND parent = ? AND name >= ? AND (ended < {NEVER} OR shown = name) ORDER BY name LIMIT 1"
+    )
+    while found := table.db.execute(query, (folder, start)).fetchone():
+        yield found[0]
+        start = found[0] + "\x01"
+
+
+def _folders(table: Table, folder: str, start: str) -> Iterator[str]:
+    """The index has `a` before `a-b`, but `a/` comes after `a-b/`: a folder waits until the search has passed its place."""
+    prefix, ask = joined(folder, ""), table.db.execute
+    earlier = (start[:cut] for cut, char in enumerate(start) if cut and char <= "/" and "/" not in start[:cut])
+    waiting = {f"{name}/" for name in earlier if ask(f"SELECT 1 {_KEPT} AND parent = ?", (prefix + name,)).fetchone()}
+    query = f"SELECT parent {_KEPT} AND parent >= ? AND parent < ? ORDER BY parent LIMIT 1"
+    at, end = prefix + (start or "\x01"), f"{folder}0" if folder else b""  # "0" comes after "/", and bytes after text
+    while found := ask(query, (at, end)).fetchone():
+        name, slash, _ = found[0][len(prefix) :].partition("/")
+        passed = sorted(each for each in waiting if each < name + slash)
+        yield from passed
+        waiting = waiting.difference(passed) | {f"{name}/"}
+        at = prefix + name + ("0" if slash else "\x01")
+    yield from sorted(waiting)

@@ -1,0 +1,120 @@
+"""Sums up the trash for its listing: one query over the rows that have ended, and no object for each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import groupby, islice
+from operator import itemgetter
+from typing import Final
+
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.folders import is_vacant
+from ralnode.namespace.model.retention import ENDED, HAS_PRESENT_CONTENT
+from ralnode.namespace.model.rows import HOLD_MS, NEVER, folders_above, joined
+from ralnode.namespace.model.table import BELOW, EVERYWHERE, Table, within
+
+TOGETHER_MS: Final = 60_000
+"""File managers delete a folder file by file: whatever went within this time of the next counts as one."""
+_SHOWN: Final = "SELECT 1 FROM rows s WHERE s.shown IS NOT NULL AND"
+_LAST_ROWS: Final = f"""
+WITH last AS (
+    SELECT parent, name, root, ended, size, until, iif(count(*) > 1, group_concat(ended), '') AS ends,
+        iif(kind = 2, facts, NULL) AS link,
+        iif(parent = '', name, parent || '/' || name) AS path, max(printf('%019d%019d', ended, born))
+    FROM rows r WHERE r.until < {NEVER} AND (r.root != x'' OR r.kind = 2) AND {{where}} GROUP BY +parent, name)
+SELECT parent, name, ended, size, until - iif(until >= {HOLD_MS}, {HOLD_MS}, 0), ends FROM last
+WHERE CASE WHEN root != x'' AND (root, ended) IN (
+    SELECT m.root, m.born FROM (SELECT DISTINCT root FROM last) t CROSS JOIN rows m ON m.root = t.root
+    WHERE m.root != x'' AND m.born >= (SELECT min(ended) FROM last))
+THEN 0 WHEN link IS NOT NULL AND (link, ended) IN (SELECT facts, born FROM rows WHERE kind = 2)
+THEN 0 ELSE NOT (
+    EXISTS ({_SHOWN} s.parent = last.parent AND s.shown = last.name) OR EXISTS ({_SHOWN} s.parent = path)
+    OR EXISTS ({_SHOWN} s.parent >= path || '/' AND s.parent < path || '0')) END
+"""
+"""Of each path the row that ended last, unless it was moved or the path is in use, with the ends of its versions.
+
+With NOT in place of CASE, SQLite would search the whole list for a NULL each time."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deleted:
+    """A file or a whole folder that can be brought back."""
+
+    path: str
+    is_folder: bool
+    file_count: int
+    size_bytes: int
+    deleted_ms: int
+    until_ms: int
+
+
+@dataclass(slots=True)
+class _Sum:
+    """The files at or below one path that went at one time."""
+
+    example: str
+    file_count: int = 0
+    size_bytes: int = 0
+    until_ms: int = NEVER
+    is_below: bool = False
+
+
+def list_deleted(table: Table, folder: str, limit: int) -> list[Deleted]:
+    """List what was in a folder at any depth and is not now, the latest first; a folder that has gone wholly is one.
+
+    What was moved is not among it: in one change the old name has ended and the new one begun.
+    """
+    lines: dict[str, dict[int, _Sum]] = {}
+    found = table.db.execute(_LAST_ROWS.format(where=BELOW if folder else EVERYWHERE), {"path": folder})
+    for parent, rows in groupby(found, itemgetter(0)):
+        above = (each for each in (*folders_above(parent), parent) if len(each) > len(folder))
+        gone = next((each for each in above if is_vacant(table, each, table.shown_at(each))), "")
+        for _, name, ended, size_bytes, until_ms, ends in rows:
+            by_time = lines.setdefault(gone or joined(parent, name), {})
+            for time in (ended, *map(int, ends.split(","))) if ends else (ended,):
+                if time not in by_time:
+                    by_time[time] = _Sum(joined(parent, name))
+            total = by_time[ended]
+            total.file_count += 1
+            total.size_bytes += size_bytes
+            total.until_ms = min(total.until_ms, until_ms)
+            total.is_below |= bool(gone)
+    return list(islice(_latest_first(table, lines), limit))
+
+
+def _latest_first(table: Table, lines: dict[str, dict[int, _Sum]]) -> Iterator[Deleted]:
+    for path in sorted(lines, key=lambda path: max(lines[path]), reverse=True):
+        times, sums = sorted(lines[path], reverse=True), list[_Sum]()
+        for later, time in zip([times[0], *times], times, strict=False):
+            if time < later - TOGETHER_MS:
+                break
+            sums.append(lines[path][time])
+        is_folder = any(each.is_below for each in sums)
+        if not path.startswith(HIDDEN):
+            table.ever_at(sums[0].example)  # raises if the row that gives the line its name is damaged
+            counts = sum(each.file_count for each in sums), sum(each.size_bytes for each in sums)
+            yield Deleted(path, is_folder, *counts, times[0], min(each.until_ms for each in sums))
+
+
+def note_trash(table: Table, folder: str) -> None:
+    """Remember the contents of the trash at and below a path, for `freed_bytes` in the same transaction."""
+    where, values = within(folder)
+    table.db.execute("DELETE FROM sizes")
+    table.db.execute(
+        f"INSERT INTO sizes SELECT root, max(size) FROM rows r WHERE {ENDED} AND {where} GROUP BY +root", values
+    )
+
+
+def freed_bytes(table: Table) -> int:
+    """Return the size of those contents of `note_trash` that no row has any more."""
+    is_named = "EXISTS (SELECT 1 FROM rows r WHERE r.root = s.root AND r.root != x'')"
+    return int(table.db.execute(f"SELECT total(size) FROM sizes s WHERE NOT {is_named}").fetchone()[0])
+
+
+def trash_bytes(table: Table) -> int:
+    """Return what is kept for old versions and deleted files alone."""
+    contents = f"SELECT root, max(size) AS size FROM rows r WHERE {ENDED} GROUP BY +root"
+    return int(
+        table.db.execute(f"SELECT total(size) FROM ({contents}) r WHERE NOT {HAS_PRESENT_CONTENT}").fetchone()[0]
+    )

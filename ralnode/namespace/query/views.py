@@ -1,0 +1,130 @@
+"""The names as they are now, or were at a time, read one stretch of one folder at a time. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import groupby
+from typing import Any, ClassVar
+
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.rows import Kind, joined, split
+from ralnode.namespace.query.patterns import Pattern
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+
+
+@dataclass(frozen=True, slots=True)
+class Stretch:
+    """Names that follow each other in one folder."""
+
+    folder: str
+    after: str
+    """Empty in the first stretch of a folder."""
+    names: list[str]
+
+    @property
+    def values(self) -> dict[str, str]:
+        return {"folder": self.folder, "after": self.after, "last": self.names[-1] if self.names else ""}
+
+
+class View:
+    """The names as they are now."""
+
+    STRETCH_NAMES_MAX: ClassVar[int] = 5000
+    _THERE: ClassVar[str] = "r.shown IS NOT NULL"
+    _NAME: ClassVar[str] = "r.shown"
+    _ONCE: ClassVar[str] = ""
+    """One row is shown under a name, but several may have had it at a time."""
+
+    def __init__(self, looking: ReadTransaction, time_ms: int = 0) -> None:
+        self._looking = looking
+        self._time_ms = time_ms
+        self._in_stretch = f"{self._THERE} AND r.parent = :folder AND {self._NAME} > :after AND {self._NAME} <= :last"
+
+    def _ask(self, columns: str, where: str, **values: str) -> list[Any]:
+        query = f"SELECT {columns} FROM rows r WHERE {where}"
+        return self._looking.table.db.execute(query, {"time": self._time_ms, **values}).fetchall()
+
+    def stretch(self, folder: str, after: str) -> Stretch:
+        """Read the next names. A folder is among them only if it has a row."""
+        where = f"{self._THERE} AND r.parent = :folder AND {self._NAME} > :after"
+        part = f"SELECT {self._ONCE} {self._NAME} AS name FROM rows r WHERE {where} ORDER BY 1 LIMIT {self.STRETCH_NAMES_MAX}"
+        values = {"time": self._time_ms, "folder": folder, "after": after}
+        (names,) = self._looking.table.db.execute(f"SELECT group_concat(name, '/') FROM ({part})", values).fetchone()
+        return Stretch(folder, after, sorted(names.split("/")) if names else [])
+
+    def subfolder_after(self, folder: str, after: str) -> str:
+        """Return the next name of a folder in this one that has something in it, or ""."""
+        prefix = f"{folder}/" if folder else ""
+        where = f"{self._THERE} AND r.parent >= :at {'AND r.parent < :end' if folder else ''} ORDER BY r.parent LIMIT 1"
+        at = f"{prefix}{after}\x01"
+        while found := self._ask("r.parent", where, at=at, end=f"{folder}0"):
+            name = found[0][0][len(prefix) :].partition("/")[0]
+            # `a/c` comes after `a-b` in the index, but `a` before it.
+            starts = (name[:cut] for cut, char in enumerate(name) if char < "/" and name[:cut] > after)
+            if earlier := next((each for each in starts if self.has_below(prefix + each)), ""):
+                return earlier
+            if name > after:
+                return str(name)
+            at = f"{prefix}{name}0"  # "0" comes after "/"
+        return ""
+
+    def has_below(self, path: str) -> bool:
+        ranges = ("r.parent = :path", "r.parent >= :path || '/' AND r.parent < :path || '0'")
+        return any(self._ask("1", f"{self._THERE} AND {each} LIMIT 1", path=path) for each in ranges)
+
+    def stat(self, path: str) -> DirEntry | None:
+        return self._looking.stat(path)
+
+    def matching(self, stretch: Stretch, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
+        """Yield the entries whose names match, each with the name of the stretch that it stands at."""
+        for name in pattern.among(stretch.names):
+            if seen := self.stat(joined(stretch.folder, name)):
+                yield name, seen
+
+    def totals(self, stretch: Stretch) -> tuple[int, int]:
+        """Return the number and the bytes of the files."""
+        where = f"{self._in_stretch} AND r.kind != {Kind.FOLDER}"
+        if not stretch.folder:
+            where += f" AND substr(r.name, 1, {len(HIDDEN)}) != '{HIDDEN}'"
+        files = f"SELECT {self._ONCE} {self._NAME}, r.root, r.size FROM rows r WHERE {where}"
+        query, values = f"SELECT count(*), total(size) FROM ({files})", {"time": self._time_ms, **stretch.values}
+        count, size_bytes = self._looking.table.db.execute(query, values).fetchone()
+        return count, int(size_bytes)
+
+    def folder_rows(self, stretch: Stretch) -> list[tuple[str, int, int]]:
+        """Return path, kind and size of the folders that have a row: made by somebody, or come by their CID."""
+        where = f"{self._in_stretch} AND r.kind IN ({Kind.FOLDER}, {Kind.DAG})"
+        found = self._ask(f"{self._ONCE} {self._NAME}, r.kind, r.size", where, **stretch.values)
+        paths = ((joined(stretch.folder, name), kind, size_bytes) for name, kind, size_bytes in found)
+        return [each for each in paths if not each[0].startswith(HIDDEN)]
+
+
+class PastView(View):
+    """The names as they were at a time, as far as their versions are kept."""
+
+    STRETCH_NAMES_MAX = 1000
+    _THERE = f"r.born <= :time AND r.ended > :time AND (+r.root != x'' OR r.kind IN ({Kind.LINK}, {Kind.FOLDER}))"
+    _NAME = "r.name"
+    _ONCE = "DISTINCT"
+
+    def stat(self, path: str) -> DirEntry | None:
+        if not path or self.has_below(path):
+            return DirEntry(path, None)
+        return next((DirEntry(path, row) for row in self._looking.at(path, self._time_ms) if row.path == path), None)
+
+    def matching(self, stretch: Stretch, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
+        rows = self._looking.table.rows(f"{self._in_stretch} ORDER BY r.name", time=self._time_ms, **stretch.values)
+        for path, twins in groupby(list(rows), lambda row: row.path):
+            shown = self._looking.shown_then(list(twins), self._time_ms, self._is_taken, is_folder=self.has_below(path))
+            entries = (DirEntry(row.path, row) for row in shown)
+            yield from ((split(path)[1], seen) for seen in entries if pattern.matches(seen.name))
+
+    def _is_taken(self, path: str) -> bool:
+        folder, name = split(path)
+        where = f"{self._THERE} AND r.parent = :folder AND r.name = :name LIMIT 1"
+        return bool(self._ask("1", where, folder=folder, name=name)) or self.has_below(path)
+
+
+def view_of(looking: ReadTransaction, time_ms: int | None) -> View:
+    return View(looking) if time_ms is None else PastView(looking, time_ms)

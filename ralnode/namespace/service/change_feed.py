@@ -1,0 +1,84 @@
+"""Hands changes of the table of names to the engine, large ones in parts that hold up neither the event loop nor much memory."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import islice
+from typing import Any, Final
+
+from ralnode.api import RalnodeError, Root
+from ralnode.engine.events import ContentsChanged, Event, Listed, NamesChanged
+from ralnode.namespace.model.content_refs import Position
+from ralnode.namespace.store import Names
+
+PART_CONTENTS_MAX: Final = 1000
+"""The engine takes 20 ms for so many on a slow core."""
+_PART_LEAVES_MAX: Final = 50_000
+
+
+class Teller:
+    """Its methods are called while no other change is made. `in_writer` runs a function in the thread of the table."""
+
+    def __init__(
+        self,
+        names: Names,
+        in_writer: Callable[[Callable[[], Any]], Awaitable[Any]],
+        tell: Callable[[Event], None],
+        on_failure: Callable[[], None],
+    ) -> None:
+        self.has_failed = False
+        """Contents could not be read, so the engine must not take any block for unused until all are told again."""
+        self._names = names
+        self._in_writer = in_writer
+        self._tell = tell
+        self._on_failure = on_failure
+        names.told_max = PART_CONTENTS_MAX
+
+    async def tell(self, changed: NamesChanged) -> None:
+        """Tell a change that is durable. Its counters come last: peers take them as the word that all of it is known here."""
+        await self.tell_of(changed.untold, changed.untold_erased)
+        blocks = changed.blocks
+        if len(parts := list(_in_parts(blocks))) > 1:
+            self._tell(ContentsChanged(changed.sources))
+            for part in parts:
+                self._tell(ContentsChanged(blocks=part))
+                await self._in_writer(lambda: None)  # lets others use the event loop
+            blocks = ()
+        is_incomplete = changed.is_incomplete or self.has_failed
+        self._tell(replace(changed, blocks=blocks, untold=(), untold_erased=(), is_incomplete=is_incomplete))
+
+    async def tell_of(self, roots: Iterable[Root], erased: Iterable[Root] = ()) -> None:
+        """Tell what has become of these contents. Those `erased` that have gone were deleted for good."""
+        try:
+            for each, are_erased in ((iter(erased), True), (iter(roots), False)):
+                while part := set(islice(each, PART_CONTENTS_MAX)):
+                    self._tell(await self._in_writer(partial(self._names.about, part, are_erased=are_erased)))
+        except RalnodeError:
+            self._fail()
+
+    async def tell_next(self, position: Position) -> Position | None:
+        """Tell the contents of the next rows. Return where to go on; None when there are no more, or they cannot be read."""
+        try:
+            sources, following = await self._in_writer(partial(self._names.sources_after, position, PART_CONTENTS_MAX))
+        except RalnodeError:
+            self._fail()
+            return None
+        self._tell(ContentsChanged(tuple(sources)))
+        return following  # type: ignore[no-any-return]
+
+    def _fail(self) -> None:
+        self.has_failed = True
+        self._tell(ContentsChanged(has_failed=True))
+        self._on_failure()
+
+
+def _in_parts(blocks: Sequence[Listed]) -> Iterator[tuple[Listed, ...]]:
+    start = leaf_count = 0
+    for at, each in enumerate(blocks):
+        if at - start >= PART_CONTENTS_MAX or leaf_count >= _PART_LEAVES_MAX:
+            yield tuple(blocks[start:at])
+            start, leaf_count = at, 0
+        leaf_count += len(each.held)
+    yield tuple(blocks[start:])

@@ -1,0 +1,437 @@
+"""`NamespaceDb`: the table of names in a thread of its own. The engine hears of every change in the order in which they became durable."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import secrets
+import sqlite3
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, NamedTuple, TypeVar, cast
+from weakref import WeakSet
+
+from ralnode.api import Instant, LocalError, PeerError, RalnodeError, UnavailableError, UsageError
+from ralnode.api.ballast import BALLAST_FILES, Ballast
+from ralnode.api.database import database_error
+from ralnode.api.disk_errors import describe
+from ralnode.api.workers import Workers
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.cluster.trusted_time import Ages
+from ralnode.engine.events import Event, Listed, NamesChanged
+from ralnode.identity.disk.monitor import FileMonitor, FolderMonitor
+from ralnode.namespace.integrity.checksums import DamagedError
+from ralnode.namespace.integrity.durability import rewrite_header
+from ralnode.namespace.integrity.readability import require_readable
+from ralnode.namespace.integrity.salvage import UNCHECKED_FILE, open_table
+from ralnode.namespace.integrity.verification import check_all, damage_in
+from ralnode.namespace.model.content_refs import START, Position
+from ralnode.namespace.model.quota import too_many_rows
+from ralnode.namespace.model.table import FILE, Table
+from ralnode.namespace.model.trash_expiry import ExpiryTask
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.service.change_feed import Teller
+from ralnode.namespace.store import Names
+from ralnode.namespace.sync.delta_spool import Spool
+from ralnode.namespace.write.batch import WriteBatch
+
+T = TypeVar("T")
+_READER: Final = "names read"
+_REPAIR_POLL_SECONDS: Final = 0.2
+_AT_ONCE_MAX: Final = 256
+"""Changes that wait for the disk together."""
+_INSTRUCTIONS: Final = 1_000_000
+"""SQLite instructions between two looks whether a check is still wanted: a few milliseconds."""
+
+
+class _Work(NamedTuple):
+    run: Callable[[WriteBatch], Any]
+    blocks: Sequence[Listed]
+    done: asyncio.Future[Any]
+
+
+class NamespaceDb:
+    """`run` is an essential service; `tell` hands an event to the engine at once."""
+
+    def __init__(
+        self,
+        names: Names,
+        folder: Path,
+        clock: Callable[[], Instant],
+        tell: Callable[[Event], None],
+        monitor: FolderMonitor | None = None,
+    ) -> None:
+        self.change_count = 0
+        """Grows whenever the table may have changed, before that is answered."""
+        self.is_damaged = asyncio.Event()
+        """Set from the first sign of damage until `repair`. No news are sent meanwhile."""
+        self.is_checked = asyncio.Event()
+        """Set once the whole table has been read since the start, or repaired. News wait for it."""
+        if names.table.is_checked:
+            self.is_checked.set()
+        self._names = names
+        self._folder = folder
+        self._monitor = monitor.file(FILE) if monitor else FileMonitor(FILE)
+        self._monitor.retry = self._rewrite_header
+        self._descriptor: int | None = None
+        """An open descriptor of `names.db`, for `require_readable`. It is None while a failed repair has left the table closed."""
+        self._ages: Callable[[int], Ages] = Ages
+        self._open_readers()
+        self._is_readable = asyncio.Event()
+        self._is_readable.set()
+        self._ballast = Ballast(folder)
+        self._clock = clock
+        self._contents = Teller(names, lambda work: self._in(self._writer, work), tell, self.is_damaged.set)
+        self._writer = Workers("names")
+        self._reader = Workers(_READER)
+        self._teller = Workers("names told")
+        self._checker = Workers("names check")
+        self._under_way: set[asyncio.Task[Any]] = set()
+        self._lock = asyncio.Lock()
+        self._waiting: list[_Work] = []
+        self._news = asyncio.Event()
+        self._is_closed = False
+        self._spools = WeakSet[Spool]()
+
+    def _open_readers(self) -> None:
+        with ExitStack() as on_failure:
+            on_failure.callback(self._names.close)
+            reader = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
+            self._telling = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
+            self._looking, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
+            on_failure.pop_all()
+        self.judge_ages_by(self._ages)
+
+    def judge_ages_by(self, ages: Callable[[int], Ages]) -> None:
+        """Set `Table.ages` for all connections, also after a repair. It is called in their threads."""
+        self._ages = self._names.table.ages = self._looking.table.ages = ages
+
+    def _close_all(self) -> None:
+        self._names.close()
+        self._looking.table.close()
+        self._telling.close()
+        if self._descriptor is not None:
+            os.close(self._descriptor)
+            self._descriptor = None
+
+    async def close(self) -> None:
+        """What was begun ends before, but for news that are being sent or merged."""
+        for spool in list(self._spools):
+            spool.close()
+        async with self._lock:
+            self._is_closed = True
+            for thread in (self._writer, self._reader, self._teller, self._checker):
+                thread.stop()
+                await asyncio.to_thread(thread.join)
+            await asyncio.to_thread(self._close_all)
+
+    async def run(self) -> None:
+        """Never returns. Changes that come while the disk is busy become durable together."""
+        while True:
+            await self._news.wait()
+            self._news.clear()
+            while self._waiting:
+                works, self._waiting = self._waiting[:_AT_ONCE_MAX], self._waiting[_AT_ONCE_MAX:]
+                await self._write([work for work in works if not work.done.done()])
+
+    async def _write(self, works: Sequence[_Work]) -> None:
+        if not works:
+            return
+        try:
+            async with self._lock:
+                write = partial(self._names.write, [work.run for work in works], self._clock().unix_ms)
+                results, changed = await self._changing(write)
+                good = [work for work, result in zip(works, results, strict=True) if not isinstance(result, Exception)]
+                await self._contents.tell(
+                    replace(changed, blocks=tuple(listed for work in good for listed in work.blocks))
+                )
+        except RalnodeError as error:
+            results = [error for _ in works]
+        resolve_all([work.done for work in works], results)
+
+    async def change(self, work: Callable[[WriteBatch], T], blocks: Sequence[Listed] = ()) -> T:
+        """One change, durable on return, and known to the engine. `blocks`: of contents that have come with it. Raises what `work`
+        raises, nothing changed, or LocalError."""
+        if self._monitor.is_stalled:
+            raise LocalError("the table of names cannot be written: its disk does not answer. Nothing was changed")
+        done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        self._waiting.append(_Work(work, blocks, done))
+        self._news.set()
+        with _explained():
+            return cast("T", await done)
+
+    async def remove(self, work: Callable[[WriteBatch], T]) -> T:
+        """Make a change that removes files, also on a full disk. `work` may run more than once."""
+        return await self._ballast.retry_when_full(partial(self.change, work))
+
+    async def merge(self, data: bytes | Spool, asked: Mapping[bytes, int] | None = None) -> NamesChanged:
+        """What another node has said; see `Names.merge`. Raises PeerError, nothing changed."""
+        merge = partial(self._carry, partial(self._names.merge, data, self._clock().unix_ms, asked))
+        # The news may be a removal that frees this disk. Other news must not use up all of the ballast.
+        return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
+
+    async def load(self) -> None:
+        """Tell all contents to an engine that is loading. Changes go on in between. If some cannot be read, wait for `repair`."""
+        position: Position | None = START
+        while position is not None:
+            async with self._lock:
+                position = await self._contents.tell_next(position)
+        while True:
+            async with self._lock:
+                if not self._contents.has_failed:
+                    return
+            await asyncio.sleep(_REPAIR_POLL_SECONDS)
+
+    async def _rewrite_header(self) -> None:
+        def work() -> None:
+            require_readable(self._folder / FILE, self._descriptor)
+            rewrite_header(self._names.table.db)
+
+        async with self._lock:
+            await self._in(self._writer, work)
+
+    async def between_changes(self, work: Callable[[], None]) -> None:
+        """Call `work` while no change is half told."""
+        async with self._lock:
+            work()
+
+    async def run_expiry_task(self, task: ExpiryTask) -> None:
+        """Carry out a task of `TrashExpiry`."""
+        await self._carry(partial(task, self._names))
+
+    async def compact(self) -> None:
+        """See `Names.compact`. Changes wait meanwhile."""
+
+        async def run() -> None:
+            async with self._lock:
+                if not self.is_damaged.is_set():
+                    await self._in(self._writer, self._names.compact)
+
+        await self._shielded(run())
+
+    async def accept_loss(self) -> None:
+        """See `Names.accept_loss`."""
+        await self._carry(partial(self._names.accept_loss, self._clock().unix_ms))
+
+    def limit_to(self, capacity_bytes: Callable[[], int], kept_bytes: Callable[[], int]) -> None:
+        """Refuse new files with which the table would exceed this capacity; see `Room`. Both are called in a thread."""
+        self._names.capacity_bytes, self._names.kept_bytes = capacity_bytes, kept_bytes
+
+    @property
+    def capacity_bytes(self) -> int:
+        return self._names.capacity_bytes()
+
+    @property
+    def size_bytes(self) -> int:
+        return self._names.size_bytes
+
+    def check_room(self) -> None:
+        """Raise RefusedError if the table takes no more rows, so that a write is refused before its content is read."""
+        if self._names.is_full:
+            raise too_many_rows()
+
+    async def finish_check(self) -> None:
+        """Do the check that the start has put off, if it has. Raises LocalError."""
+        if self.is_checked.is_set():
+            return
+        try:
+            await self.check()
+            if not self.is_damaged.is_set():
+                await self._carry(self._names.note_checked)
+                self.is_checked.set()
+        except asyncio.CancelledError:
+            self._remove_marker()  # an ordinary stop
+            raise
+        await asyncio.to_thread(self._remove_marker)
+
+    def _remove_marker(self) -> None:
+        if not self.is_damaged.is_set():
+            with suppress(OSError):
+                (self._folder / UNCHECKED_FILE).unlink()
+
+    async def check(self) -> None:
+        """Read the whole table from the file, beside changes, and set `is_damaged` if it is. Raises LocalError."""
+
+        def work() -> None:
+            self._monitor.check_folder()
+            with closing(Table(self._folder / FILE, is_reader=True)) as table:
+                table.db.set_progress_handler(lambda: self._is_closed, _INSTRUCTIONS)
+                table.db.execute("BEGIN")
+                check_all(table.db)
+
+        with suppress(DamagedError):
+            await self._reading(self._checker, work)
+
+    async def repair(self, known: Files, say: Callable[[str, str], None]) -> None:
+        """Open the table anew, salvaged if need be, and tell the engine how it differs from `known`. Everybody waits.
+
+        Raises LocalError. The table may then be closed, and answers nothing until a later repair succeeds.
+        """
+        names, lines = self._names, list[tuple[str, str]]()
+
+        def reopen() -> NamesChanged:
+            self._monitor.check_folder()
+            require_readable(self._folder / FILE, self._descriptor)
+            self._close_all()
+            writer = names.node + secrets.token_bytes(4)
+            table = open_table(self._folder, writer, names.machine, lambda *line: lines.append(line))
+            names.reopen(self._folder, table, secrets.token_bytes(4))
+            self._open_readers()
+            return names.outline()
+
+        async def run() -> NamesChanged:
+            self._is_readable.clear()
+            try:
+                for thread in (self._reader, self._teller, self._checker):
+                    await self._in(thread, lambda: None, needs_table=False)  # what they have begun ends first
+                found = await self._in(self._writer, reopen, needs_table=False)
+            finally:
+                self.change_count += 1
+                self._is_readable.set()
+            self.is_checked.set()
+            for line in lines or [("warning", "the table of names seemed damaged, but is good when read again")]:
+                say(*line)
+            self._contents.has_failed, position = False, cast("Position | None", START)
+            await self._contents.tell_of(known.roots[number] for number in known.known.numbers())
+            while position is not None:
+                position = await self._contents.tell_next(position)
+            if not self._contents.has_failed:  # only now: the status says what is missing once this is told
+                self.is_damaged.clear()
+            entries = {**dict.fromkeys(known.entries), **found.entries}
+            entries = {name: entry for name, entry in entries.items() if entry != known.entries.get(name)}
+            return replace(found, entries=entries, keys=found.keys or {})
+
+        await self._to_the_end(run)
+
+    async def _carry(self, work: Callable[[], NamesChanged]) -> NamesChanged:
+        return await self._to_the_end(partial(self._changing, work))
+
+    async def _to_the_end(self, work: Callable[[], Awaitable[NamesChanged]]) -> NamesChanged:
+        """Go on also when nobody waits any more: the engine has to hear of what the disk has."""
+
+        async def run() -> NamesChanged:
+            async with self._lock:
+                changed = await work()
+                await self._contents.tell(changed)
+                return replace(changed, untold=(), untold_erased=())
+
+        return await self._shielded(run())
+
+    async def _shielded(self, work: Coroutine[Any, Any, T]) -> T:
+        task = asyncio.create_task(work)
+        self._under_way.add(task)
+        task.add_done_callback(self._ended)
+        return await asyncio.shield(task)
+
+    def _ended(self, task: asyncio.Task[Any]) -> None:
+        self._under_way.discard(task)
+        if not task.cancelled():
+            task.exception()  # whoever waits has it
+
+    def new_spool(self) -> Spool:
+        """Return an empty spool on the disk of the table. The caller closes it, unless `close` comes first."""
+        self._spools.add(spool := Spool(self._folder))
+        return spool
+
+    async def news_for(self, seen: Mapping[bytes, int]) -> bytes:
+        """Return all of `write_news` in one piece."""
+        frames: list[bytes] = []
+        await self.write_news(seen, frames.append)
+        return await asyncio.to_thread(b"".join, frames)
+
+    async def write_news(self, seen: Mapping[bytes, int], write: Callable[[bytes], None]) -> None:
+        """Hand what a node lacks that has seen this much to `write`, in a thread. Changes go on meanwhile.
+
+        Raises PeerError during a repair, and what `write` raises.
+        """
+        if not self.is_damaged.is_set():
+            await self.is_checked.wait()
+
+        async def compare() -> None:
+            async with self._lock:
+                if self.is_damaged.is_set():
+                    raise PeerError("its list of files is damaged, and is being repaired")
+                if changed := await self._changing(partial(self._names.compare, seen)):
+                    await self._contents.tell(changed)
+
+        await self._shielded(compare())
+        await self._reading(self._teller, lambda: self._names.tell(seen, self._telling, write))
+
+    async def agrees_with(self, data: bytes | Spool) -> bool | None:
+        """See `Names.agrees_with`."""
+        async with self._lock:
+            return await self._in(self._writer, partial(self._names.agrees_with, data))
+
+    async def seen(self) -> Mapping[bytes, int]:
+        """Return the counters to ask a peer with."""
+        async with self._lock:
+            return await self._in(self._writer, self._names.counters_to_ask_with)
+
+    async def look(self, question: Callable[[ReadTransaction], T]) -> T:
+        """Beside changes that are under way, and with all that were answered."""
+        async with self._monitor.unless_stalled(_READER):
+            return await self._reading(self._reader, lambda: question(self._looking))
+
+    async def _reading(self, thread: Workers, work: Callable[[], T]) -> T:
+        while not self._is_readable.is_set():
+            await self._is_readable.wait()
+        return await self._in(thread, work)
+
+    async def _changing(self, work: Callable[[], T]) -> T:
+        try:
+            return await self._in(self._writer, work)
+        finally:
+            self.change_count += 1
+
+    async def _in(self, thread: Workers, work: Callable[[], T], *, needs_table: bool = True) -> T:
+        """What has begun runs to its end, also when nobody waits any more."""
+        if self._is_closed:
+            raise UnavailableError("this node is stopping")
+        try:
+            return await thread.run(partial(self._watched, work, needs_table=needs_table))
+        except DamagedError:
+            self.is_damaged.set()
+            raise
+
+    def _watched(self, work: Callable[[], T], *, needs_table: bool) -> T:
+        """Do work on the table in this thread. It raises DamagedError only if the disk answers."""
+        if needs_table and self._descriptor is None:
+            raise LocalError("the table of names is closed until it can be repaired. See `ralnode status`")
+        try:
+            with self._monitor.using():
+                try:
+                    with _explained():
+                        return work()
+                except DamagedError:
+                    self._monitor.check_folder()
+                    require_readable(self._folder / FILE, self._descriptor)
+                    raise
+        except OSError as error:
+            raise LocalError(f"cannot use the table of names: {describe(error)}. Check its disk") from error
+
+
+def resolve_all(futures: Sequence[asyncio.Future[T]], results: Sequence[T | Exception]) -> None:
+    """Gives each future its result or its error, unless it was cancelled."""
+    for future, result in zip(futures, results, strict=True):
+        if future.done():
+            continue
+        if isinstance(result, Exception):
+            future.set_exception(result)
+        else:
+            future.set_result(result)
+
+
+@contextmanager
+def _explained() -> Iterator[None]:
+    """What SQLite says of a disk, and of names that nobody can have."""
+    try:
+        yield
+    except sqlite3.Error as error:
+        raise damage_in(error) or database_error("the table of names cannot be read", error) from error
+    except UnicodeEncodeError as error:
+        raise UsageError(
+            f"{error.object[:80]!r} cannot be a name: it is not valid UTF-8. Nothing was changed"
+        ) from None

@@ -1,0 +1,213 @@
+"""The CID of a folder: made from the table when somebody asks, the same that `ipfs add` gives. Its blocks are cache.
+
+What was made is remembered by path and time, as long as those versions are kept: blocks that the store has evicted are made again when
+somebody asks for them, also another node. A folder that came by its CID is no work for this module: its blocks are copies.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from operator import itemgetter
+from typing import Final, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from ralnode.api import Block, Keys, Root, Storage
+from ralnode.api.filenames import unescape_name, unescape_path
+from ralnode.api.limits import READ_DEPTH_MAX
+from ralnode.blocks.writer import GroupWriter
+from ralnode.dag import cid as cids
+from ralnode.dag.build import Built, make_symlink
+from ralnode.dag.profile import V1_2025, Profile
+from ralnode.dag.tree import TreeBuilder
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.engine.blockmap.key_sets import distinct, union, within
+from ralnode.engine.replication.have import decode_answer, decode_question, encode_answer
+from ralnode.namespace.integrity.checksums import INTACT
+from ralnode.namespace.model.rows import Kind, decode_facts, joined
+from ralnode.namespace.model.table import BELOW, EVERYWHERE
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.write.add_rules import NewFile
+from ralnode.namespace.write.batch import WriteBatch
+
+
+class _Entry(NamedTuple):
+    """What a folder's block says of a file; of 100,000 whole rows most of the time would go into making them."""
+
+    parent: str
+    name: str
+    kind: int
+    root: Root
+    dag_bytes: int
+    size_bytes: int
+    facts: bytes
+
+
+_COLUMNS: Final = "r.kind, r.root, r.dag, r.size, r.facts"
+_NONE: Final = np.empty(0, np.uint64)
+
+
+class Folders:
+    """`load` first."""
+
+    def __init__(self, storage: Storage, keeper: NamespaceDb) -> None:
+        self._storage = storage
+        self._keeper = keeper
+        self._made: Keys = _NONE
+        """Blocks that can be made again, ascending."""
+        self._lock = asyncio.Lock()
+
+    async def load(self) -> None:
+        self._made = await self._keeper.look(_remembered)
+
+    async def cid_of(self, path: str, *, stores: bool = True) -> Root:
+        """Of a folder that people see; empty: of everything. 100,000 files take two seconds of a thread.
+
+        Without `stores` its blocks take no room until somebody reads them."""
+        time_ms, entries = await self._keeper.look(partial(_now, path=path))
+        root, blocks = await asyncio.to_thread(_build, path, entries)
+        if stores:
+            await self._store(blocks)
+        keys = distinct(cids.short_keys(block.key for block in blocks))
+        await self._keeper.change(partial(_remember, path=path, time_ms=time_ms, root=root, keys=keys))
+        self._made = union(self._made, keys)
+        return root
+
+    async def roots(self) -> Sequence[Root]:
+        """Of the folders that were made here and can be made again."""
+        return await self._keeper.look(
+            lambda looking: [r for (r,) in looking.table.db.execute("SELECT DISTINCT root FROM folders")]
+        )
+
+    # --- for those who ask for blocks -------------------------------------------------------------------------------
+
+    def can_make(self, keys: Keys) -> npt.NDArray[np.bool_]:
+        """Which of them, in any order, are blocks of folders that were made here."""
+        return within(keys, self._made)
+
+    def vouch(self, question: bytes, answer: bytes) -> bytes:
+        """The engine's answer about blocks, with those that can be made again."""
+        keys = decode_question(question).keys
+        if not self.can_make(keys).any():
+            return answer
+        found = decode_answer(answer, len(keys))
+        return encode_answer(replace(found, there=found.there | self.can_make(keys)))
+
+    async def restore(self, keys: Keys) -> bool:
+        """Makes those of these blocks again, in any order, that were evicted. False: none is of a folder that was made here."""
+        if not self.can_make(keys).any():
+            return False
+        async with self._lock:
+            lacking = await self._lacking(keys)
+            for path, time_ms in await self._keeper.look(partial(_places_of, keys=lacking)):
+                await self._make_again(path, time_ms, lacking)
+            lost = await self._lacking(lacking)
+            if len(lost):  # something of that time was deleted for good
+                await self._keeper.change(partial(_forget, keys=lost))
+                self._made = self._made[~within(self._made, lost)]
+        return True
+
+    async def _lacking(self, keys: Keys) -> Keys:
+        ours = distinct(keys[within(keys, self._made)])
+        return ours[~within(ours, distinct(cids.short_keys(await self._storage.find(ours))))]
+
+    async def _make_again(self, path: str, time_ms: int, lacking: Keys) -> None:
+        """As it was then; or as it is now, if names clashed then: which ones people saw is known of the present alone."""
+        for look in (partial(_then, time_ms=time_ms), _now):
+            _, entries = await self._keeper.look(partial(look, path=path))
+            _, blocks = await asyncio.to_thread(_build, path, entries)
+            if within(lacking, distinct(cids.short_keys(block.key for block in blocks))).any():
+                await self._store(blocks)
+                return
+
+    async def _store(self, blocks: Sequence[Block]) -> None:
+        async with GroupWriter(self._storage, staged=True) as writer:
+            await writer.add(blocks)
+            await writer.finish()
+
+
+# --- what is in a folder ----------------------------------------------------------------------------------------------
+
+
+def _now(looking: ReadTransaction, path: str) -> tuple[int, list[_Entry]]:
+    """(the time in the table's clock, what is there)."""
+    looking.table.db.execute("BEGIN")  # both of one moment
+    try:
+        return looking.table.value("clock"), _entries(looking, path, "r.shown", "r.shown IS NOT NULL")
+    finally:
+        looking.table.db.execute("COMMIT")
+
+
+def _then(looking: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[_Entry]]:
+    found = _entries(looking, path, "r.name", f"r.born <= {time_ms} AND r.ended > {time_ms}")
+    return time_ms, list({(entry.parent, entry.name): entry for entry in found}.values())
+
+
+def _entries(looking: ReadTransaction, path: str, name: str, condition: str) -> list[_Entry]:
+    """Everything in a folder, at any depth; the oldest first."""
+    where = f"{condition} AND {BELOW if path else EVERYWHERE} ORDER BY r.born"
+    query = f"SELECT {INTACT}, r.parent, {name}, {_COLUMNS} FROM rows r WHERE {where}"
+    rows = looking.table.db.execute(query, {"path": path})
+    return [_Entry(*row) for _, *row in rows if path or not joined(row[0], row[1]).startswith(HIDDEN)]
+
+
+def root_of(files: Sequence[NewFile], profile: Profile) -> Root:
+    """Return the CID that a folder of these files would have. Blocks."""
+    entries = [
+        _Entry("", file.path, each.kind, each.root, each.dag_bytes, each.size_bytes, file.facts)
+        for file in files
+        if file.path and (each := file.content)
+    ]
+    return _build("", entries, profile)[0]
+
+
+def _build(path: str, entries: Sequence[_Entry], profile: Profile = V1_2025) -> tuple[Root, list[Block]]:
+    start, blocks = len(path) + 1 if path else 0, list[Block]()
+    builder = TreeBuilder(profile, READ_DEPTH_MAX)
+    parted = [(tuple(unescape_path(joined(entry.parent, entry.name)[start:]).split(b"/")), entry) for entry in entries]
+    for parts, entry in sorted(parted, key=itemgetter(0)):
+        if entry.kind == Kind.FOLDER:
+            blocks += builder.add_directory(parts)
+        elif entry.kind == Kind.LINK:
+            built, block = make_symlink(profile, unescape_name(decode_facts(entry.facts).target))
+            blocks += [block, *builder.add(parts, built)]
+        elif entry.root:  # else it was deleted for good
+            blocks += builder.add(parts, Built(entry.root, entry.dag_bytes, entry.size_bytes))
+    built, last = builder.finish()
+    return built.cid, blocks + last
+
+
+# --- what is remembered -----------------------------------------------------------------------------------------------
+
+
+def _remembered(looking: ReadTransaction) -> Keys:
+    found = looking.table.db.execute("SELECT key FROM folder_blocks").fetchall()
+    return np.sort(np.array([key for (key,) in found], np.int64).view(np.uint64))
+
+
+def _places_of(looking: ReadTransaction, keys: Keys) -> list[tuple[str, int]]:
+    """Path and time of the folders that these blocks are of."""
+    query = "SELECT path, time FROM folder_blocks JOIN folders ON id = folder WHERE key = ?"
+    return list({place: None for key in _signed(keys) for place in looking.table.db.execute(query, key)})
+
+
+def _remember(writing: WriteBatch, path: str, time_ms: int, root: Root, keys: Keys) -> None:
+    """Blocks that older folders have, too, are made as part of this one from now on."""
+    db = writing.table.db
+    folder = db.execute("INSERT INTO folders VALUES(NULL, ?, ?, ?)", (path, time_ms, root)).lastrowid
+    db.executemany(f"INSERT OR REPLACE INTO folder_blocks VALUES(?, {folder})", _signed(keys))
+    db.execute("DELETE FROM folders WHERE id NOT IN (SELECT folder FROM folder_blocks)")
+
+
+def _forget(writing: WriteBatch, keys: Keys) -> None:
+    writing.table.db.executemany("DELETE FROM folder_blocks WHERE key = ?", _signed(keys))
+
+
+def _signed(keys: Keys) -> list[tuple[int]]:
+    """As SQLite has integers."""
+    return [(key,) for key in keys.view(np.int64).tolist()]

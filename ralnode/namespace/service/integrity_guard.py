@@ -1,0 +1,137 @@
+"""`NamesGuard`: repairs the table of names when damage shows, compares it with the peers', and reports what is missing."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from typing import Final
+
+from ralnode.api import LocalError, NodeId, RalnodeError
+from ralnode.api.problems import NAMES_DAMAGED, NAMES_DIFFERED, NAMES_MISSING, NAMES_TOO_LARGE, Problem
+from ralnode.api.quantities import format_size
+from ralnode.engine.engine import Engine
+from ralnode.namespace.model.quota import capacity_needed
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.service.folder_dags import Folders
+from ralnode.namespace.service.peer_sync import NamespaceSync
+
+_LOOK_SECONDS: Final = 5.0
+"""Between two looks for peers that have started since their names were compared."""
+_RETRY_SECONDS: Final = 60.0
+"""Before a comparison is tried again, or damage that is found again is repaired."""
+
+
+class NamesGuard:
+    """`repair_when_damaged` and `compare_after_starts` are essential services. `say` takes a level and a line."""
+
+    def __init__(
+        self,
+        keeper: NamespaceDb,
+        sync: NamespaceSync,
+        folders: Folders,
+        engine: Engine,
+        say: Callable[[str, str], None],
+    ) -> None:
+        self._keeper = keeper
+        self._sync = sync
+        self._folders = folders
+        self._engine = engine
+        self._say = say
+        self._repairing = asyncio.Lock()
+        self._fitting_bytes = 0
+        """The capacity when the node was last seen to be within it."""
+        keeper.limit_to(lambda: engine.usage.capacity_bytes, self._kept_bytes)
+
+    def _kept_bytes(self) -> int:
+        """Return what a lone node cannot give up for names. In a pool they come first, and copies move away."""
+        usage, made = self._engine.usage, self._engine.made
+        is_alone = made is not None and len(made.view.nodes) == 1
+        return usage.used_bytes - usage.cache_bytes - self._engine.files.trash_bytes if is_alone else 0
+
+    def _needed_bytes(self) -> int:
+        """Return the capacity that the names call for, if that is more than the node has; else 0."""
+        usage, table_bytes = self._engine.usage, self._keeper.size_bytes
+        if refusal := self._sync.too_large():
+            return refusal.needed_bytes if refusal.needed_bytes > usage.capacity_bytes else 0
+        if usage.used_bytes - usage.cache_bytes <= usage.capacity_bytes:
+            self._fitting_bytes = usage.capacity_bytes
+        elif 2 * table_bytes <= usage.capacity_bytes < self._fitting_bytes:
+            return 0  # the capacity was lowered, and copies are leaving
+        return capacity_needed(usage, table_bytes)
+
+    def problems(self) -> Iterator[Problem]:
+        files = self._engine.files
+        if self._keeper.is_damaged.is_set():
+            yield Problem(NAMES_DAMAGED, is_transient=True)
+        if needed_bytes := self._needed_bytes():
+            yield Problem(NAMES_TOO_LARGE, text=f"it needs about {format_size(needed_bytes)}")
+        if files.is_lost and self._keeper.is_checked.is_set():
+            yield Problem(NAMES_MISSING, text="names.db was damaged, lost or set back; no block is freed meanwhile")
+        if files.differing_count:
+            yield Problem(NAMES_DIFFERED, files.differing_count)
+
+    async def check(self) -> str:
+        """Read the whole table, repair it, and compare it with each peer that is online. Raises LocalError.
+
+        Returns "good", "repaired", or "incomplete" if names are still missing.
+        """
+        await self._keeper.check()
+        was_damaged, differing_count = self._keeper.is_damaged.is_set(), self._engine.files.differing_count
+        await self._repair()
+        await self._keeper.is_checked.wait()
+        for node in self._engine.live():
+            if node != self._engine.me.id:
+                await self._compare(node)
+        if self._engine.files.is_lost:
+            return "incomplete"
+        return "repaired" if was_damaged or self._engine.files.differing_count > differing_count else "good"
+
+    async def repair_when_damaged(self) -> None:
+        """Finish the check that the start has put off, and then repair whatever damage shows, until cancelled."""
+        await self._persist(self._keeper.finish_check)
+        while True:
+            await self._keeper.is_damaged.wait()
+            await self._persist(self._repair)
+            await asyncio.sleep(_RETRY_SECONDS)
+
+    async def _persist(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Repeat a step, with growing pauses, while the disk fails. The node stays up so that its status can say so."""
+        pause_seconds, told = _LOOK_SECONDS, ""
+        while True:
+            try:
+                return await step()
+            except LocalError as error:
+                if str(error) != told:
+                    self._say("error", f"{error}. The node keeps trying")
+                told = str(error)
+            await asyncio.sleep(pause_seconds)
+            pause_seconds = min(2 * pause_seconds, _RETRY_SECONDS)
+
+    async def _repair(self) -> None:
+        async with self._repairing:
+            if self._keeper.is_damaged.is_set():
+                await self._keeper.repair(self._engine.files, self._say)
+                await self._folders.load()
+
+    async def compare_after_starts(self) -> None:
+        """Never returns. Tables with equal counters exchange nothing, so a difference would otherwise never show."""
+        starts: dict[NodeId, int] = {}
+        retry_at: dict[NodeId, float] = {}
+        while True:
+            await asyncio.sleep(_LOOK_SECONDS)
+            for node in self._engine.live():
+                info = self._engine.node(node)
+                if info is None or node == self._engine.me.id or starts.get(node) == info.started_unix_ms:
+                    continue
+                if not self._sync.is_busy and time.monotonic() >= retry_at.get(node, 0.0):
+                    if await self._compare(node):
+                        starts[node] = info.started_unix_ms
+                    else:
+                        retry_at[node] = time.monotonic() + _RETRY_SECONDS
+
+    async def _compare(self, node: NodeId) -> bool:
+        with suppress(RalnodeError, OSError, TimeoutError):  # the engine's own pulls report a peer that fails
+            return await self._sync.pull(self._engine.peer(node))
+        return False

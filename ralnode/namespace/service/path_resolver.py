@@ -1,0 +1,66 @@
+"""Resolves a typed path to its stored spelling, also inside a folder that came by its CID. Changes nothing."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from functools import partial
+
+from ralnode.api import Root
+from ralnode.api.filenames import unescape_name
+from ralnode.api.limits import FORBIDDEN_IN_NAMES
+from ralnode.dag.drive import Get, drive
+from ralnode.dag.errors import DagError
+from ralnode.dag.path import next_link, split_path
+from ralnode.namespace.model import spelling
+from ralnode.namespace.model.rows import Kind, folders_above, joined
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.service.database import NamespaceDb
+
+
+async def resolve_path(db: NamespaceDb, get: Get, path: str, *, with_trash: bool = False) -> str:
+    """Return a path as it is stored, by the rule of `spelling.resolve`. Raises UnavailableError."""
+    if path.startswith("./"):  # as a shell completes it; `./` alone must not come to mean the whole pool
+        path = re.sub(r"^(\./+)+", "", path) or path
+    if spelling.has_one_spelling(path):
+        return path
+    path, root, rest = await db.look(partial(_resolve_in_table, path=path, with_trash=with_trash))
+    return joined(path, await resolve_in_dag(root, rest, get)) if root else path
+
+
+async def resolve_in_dag(root: Root, path: str, get: Get) -> str:
+    """Resolve a path below a CID. Large folders there are hash tables, so only NFC and NFD can be tried."""
+    if spelling.has_one_spelling(path) or FORBIDDEN_IN_NAMES.search(path):
+        return path
+    names = path.split("/")
+    for depth, name in enumerate(names):
+        found = await _links(root, {name}, get) or await _links(root, spelling.normal_forms(name) - {name}, get)
+        if len(found) != 1:
+            break
+        names[depth], root = found[0]
+    return "/".join(names)
+
+
+def dag_path(path: str) -> list[bytes]:
+    """Split a path into the names that a DAG has for it. Raises PathError."""
+    return [unescape_name(name.decode("utf-8", "surrogateescape")) for name in split_path(path)]
+
+
+def _resolve_in_table(reading: ReadTransaction, path: str, with_trash: bool) -> tuple[str, Root, str]:
+    """Return the resolved path; if it leads into a folder that came by CID, that folder, its root and the rest."""
+    path = spelling.resolve(reading.table, path, with_trash=with_trash)
+    for folder in () if FORBIDDEN_IN_NAMES.search(path) else folders_above(path):
+        row = reading.table.shown_at(folder)
+        if row is not None and row.content.kind is Kind.DAG:
+            return folder, row.content.root, path[len(folder) + 1 :]
+    return path, b"", ""
+
+
+async def _links(folder: Root, names: set[str], get: Get) -> list[tuple[str, Root]]:
+    """Return those of these names that a folder has, with their CIDs."""
+    found = []
+    for name in names:
+        with suppress(DagError):  # whoever opens the path reports it
+            if root := (await drive(next_link(folder, [unescape_name(name)]), get)).cid:
+                found.append((name, root))
+    return found

@@ -1,0 +1,263 @@
+"""What nodes lack of each other's tables of names: asked for in pieces, through the exchange of state.
+
+Both sides keep the news in a spool. A request ends with `True` if the asker can wait, and an answer does if the news are
+not ready yet. 636bb0d sends neither, and ignores the first.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import struct
+import time
+from collections.abc import Callable, Mapping, Set
+from contextlib import closing
+from dataclasses import dataclass
+from typing import Final
+
+from ralnode.api import NodeId, Peer, PeerError, RalnodeError, Transport, limits
+from ralnode.core.limits import SYNC_SECONDS_MAX
+from ralnode.core.loop.inbox import Inbox
+from ralnode.core.loop.tasks import Tasks
+from ralnode.engine.cluster.features import TURNED_AWAY
+from ralnode.engine.encoding import dagcbor, fields
+from ralnode.engine.events import NamesPulled, PullNames
+from ralnode.namespace.model.quota import PEAK_PER_NEWS_BYTE, NamesTooLargeError
+from ralnode.namespace.model.rows import WRITER_BYTES
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.sync.delta_spool import Spool
+
+VERSION: Final = 1
+"""Each active feature raises it by one in requests, so that a node without the feature neither asks nor answers."""
+TYPE_NAMES: Final = 4
+"""Beside the types of engine/cluster/sync_messages.py and engine/replication/have.py."""
+PIECE_BYTES: Final = 4 * limits.MIB
+_ANSWER_SECONDS: Final = 5.0
+"""After so long an asker that can wait is told to ask again, well before any transport gives up."""
+_PAUSE_SECONDS: Final = 0.1
+_READY_SECONDS_MAX: Final = 3600.0
+"""For a peer to make its news ready. Five million rows take a few minutes, after those of other askers."""
+_ABANDONED_SECONDS: Final = 2 * SYNC_SECONDS_MAX
+"""News that nobody has asked for in this time are dropped."""
+_SPOOLS_MAX: Final = 8
+_WHOLE_SECONDS: Final = 600.0
+"""Between two requests for all rows of a peer whose digest differs: it may be the one that has to give way. And
+before names that did not fit are fetched again."""
+_SEEN: Final = struct.Struct(f">{WRITER_BYTES}sQ")
+
+
+def is_request(body: bytes) -> bool:
+    return body[2:3] == bytes([TYPE_NAMES])
+
+
+def encode_request(seen: Mapping[bytes, int], number: int = 0, offset: int = 0, version: int = VERSION) -> bytes:
+    packed = b"".join(_SEEN.pack(*each) for each in sorted(seen.items()))
+    return dagcbor.encode([version, TYPE_NAMES, packed, number, offset, True])
+
+
+def decode_request(body: bytes) -> tuple[Mapping[bytes, int], int, int]:
+    """Raises ValueError."""
+    _, _, packed, number, offset = fields.array(dagcbor.decode(body), "the request", 5)[:5]
+    packed = fields.binary(packed, "the numbers seen", limits.SYNC_BYTES_MAX)
+    if len(packed) % _SEEN.size:
+        raise ValueError("the numbers seen have a wrong length")
+    return dict(_SEEN.iter_unpack(packed)), fields.integer(number, "the number"), fields.integer(offset, "the offset")
+
+
+def _can_wait(request: bytes) -> bool:
+    return any(each is True for each in dagcbor.decode(request)[5:6])
+
+
+@dataclass(slots=True)
+class _Offer:
+    """News for one asker, from when it asks until it has the last piece."""
+
+    number: int
+    spool: Spool
+    writing: asyncio.Task[None]
+    expiry: asyncio.TimerHandle | None = None
+
+
+class NamespaceSync:
+    """Asks, for the engine, and answers."""
+
+    def __init__(
+        self,
+        keeper: NamespaceDb,
+        transport: Transport,
+        inbox: Inbox,
+        tasks: Tasks,
+        active_features: Callable[[], Set[str]] = frozenset,
+    ) -> None:
+        self._active_features = active_features
+        self._keeper = keeper
+        self._transport = transport
+        self._inbox = inbox
+        self._tasks = tasks
+        self._numbers = itertools.count(1)
+        self._offers: dict[NodeId, _Offer] = {}
+        self._first_pull = asyncio.Lock()
+        """A new node meets all peers at once, and needs the whole table from only one."""
+        self._whole_at: dict[NodeId, float] = {}
+        self._pull_count = 0
+        self._too_large: dict[NodeId | None, tuple[NamesTooLargeError, float]] = {}
+        """Why the last merge of a peer's names was refused, and when to try again."""
+
+    def too_large(self) -> NamesTooLargeError | None:
+        """Return why the names of others were refused lately, unless the capacity has been raised since."""
+        self._too_large = {
+            peer: (error, retry_at)
+            for peer, (error, retry_at) in self._too_large.items()
+            if error.capacity_bytes >= self._keeper.capacity_bytes and time.monotonic() < retry_at + _WHOLE_SECONDS
+        }
+        return next((error for error, _ in self._too_large.values()), None)
+
+    @property
+    def is_busy(self) -> bool:
+        """Tell whether names are being pulled."""
+        return self._pull_count > 0
+
+    @property
+    def _version(self) -> int:
+        return VERSION + len(self._active_features())
+
+    def begin(self, effect: PullNames) -> None:
+        self._tasks.spawn("names", self._pull(effect.peer))
+
+    async def _pull(self, peer: Peer) -> None:
+        assert peer.id is not None
+        reason = ""
+        try:
+            await self.pull(peer)
+        except (RalnodeError, OSError, TimeoutError) as error:
+            reason = str(error) or type(error).__name__
+        await self._inbox.put(NamesPulled(peer.id, reason))
+
+    async def pull(self, peer: Peer) -> bool:
+        """Merge a peer's news, and all its rows if the digests differ. Raises RalnodeError, OSError and TimeoutError.
+
+        Returns False if the digests could not be compared, since the peer has not seen all that is here.
+        """
+        assert peer.id is not None
+        self._pull_count += 1
+        try:
+            agrees = await self._merge_news(peer)
+            if agrees is False:
+                if time.monotonic() < self._whole_at.get(peer.id, 0.0):
+                    return False
+                agrees = await self._merge_from(peer, {})
+                self._whole_at[peer.id] = time.monotonic() + _WHOLE_SECONDS
+            return agrees is not None
+        finally:
+            self._pull_count -= 1
+
+    async def _merge_news(self, peer: Peer) -> bool | None:
+        if not (seen := await self._keeper.seen()):
+            async with self._first_pull:
+                if not (seen := await self._keeper.seen()):
+                    return await self._merge_from(peer, seen)
+        return await self._merge_from(peer, seen)
+
+    async def _merge_from(self, peer: Peer, seen: Mapping[bytes, int]) -> bool | None:
+        if self.too_large() and (refused := self._too_large.get(peer.id)) and time.monotonic() < refused[1]:
+            raise NamesTooLargeError(refused[0].needed_bytes, refused[0].capacity_bytes)
+        with closing(self._keeper.new_spool()) as spool:
+            try:
+                await self._fetch(peer, seen, spool)
+                await self._keeper.merge(spool, seen)
+            except NamesTooLargeError as error:
+                self._too_large[peer.id] = (error.with_traceback(None), time.monotonic() + _WHOLE_SECONDS)
+                raise
+            self._too_large.pop(peer.id, None)
+            return await self._keeper.agrees_with(spool)
+
+    async def _fetch(self, peer: Peer, seen: Mapping[bytes, int], spool: Spool) -> None:
+        number, deadline = 0, time.monotonic() + _READY_SECONDS_MAX
+        while True:
+            async with asyncio.timeout(SYNC_SECONDS_MAX):
+                request = encode_request({} if number else seen, number, len(spool), self._version)
+                _, _, body = await self._transport.sync(peer, request)
+            number, total, piece = _read_answer(body, len(spool))
+            if 0 < (capacity_bytes := self._keeper.capacity_bytes) < total:
+                raise NamesTooLargeError(PEAK_PER_NEWS_BYTE * total, capacity_bytes)
+            if piece is None:
+                if time.monotonic() > deadline:
+                    raise PeerError("it does not get its list of files ready")
+                await asyncio.sleep(_PAUSE_SECONDS)
+                continue
+            await asyncio.to_thread(spool.append, piece)
+            if len(spool) == total:
+                return
+            del body, piece  # not to hold two pieces while the next comes
+
+    async def answer(self, peer: NodeId, body: bytes) -> bytes:
+        """Raises PeerError for a malformed request."""
+        try:
+            seen, number, offset = decode_request(body)
+        except ValueError as error:
+            raise PeerError(f"the request for names is malformed: {error}") from error
+        offer = self._offers.get(peer) if number else self._offer(peer, seen)
+        if offer is None or number not in (0, offer.number):
+            raise PeerError("what this request goes on with is not here any more")
+        if offer.expiry is not None:
+            offer.expiry.cancel()
+        is_over = True
+        try:
+            await asyncio.wait([offer.writing], timeout=_ANSWER_SECONDS if _can_wait(body) else None)
+            if offer.writing.cancelled():
+                raise PeerError("what this request goes on with is not here any more")
+            if is_ready := offer.writing.done():
+                offer.writing.result()
+            if body[1] != self._version:  # checked last: a feature may have been activated while the news were read
+                raise PeerError(
+                    TURNED_AWAY if body[1] < self._version else "a feature of the pool is not active here yet"
+                )
+            if not is_ready:
+                is_over = False
+                return dagcbor.encode([VERSION, TYPE_NAMES, offer.number, 0, b"", True])
+            piece = await asyncio.to_thread(offer.spool.__getitem__, slice(offset, offset + PIECE_BYTES))
+            is_over = offset + len(piece) >= len(offer.spool)
+            return dagcbor.encode([VERSION, TYPE_NAMES, offer.number, len(offer.spool), piece])
+        finally:
+            if is_over:
+                self._drop(peer, offer)
+            else:
+                offer.expiry = asyncio.get_running_loop().call_later(_ABANDONED_SECONDS, self._drop, peer, offer)
+
+    def _offer(self, peer: NodeId, seen: Mapping[bytes, int]) -> _Offer:
+        if (earlier := peer if peer in self._offers else self._first_to_drop()) is not None:
+            self._drop(earlier, self._offers[earlier])
+        spool = self._keeper.new_spool()
+        writing = asyncio.create_task(self._keeper.write_news(seen, spool.append))
+        self._offers[peer] = _Offer(next(self._numbers), spool, writing)
+        return self._offers[peer]
+
+    def _first_to_drop(self) -> NodeId | None:
+        """Return the earliest asker if too many spools are on the disk. Small news do not count: all peers ask for them at once."""
+        large = [peer for peer, offer in self._offers.items() if len(offer.spool) > PIECE_BYTES]
+        return large[0] if len(large) >= _SPOOLS_MAX else None
+
+    def _drop(self, peer: NodeId, offer: _Offer) -> None:
+        if self._offers.get(peer) is offer:
+            del self._offers[peer]
+        if offer.expiry is not None:
+            offer.expiry.cancel()
+        if not offer.writing.cancel() and not offer.writing.cancelled():
+            offer.writing.exception()  # the asker has it, or has gone
+        offer.spool.close()
+
+
+def _read_answer(body: bytes, offset: int) -> tuple[int, int, bytes | None]:
+    """Return the number and length of the news, and their piece at `offset`: None if they are not ready. Raises PeerError."""
+    try:
+        version, kind, number, total, piece, *more = fields.array(dagcbor.decode(body), "the answer", 5)
+        if (version, kind) != (VERSION, TYPE_NAMES):
+            raise ValueError("that is no answer to a request for names")
+        if more and more[0] is True and not offset:
+            return fields.integer(number, "the number", low=1), 0, None
+        left_bytes = fields.integer(total, "the length") - offset
+        if len(fields.binary(piece, "the piece", PIECE_BYTES)) != min(PIECE_BYTES, left_bytes):  # so it ends
+            raise ValueError("a piece has a wrong length")
+        return fields.integer(number, "the number"), total, piece
+    except ValueError as error:
+        raise PeerError(f"malformed answer to a request for names: {error}") from error

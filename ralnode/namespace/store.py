@@ -1,0 +1,500 @@
+"""`Names`: one node's table of file versions. Synchronous; one thread at a time.
+
+Every change is one transaction, durable when it returns, and says what has come of it for those who keep the blocks.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import sqlite3
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import TypeVar
+
+from ralnode.api import Entry, NodeId, PeerError, Root, Source, limits
+from ralnode.api.database import database_error
+from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.engine.cluster.trusted_time import Gap
+from ralnode.engine.events import ContentsChanged, NamesChanged
+from ralnode.namespace.integrity import loss_wait, repair_state
+from ralnode.namespace.integrity.checksums import DamagedError, digest_of
+from ralnode.namespace.integrity.high_water_mark import Witness
+from ralnode.namespace.integrity.verification import damage_in
+from ralnode.namespace.model import content_refs
+from ralnode.namespace.model.access_keys import KEYS, keys_in
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.quota import Room, has_more_rows_than, too_many_rows
+from ralnode.namespace.model.retention import QuotaExcessError
+from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer, node_of
+from ralnode.namespace.model.table import FILE, Table
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.sync.delta_spool import Spool
+from ralnode.namespace.sync.merge import News, frames_for, merge, merge_whole, read_news
+from ralnode.namespace.sync.merge_overflow import Overflow
+from ralnode.namespace.write import date_repair
+from ralnode.namespace.write.batch import DEFAULT_RULES, WriteBatch
+from ralnode.namespace.write.compaction import Compactor
+from ralnode.namespace.write.row_writer import Touched
+
+T = TypeVar("T")
+
+
+class Names:
+    """See the module. `token`: four bytes that are new at every start, so that a disk which was set back to an earlier state uses no number
+    twice. `lost_ms`: the time, when a table that has to be made now takes the place of one that was lost; see `NamesChanged.is_lost`."""
+
+    def __init__(self, place: Path | str | Table, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> None:
+        self.rules = DEFAULT_RULES
+        self.told_max: int | None = None
+        """A change of more contents leaves them `untold`."""
+        self.capacity_bytes: Callable[[], int] = lambda: 0
+        """What the node may use of its disk; 0 is no limit."""
+        self.kept_bytes: Callable[[], int] = lambda: 0
+        """See `Room`. It limits only this node's own writes."""
+        self.size_bytes = 0
+        """Of the table, at the last commit."""
+        self.is_full = False
+        """Whether the table had reached `NAME_ROWS_MAX` at the last commit."""
+        self.machine = machine
+        self.node = me
+        self._witness: Witness | None = None
+        self._compactor = Compactor()
+        self._renewed: Gap | None = None
+        """The dates for which `renew_trash` has done its work."""
+        self._begin(place if isinstance(place, Table) else Table(place), token, lost_ms)
+
+    def _begin(self, table: Table, token: bytes, lost_ms: int) -> None:
+        self.table = table
+        self.looking = ReadTransaction(self.table)
+        self._beside: dict[int, set[str]] = {}
+        """Names that were told of what stands beside an entry."""
+        self._me: Writer = self.node + token
+        self._at_start = self._told = self.table.seen().get(self._me, 0)
+        """Own numbers that others may know: nobody can know higher ones than this node has used and told."""
+        with self._transaction():
+            if not self.table.value("is_used"):
+                self.table.set_value("is_used", 1)
+                loss_wait.begin(self.table, lost_ms)
+            self.table.db.execute("DELETE FROM writers WHERE seen = 0")  # starts without a change
+            self.table.clear_caches()
+
+    @classmethod
+    def in_folder(
+        cls, folder: Path, me: NodeId, machine: str, token: bytes, lost_ms: int = 0, *, table: Table | None = None
+    ) -> Names:
+        """Open a node's own table, unless it is given, and notice if it has lost changes. Raises LocalError, DamagedError."""
+        table = table or Table(folder / FILE)
+        try:
+            names = cls(table, me, machine, token, lost_ms)
+            names._consult(Witness(folder))
+        except BaseException:
+            table.close()
+            raise
+        return names
+
+    def reopen(self, folder: Path, table: Table, token: bytes) -> None:
+        """Go on, after `close`, with the table that was salvaged in this folder."""
+        self._begin(table, token, 0)
+        self._consult(Witness(folder))
+
+    def _consult(self, witness: Witness) -> None:
+        with self._transaction():
+            repair_state.want(self.table, witness.read().seen)
+        self._witness = witness
+        witness.write(self.table)
+
+    def close(self) -> None:
+        self.table.close()
+
+    # --- changes ----------------------------------------------------------------------------------------------------
+
+    def write(
+        self, works: Sequence[Callable[[WriteBatch], T]], now_ms: int
+    ) -> tuple[list[T | Exception], NamesChanged]:
+        """Several changes with one wait for the disk. One that raises an error leaves nothing behind, and the others count; an error of the
+        disk takes them all back. Raises LocalError."""
+        if len(works) == 1:  # a savepoint would copy every page that changes, soon into a temporary file
+            try:
+                result, changed = self.change(works[0], now_ms)
+                return [result], changed
+            except Exception as error:
+                if isinstance(error, DamagedError) or isinstance(error.__cause__, sqlite3.Error):
+                    raise
+                return [self._after_rollback(error)], self._changed(Touched())
+        results: list[T | Exception] = []
+        touched = Touched()
+        with self._transaction():
+            for work in works:
+                self.table.db.execute("SAVEPOINT work")
+                writing = self._writing(now_ms)
+                try:
+                    results.append(self._apply(work, writing))
+                    touched.add(writing.touched)
+                except (sqlite3.Error, DamagedError):
+                    raise
+                except Exception as error:
+                    self.table.db.execute("ROLLBACK TO work")
+                    self.table.clear_caches()
+                    results.append(self._after_rollback(error))
+                self.table.db.execute("RELEASE work")
+            changed = self._changed(touched)
+        return results, changed
+
+    def _after_rollback(self, error: Exception) -> Exception:
+        """Return the error of a change that was rolled back, with figures that do not count that change."""
+        cause = error.__cause__
+        return cause.after_rollback(self.table) if isinstance(cause, QuotaExcessError) else error
+
+    def change(self, work: Callable[[WriteBatch], T], now_ms: int) -> tuple[T, NamesChanged]:
+        """One change. Raises what `work` raises; then nothing was changed."""
+        with self._transaction():
+            writing = self._writing(now_ms)
+            result = self._apply(work, writing)
+            return result, self._changed(writing.touched)
+
+    def _apply(self, work: Callable[[WriteBatch], T], writing: WriteBatch) -> T:
+        room = Room(self.table, self.capacity_bytes(), kept_bytes=self.kept_bytes())
+        result = work(writing)
+        writing.rows.finish()
+        if writing.has_added:
+            if has_more_rows_than(self.table, limits.NAME_ROWS_MAX):
+                raise too_many_rows()
+            room.check_capacity()
+        return result
+
+    def merge(self, data: bytes | Spool, now_ms: int, asked: Mapping[Writer, int] | None = None) -> NamesChanged:
+        """Takes in what another node has said. Raises PeerError and NamesTooLargeError, and nothing was changed.
+
+        `asked`: the counters that it was given. If they were empty, its news also mend this table.
+        """
+        ages = self.table.ages(now_ms)
+        if ages.has_doubtful_rows:  # the others have let misdated trash expire, and only this node can renew it
+            raise PeerError("this machine's clock may be behind, so its list of files waits until the clocks agree")
+        news = read_news(data, now_ms, self.table.value("clock"))
+        overflow = Overflow(self.table.folder)
+        try:
+            changed = self._merge(news, len(data), now_ms, asked, overflow, ages.misdated)
+        except BaseException:
+            overflow.close()
+            raise
+        self._renewed = ages.misdated
+        return changed
+
+    def _merge(
+        self,
+        news: News,
+        news_bytes: int,
+        now_ms: int,
+        asked: Mapping[Writer, int] | None,
+        overflow: Overflow,
+        misdated: Gap | None,
+    ) -> NamesChanged:
+        with self._transaction():
+            if asked and repair_state.beyond(asked, self.table.seen()):
+                raise PeerError("the names were asked for before this table was repaired; they will be asked for again")
+            theirs = {writer: seen for writer, _, seen, _ in news.writers}
+            self._look_for_lost_numbers(theirs)
+            if asked and repair_state.beyond(theirs, asked) and not repair_state.beyond(theirs, self.table.seen()):
+                news = replace(news, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
+            writing = self._writing(now_ms)
+            self._renew_trash(writing, misdated)  # first, since the news may move the date of the trash
+            room = Room(self.table, self.capacity_bytes(), news_bytes)
+            if self.told_max is not None:
+                writing.rows.drain = overflow.drain
+            if asked is None or asked:
+                merge(writing, news, room)
+            else:
+                holes = repair_state.RowSet.load(self.table, repair_state.HOLES)
+                repair_state.note_differing(writing, merge_whole(writing, news, holes, room))
+                repair_state.close_holes(writing, news.writers)
+            repair_state.end_returned(writing)
+            writing.rows.finish()
+            self._look_whether_found()
+            repair_state.look_whether_found(self.table)
+            return overflow.added_to(self._changed(writing.touched), writing.touched)
+
+    def note_checked(self) -> NamesChanged:
+        """Record that `check_all` has passed, which lifts what `Table.is_checked` holds back."""
+        self.table.is_checked = True
+        return self._changed(Touched())
+
+    def compact(self) -> None:
+        """Shrink the file if enough of it is unused. Raises sqlite3.Error."""
+        if self.table.is_checked:
+            self._compactor.run(self.table)
+            self.size_bytes = self.table.size_bytes()
+
+    def accept_loss(self, now_ms: int) -> NamesChanged:
+        """Stop waiting for names that are gone. If they do come back, they are still no removal."""
+        return self.change(lambda writing: repair_state.accept(writing.table), now_ms)[1]
+
+    def count_down_loss_wait(self, running_ms: int, now_ms: int) -> NamesChanged:
+        """Take this much running time off the wait for a lost table."""
+        return self.change(lambda writing: loss_wait.count_down(writing.table, running_ms), now_ms)[1]
+
+    def _writing(self, now_ms: int) -> WriteBatch:
+        self.table.number_of(self._me, self.machine)
+        loss_wait.follow_clock(self.table, now_ms)
+        return WriteBatch(self.table, self._me, now_ms, self.rules)
+
+    def _look_whether_found(self) -> None:
+        """Another node has told of files that are older than the loss: it knows what was known here."""
+        lost_ms = self.table.value(loss_wait.LOST)
+        if lost_ms and self.table.db.execute("SELECT 1 FROM rows WHERE born < ? LIMIT 1", (lost_ms,)).fetchone():
+            self.table.set_value(loss_wait.LOST, 0)
+
+    def tend(self, until: int, now_ms: int) -> NamesChanged:
+        """Move the date of the trash forward to a date that has certainly passed."""
+        return self.change(lambda writing: writing.rows.expire(until), now_ms)[1]
+
+    def age_trash(self, now_ms: int) -> NamesChanged:
+        """Delete the rows that have had their time in the trash by this node's running time."""
+        return self.change(lambda writing: writing.rows.expire_aged(self.table.ages(now_ms)), now_ms)[1]
+
+    def redate(self, now_ms: int, shared_until_ms: int, nodes: Set[NodeId]) -> NamesChanged:
+        """Re-date to the present the future rows of these nodes, except those up to `shared_until_ms`, which a peer may have.
+
+        The time must have been confirmed.
+        """
+
+        def work(writing: WriteBatch) -> None:
+            limit_ms = max(now_ms + CLOCK_AHEAD_MS_MAX, shared_until_ms)
+            if self.table.value("clock") > limit_ms:
+                date_repair.redate(writing, now_ms, limit_ms, nodes)
+            is_alone = all(node_of(writer) in nodes for writer in self.table.seen())
+            if is_alone and writing.rows.expired > now_ms + AHEAD_MS_MAX + DAY_MS:
+                self.table.set_value("expired", now_ms)  # no other machine would take this table
+
+        return self.change(work, now_ms)[1]
+
+    def renew_trash(self, now_ms: int) -> NamesChanged:
+        """Restart the time in the trash of the files that this node removed while its clock may have been behind."""
+        misdated = self.table.ages(now_ms).misdated
+        changed = self.change(lambda writing: self._renew_trash(writing, misdated), now_ms)[1]
+        self._renewed = misdated
+        return changed
+
+    def _renew_trash(self, writing: WriteBatch, misdated: Gap | None) -> None:
+        if misdated is not None and misdated != self._renewed:
+            date_repair.renew_trash(writing, self.node, misdated)
+            self.table.set_value("clock", writing.clock)
+
+    # --- exchange ---------------------------------------------------------------------------------------------------
+
+    def seen(self) -> dict[Writer, int]:
+        return self.table.seen()
+
+    def counters_to_ask_with(self) -> dict[Writer, int]:
+        """Return `seen`, or nothing while the table has holes, which only all of a peer's rows can fill."""
+        return {} if repair_state.has_holes(self.table) else self.table.seen()
+
+    def agrees_with(self, data: bytes | Spool) -> bool | None:
+        """Tell whether the sender of these merged news has the same rows. None: one side has seen more than the other."""
+        news = read_news(data, NEVER)
+        if news.digest is None:
+            return True
+        return news.digest == digest_of(self.table.db) if news.is_level_with(self.table) else None
+
+    def mark(self) -> bytes:
+        """Equal where two tables are."""
+        return _mark(self.table.seen(), self.table.value("expired"))
+
+    def news_for(self, seen: Mapping[Writer, int]) -> bytes:
+        """What a node lacks that has seen this much."""
+        self.compare(seen)
+        frames: list[bytes] = []
+        self.tell(seen, self.table, frames.append)
+        return b"".join(frames)
+
+    def compare(self, seen: Mapping[Writer, int]) -> NamesChanged | None:
+        """To be done before `tell`. Returns the change if holes had to be closed, since the asker has nothing to fill them."""
+        with self._transaction():
+            self._look_for_lost_numbers(seen)
+            if seen or not repair_state.has_holes(self.table):
+                return None
+            writing = self._writing(0)
+            repair_state.close_holes(writing, ())
+            writing.rows.finish()
+            return self._changed(writing.touched)
+
+    def tell(self, seen: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
+        """Hand `news_for` to `write` bit by bit. `table`: a second connection, beside which this one goes on writing."""
+        if not self.table.is_checked:
+            raise PeerError("its list of files is being checked")
+        table.db.execute("BEGIN")
+        try:
+            if repair_state.has_holes(table):
+                raise PeerError("its list of files is being repaired from the other machines")
+            self._told = max(self._told, table.seen().get(self._me, 0))
+            for frame in frames_for(table, seen):
+                write(frame)
+        finally:
+            table.db.execute("ROLLBACK")
+
+    # --- all of it --------------------------------------------------------------------------------------------------
+
+    def everything(self) -> NamesChanged:
+        """Return what there is, with all contents in one piece."""
+        roots = (root for (root,) in self.table.db.execute("SELECT DISTINCT root FROM rows WHERE root != x''"))
+        return replace(self.outline(), sources=tuple(content_refs.sources_of(self.table, roots)))
+
+    def outline(self) -> NamesChanged:
+        """Return what there is, but for the contents."""
+        return self._told_of(
+            (), (), frozenset(), [number for (number,) in self.table.db.execute("SELECT id FROM entries")]
+        )
+
+    def sources_after(
+        self, position: content_refs.Position, row_count: int
+    ) -> tuple[list[Source], content_refs.Position | None]:
+        """See `contents.sources_after`."""
+        return content_refs.sources_after(self.table, position, row_count)
+
+    def about(self, roots: Set[Root], *, are_erased: bool = False) -> ContentsChanged:
+        """Return what has become of these contents."""
+        found = content_refs.sources_of(self.table, roots)
+        gone = tuple(sorted(roots - {source.root for source in found}))
+        return ContentsChanged(tuple(found), gone, frozenset(gone if are_erased else ()))
+
+    def _changed(self, touched: Touched) -> NamesChanged:
+        if self.told_max is not None and len(touched.roots) > self.told_max:
+            told = self._told_of((), (), frozenset(), touched.entries)
+            others = [root for root in touched.roots if root not in touched.erased]
+            told = replace(told, untold=others, untold_erased=touched.erased)
+        else:
+            about = self.about(set(touched.roots))
+            told = self._told_of(
+                about.sources, about.gone, frozenset(about.gone).intersection(touched.erased), touched.entries
+            )
+        return replace(told, notes=tuple(touched.notes)) if touched.notes else told
+
+    def _told_of(
+        self, sources: Iterable[Source], gone: tuple[Root, ...], erased: frozenset[Root], entries: Iterable[int]
+    ) -> NamesChanged:
+        names = [each for entry in sorted(entries) for each in self._entries(entry)]
+        seen = self.table.seen()
+        latest_ms, expired_ms, lost_ms, remaining_ms, *flags = self.table.values(
+            "clock", "expired", loss_wait.LOST, loss_wait.REMAINING, *repair_state.FLAGS
+        )
+        wanted, options_lost, differing_count = flags
+        return NamesChanged(
+            sources=tuple(sources),
+            gone=gone,
+            erased=erased,
+            entries={name: entry for name, entry in names if name and not name.startswith(HIDDEN)},
+            keys=keys_in(self.table) if any(name == KEYS for name, _ in names) else None,
+            seen=seen,
+            mark=_mark(seen, expired_ms),
+            latest_ms=latest_ms,
+            expired_ms=expired_ms,
+            is_lost=loss_wait.is_waiting(lost_ms, remaining_ms, latest_ms),
+            is_incomplete=bool(wanted or options_lost) or not self.table.is_checked,
+            differing_count=differing_count,
+        )
+
+    def _entries(self, number: int) -> list[tuple[str, Entry | None]]:
+        """Under its name, and what stands beside it at the top. None where nothing is shown any more."""
+        found = self.table.db.execute(
+            "SELECT name, file_count, size_bytes, copies, priority, (SELECT max(born) FROM rows WHERE entry = :entry), "
+            "(SELECT max(ended) FROM rows WHERE entry = :entry AND ended < :never) FROM entries WHERE id = :entry",
+            {"entry": number, "never": NEVER},
+        ).fetchone()
+        if found is None:
+            return []
+        name, file_count, size_bytes, copies, priority, born, ended = found
+        policies = Policies(self.table)
+        policy = policies.at(name, copies, priority)
+        copies, priority, other_copies = policy.copies, policy.priority, set[int]()
+        for path, settings in policies.in_entry(name).items():
+            if settings.get("copies", copies) not in (copies, *other_copies) and self.table.exists(path):
+                other_copies.add(settings["copies"])
+        beside: dict[str, Entry] = {}
+        query = "SELECT shown, size, born, root, kind FROM rows WHERE parent = '' AND name = ? AND shown != name"
+        for shown, size, at, root, kind in self.table.db.execute(query, (name,)):
+            beside[shown] = Entry(shown, size, 1, copies, at, is_folder=kind == Kind.DAG, root=root, priority=priority)
+        gone = self._beside.pop(number, set()) - beside.keys()
+        if beside:
+            self._beside[number] = set(beside)
+        others: list[tuple[str, Entry | None]] = [*beside.items(), *((each, None) for each in sorted(gone))]
+        top = self.table.shown_at(name)
+        if top is None and not self.table.has_below(name):
+            return [(name, None), *others]
+        is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)
+        root = top.content.root if top is not None else b""
+        size_bytes -= sum(each.size_bytes for each in beside.values())
+        changed_ms = max(born, ended or 0)
+        entry = Entry(
+            name,
+            size_bytes,
+            file_count - len(beside),
+            copies,
+            changed_ms,
+            is_folder,
+            root,
+            priority,
+            tuple(sorted(other_copies)),
+        )
+        return [(name, entry), *others]
+
+    # --- transactions -----------------------------------------------------------------------------------------------
+
+    @contextmanager
+    def _transaction(self) -> Iterator[None]:
+        """All or nothing. Raises LocalError when the disk refuses."""
+        db, numbers = self.table.db, (self._me, self._at_start, self._told)
+        try:
+            db.execute("BEGIN IMMEDIATE")
+            yield
+            is_full = has_more_rows_than(self.table, limits.NAME_ROWS_MAX - 1)
+            size_bytes = self.table.size_bytes()
+            db.execute("COMMIT")
+        except BaseException as error:
+            if db.in_transaction:
+                db.execute("ROLLBACK")
+            self.table.clear_caches()
+            if self._me != numbers[0]:  # only then: `tell` may have raised `_told` meanwhile, in another thread
+                self._me, self._at_start, self._told = numbers
+            if isinstance(error, sqlite3.Error):
+                raise damage_in(error) or database_error("the table of names cannot be written", error) from error
+            raise
+        self.is_full, self.size_bytes = is_full, size_bytes
+        if self._witness is not None:
+            self._witness.write(self.table)
+        self.table.trim_wal()
+
+    def _look_for_lost_numbers(self, seen: Mapping[Writer, int]) -> None:
+        """Others know numbers of this node that it has not used: its disk was set back to an earlier state. What it has written since its
+        start is written again under a new name, or the others would take it for old."""
+        theirs = seen.get(self._me, 0)
+        if theirs <= max(self._at_start, self._told):
+            return
+        old, db = self.table.number_of(self._me), self.table.db
+        token = hashlib.blake2b(self._me + theirs.to_bytes(8, "big"), digest_size=4).digest()
+        since, last = self._at_start, self.table.seen().get(self._me, 0)
+        self._me = self._me[:32] + token
+        new = self.table.number_of(self._me, self.machine)
+        values = {"old": old, "new": new, "since": since}
+        db.execute(
+            "UPDATE changes SET row_writer = :new, row_number = row_number - :since WHERE row_writer = :old AND row_number > :since",
+            values,
+        )
+        db.execute(
+            "UPDATE changes SET writer = :new, number = number - :since WHERE writer = :old AND number > :since", values
+        )
+        db.execute(
+            "UPDATE entries SET writer = :new, number = number - :since WHERE writer = :old AND number > :since", values
+        )
+        db.execute(
+            "UPDATE rows SET writer = :new, number = number - :since WHERE writer = :old AND number > :since", values
+        )
+        db.execute("UPDATE writers SET seen = ? WHERE id = ?", (since, old))
+        db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last - since, new))
+        self._at_start = self._told = 0
+
+
+def _mark(seen: Mapping[Writer, int], expired_ms: int) -> bytes:
+    facts = b"".join(writer + number.to_bytes(8, "big") for writer, number in sorted(seen.items()))
+    return hashlib.blake2b(facts + expired_ms.to_bytes(8, "big"), digest_size=16).digest()

@@ -1,0 +1,1 @@
+"""Computes the delta that a peer lacks, and merges the deltas that peers send."""

@@ -1,0 +1,579 @@
+"""What nodes tell each other of the table, and how it is taken in.
+
+`frames_for` is everything that another node lacks, from one snapshot, and `merge` takes it in as one transaction: so whoever knows a change
+knows all that its writer had seen. The result is the same in every order and however often it is done.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import UserDict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import islice, pairwise
+from typing import Any, Final, TypeVar
+
+import cbor2
+
+from ralnode.api import PeerError
+from ralnode.api.limits import AUTHORS_MAX, CLOCK_AHEAD_MS_MAX, KIB, LEAVES_PER_SOURCE_MAX, MIB
+from ralnode.dag.cid import is_hash
+from ralnode.dag.dagcbor import decode_plain
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.engine.encoding import dagcbor, fields
+from ralnode.namespace.integrity.checksums import ENTRIES, META, WRITERS, DamagedError, digest_of
+from ralnode.namespace.integrity.repair_state import RowSet, gaps
+from ralnode.namespace.integrity.verification import check_part, count_rows, numbers_held
+from ralnode.namespace.model.access_keys import KEYS
+from ralnode.namespace.model.conflicts import note_paths, resolve_noted
+from ralnode.namespace.model.policy import POLICIES, path_in
+from ralnode.namespace.model.quota import Room
+from ralnode.namespace.model.rows import (
+    AHEAD_MS_MAX,
+    DAY_MS,
+    FACTS_BYTES_MAX,
+    KINDS,
+    NEVER,
+    STALE_MS,
+    WRITER_BYTES,
+    Content,
+    Id,
+    Kind,
+    Row,
+    Runs,
+    Writer,
+    check_options,
+    check_path,
+    decode_facts,
+    join,
+    joined,
+)
+from ralnode.namespace.model.shared_links import LINKS
+from ralnode.namespace.model.table import COLUMNS, Table, within
+from ralnode.namespace.sync.delta_spool import Spool
+from ralnode.namespace.write.add_wins import ADDED, Revival
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.row_writer import BLANK
+
+T = TypeVar("T")
+VERSION: Final = 1
+_PORTION: Final = 500
+"""Rows that are encoded, and read, at once."""
+_ELEMENTS_MAX: Final = 4_000_000
+"""In one portion, or in the head, which says of each writer which rows are left."""
+_USUAL_PORTION_BYTES: Final = 256 * KIB
+_FRAME_BYTES_MAX: Final = 256 * MIB
+"""Of a portion or the head, which are read whole: as much as 636bb0d takes of all together."""
+_WITH_CHANGES: Final = f"SELECT {COLUMNS}, (SELECT group_concat(writer || ' ' || number, ' ') FROM changes WHERE row_writer = r.writer AND row_number = r.number) "
+_BORN: Final = f"{_WITH_CHANGES} FROM rows r WHERE r.writer = ? AND r.number > ?"
+_SINCE: Final = "FROM changes c CROSS JOIN rows r ON r.writer = c.row_writer AND r.number = c.row_number WHERE c.writer = ? AND c.number > ?"
+_CHANGED: Final = f"{_WITH_CHANGES} {_SINCE}"
+_TIMES: Final = f"SELECT coalesce(max(r.born), 0), coalesce(max(iif(r.ended = {NEVER}, 0, r.ended)), 0)"
+_LATEST_BORN: Final = f"{_TIMES} FROM rows r WHERE r.writer = ? AND r.number > ?"
+_LATEST_CHANGED: Final = f"{_TIMES} {_SINCE}"
+_OPTIONS: Final = (
+    f"SELECT name, copies, priority, origin, said, writer, number, require({ENTRIES.checksum('e')} IS {ENTRIES.stored('e')}) "
+    "FROM entries e WHERE writer = ? AND number > ?"
+)
+_JOIN: Final = (
+    "UPDATE rows SET born = j.born, ended = j.ended, until = j.until, beside = j.beside, "
+    f"shown = iif(j.ended = {NEVER}, shown, NULL){{more}} FROM joined j "
+    "WHERE rows.writer = +j.writer AND rows.number = +j.number AND j.is_erased = ?"
+)
+_PLAIN_FACTS: Final = re.compile(rb"\x81\x1b\0\0[^\0].{5}", re.DOTALL)
+"""Only a time of change, as most files have."""
+_ROOT_BYTES_MAX: Final = 128
+_CHANGES_MAX: Final = 10_000
+
+
+def news_for(table: Table, seen: Mapping[Writer, int]) -> bytes:
+    """Return all of `frames_for` in one piece."""
+    return b"".join(frames_for(table, seen))
+
+
+def frames_for(table: Table, seen: Mapping[Writer, int]) -> Iterator[bytes]:
+    """Yield all that a node lacks which has seen this much: a head, then the rows in portions.
+
+    All of it is compared with its checksums. Raises DamagedError, and sqlite3.Error.
+    """
+    db = table.db
+    for part in (META, WRITERS):
+        check_part(db, part)
+    writers = db.execute("SELECT id, writer, machine, seen, gone FROM writers ORDER BY id").fetchall()
+    places = {number: place for place, (number, *_) in enumerate(writers)}
+    since = {number: seen.get(writer, 0) for number, writer, *_ in writers}
+    news = [(number, since[number]) for number, _, _, last, _ in writers if last > since[number]]
+    latest, entries = 0, list[list[Any]]()
+    for each in news:
+        times = [time for query in (_LATEST_BORN, _LATEST_CHANGED) for time in db.execute(query, each).fetchone()]
+        latest = max(latest, *(time for time in times if type(time) is int))  # a damaged row is refused below
+        entries += [[*entry[:5], places[entry[5]], entry[6]] for entry in db.execute(_OPTIONS, each)]
+    # A row that went here after an end which the other has not heard of: only what is left can tell that.
+    held = None
+    if seen and any(gone > since[number] for number, _, _, _, gone in writers):
+        held = numbers_held(db, places)
+    head = [VERSION, table.value("expired"), latest, [list(writer[1:]) for writer in writers], entries, held]
+    yield _framed([*head, digest_of(db)])
+    last = {number: each for number, _, _, each, _ in writers}
+    for portion in batched(_rows_since(table, news, since, partial(_told, table, places, last)), _PORTION):
+        yield _framed(portion)
+
+
+def _rows_since(
+    table: Table, news: Sequence[tuple[int, int]], since: Mapping[int, int], told: Callable[[Sequence[Any]], list[Any]]
+) -> Iterator[list[Any]]:
+    for each in news:
+        count, last = 0, each[1]
+        for row in table.db.execute(_BORN, each):
+            yield told(row)
+            count, last = count + (row[0] == each[0] and row[1] > last), row[1]
+        if count != count_rows(table.db, *each):
+            raise DamagedError("rows are missing")
+        for row in table.db.execute(_CHANGED, each) if any(since.values()) else ():
+            if row[0] not in since or type(row[1]) is not int or row[1] <= since[row[0]]:  # `told` refuses damage
+                yield told(row)  # the others are among those that were born since
+
+
+def _told(table: Table, places: Mapping[int, int], last: Mapping[int, int], row: Sequence[Any]) -> list[Any]:
+    table.check_row(row)
+    words, named = row[18].split() if row[18] else [], list[int]()
+    for changer, number in zip(words[::2], words[1::2], strict=False):
+        if (
+            changer.isdecimal() and number.isdecimal() and int(number) <= last.get(int(changer), -1)
+        ):  # else it is damage
+            named += places[int(changer)], int(number)
+    return [places[row[0]], row[1], joined(row[2], row[3]), *row[4:17], named]
+
+
+def batched(values: Iterable[T], count: int) -> Iterator[list[T]]:
+    """As in itertools, from Python 3.12 on."""
+    left = iter(values)
+    while found := list(islice(left, count)):
+        yield found
+
+
+def _framed(value: Any) -> bytes:
+    data = dagcbor.encode(value)
+    return len(data).to_bytes(4, "big") + data
+
+
+@dataclass(frozen=True, slots=True)
+class News:
+    """What `news_for` says. The head is checked, the rows are when they are read."""
+
+    expired: int
+    latest: int
+    """No row was born or ended later."""
+    writers: Sequence[tuple[Writer, str, int, int]]
+    """(writer, machine, seen, gone)"""
+    entries: Sequence[tuple[str, int, int, str, int, int, int]]
+    """(name, copies, priority, origin, said, place of the writer, number)"""
+    held: Sequence[Sequence[tuple[int, int]]] | None
+    rows: Callable[..., Iterator[tuple[Row, list[tuple[int, int]]]]]
+    """With the changes, as (place of the writer, number). Given a text, it may skip rows without it. Raises PeerError."""
+    digest: int | None = None
+    """Of all the sender's rows. 636bb0d sends none."""
+
+    def is_level_with(self, table: Table) -> bool:
+        """Tell whether both sides have seen the same changes, so that their rows must be equal."""
+        seen = {writer: seen for writer, _, seen, _ in self.writers if seen}
+        return seen == table.seen() and self.expired == table.value("expired")
+
+
+def _rows_in(
+    data: bytes | Spool, writers: Sequence[tuple[Writer, str, int, int]], latest: int, text: str = ""
+) -> Iterator[tuple[Row, list[tuple[int, int]]]]:
+    try:
+        for portion in islice(_portions(data), 1, None):
+            if text.encode() in portion:
+                found = [read_row(each, writers) for each in fields.array(_decoded(portion), "the rows", 1, _PORTION)]
+                if any(latest < row.born != NEVER or latest < row.ended != NEVER for row, _ in found):
+                    raise ValueError("a row is later than it may be")
+                yield from found
+    except ValueError as error:
+        raise _malformed(error) from error
+
+
+class _NoTags(UserDict[int, Any]):
+    """As the `semantic_decoders` of cbor2, it refuses every tag before anything is made of it."""
+
+    def __missing__(self, tag: int) -> Any:
+        raise ValueError("tags are not used here")
+
+
+def _decoded(portion: bytes) -> Any:
+    """Decode a portion of the usual size with cbor2, five times as fast; `read_row` checks each type. Raises ValueError."""
+    if len(portion) <= _USUAL_PORTION_BYTES:
+        with suppress(cbor2.CBORError):
+            found = cbor2.loads(portion, semantic_decoders=_NoTags(), max_depth=8)
+            if cbor2.dumps(found) == portion:
+                return found
+    return decode_plain(portion, 8, _ELEMENTS_MAX)
+
+
+def read_news(data: bytes | Spool, now_ms: int, known_ms: int = 0) -> News:
+    """Raises PeerError: malformed, or dated so late that a clock must be wrong.
+
+    `known_ms` is the latest date in this node's table. If it lies in the future, it is the limit instead of `now_ms`,
+    because every later change must be dated after it.
+    """
+    try:
+        values = fields.array(decode_plain(next(_portions(data)), 8, _ELEMENTS_MAX), "the news", 6)
+        version, expired, latest, writers, entries, held = values[:6]
+        if version != VERSION:
+            raise ValueError("made by another version of ralnode")
+        known = [_writer(each) for each in fields.array(writers, "the writers", 0, 4 * AUTHORS_MAX)]
+        runs = None if held is None else fields.array(held, "what is held", len(known), len(known))
+        news = News(
+            fields.integer(expired, "the clock of the trash", now_ms + AHEAD_MS_MAX + DAY_MS),
+            fields.integer(latest, "a time"),
+            known,
+            [read_entry(each, len(known)) for each in fields.array(entries, "the entries")],
+            None if runs is None else [_runs(each) for each in runs],
+            partial(_rows_in, data, known, latest),
+            values[6] if len(values) > 6 and type(values[6]) is int else None,  # 636bb0d accepts anything here
+        )
+    except ValueError as error:
+        raise _malformed(error) from error
+    if news.latest > (known_ms if known_ms > now_ms + CLOCK_AHEAD_MS_MAX else now_ms) + CLOCK_AHEAD_MS_MAX:
+        raise PeerError("the names that another node has sent are dated ahead: one of the two clocks is wrong")
+    return news
+
+
+def _portions(data: bytes | Spool) -> Iterator[bytes]:
+    """At least one. Raises ValueError."""
+    at = 0
+    while not at or at < len(data):
+        size = int.from_bytes(data[at : at + 4], "big")
+        if not size or at + 4 + size > len(data):
+            raise ValueError("the news are cut off")
+        if size > _FRAME_BYTES_MAX:
+            raise ValueError("a part of the news is too long")
+        yield data[at + 4 : at + 4 + size]
+        at += 4 + size
+
+
+def _malformed(error: Exception) -> PeerError:
+    return PeerError(f"the names that another node has sent are malformed: {error}")
+
+
+def file_count(data: bytes, now_ms: int) -> int:
+    """How many files are there by these news. Raises PeerError."""
+    return sum(row.ended == NEVER and row.content.kind is not Kind.FOLDER for row, _ in read_news(data, now_ms).rows())
+
+
+def _writer(value: Any) -> tuple[Writer, str, int, int]:
+    writer, machine, seen, gone = fields.array(value, "a writer", 4)[:4]
+    return (
+        fields.binary(writer, "a writer", WRITER_BYTES, WRITER_BYTES),
+        fields.text(machine, "the name of a machine", 1024),
+        fields.integer(seen, "a number"),
+        fields.integer(gone, "a number"),
+    )
+
+
+def read_entry(value: Any, writer_count: int) -> tuple[str, int, int, str, int, int, int]:
+    """Check an entry as it is sent. Raises ValueError."""
+    name, copies, priority, origin, said, writer, number = fields.array(value, "an entry", 7)[:7]
+    return (
+        check_path(fields.text(name, "a name", 255)),
+        *check_options(copies, priority, origin),
+        fields.integer(said, "a time"),
+        fields.integer(writer, "a writer", writer_count - 1),
+        fields.integer(number, "a number"),
+    )
+
+
+def read_row(value: Any, writers: Sequence[tuple[Writer, str, int, int]]) -> tuple[Row, list[tuple[int, int]]]:
+    """Check a row as it is sent. Raises ValueError."""
+    items = fields.array(value, "a row", 17)
+    writer, number, path, kind, root, size, dag, leaves, leaf_bytes, interiors, interior_bytes = items[:11]
+    facts, born, ended, until, beside, changes = items[11:17]
+    last = len(writers) - 1
+    if kind not in (1, 2, 3, 4) or type(path) is not str:
+        raise ValueError("a row of an unknown kind")
+    if fields.binary(root, "the root", _ROOT_BYTES_MAX) and not is_hash(root):
+        raise ValueError("the root is the CID of no block")
+    if not _PLAIN_FACTS.fullmatch(fields.binary(facts, "the facts", FACTS_BYTES_MAX)):
+        decode_facts(facts)
+    for each in (writer, number, size, dag, leaves, leaf_bytes, interiors, interior_bytes, born, ended, until, beside):
+        if type(each) is not int or not 0 <= each <= fields.INT_MAX:
+            raise ValueError("a size, time or number of a row is not a number, or out of range")
+    if writer > last or not number or beside > 1 or ended > NEVER or until > NEVER:
+        raise ValueError("the writer, number, flag or end of a row is out of range")
+    if leaves > LEAVES_PER_SOURCE_MAX or interiors > LEAVES_PER_SOURCE_MAX:
+        raise ValueError(f"a file has more than {LEAVES_PER_SOURCE_MAX} blocks")
+    content = Content(KINDS[kind], root, size, dag, leaves, leaf_bytes, interiors, interior_bytes)
+    row = Row(Id(writers[writer][0], number), check_path(path), content, facts, born, ended, until, bool(beside))
+    if changes == []:
+        return row, changes
+    pairs = fields.array(changes, "the changes", 0, 2 * _CHANGES_MAX)
+    return row, [
+        (fields.integer(changer, "a writer", last), fields.integer(change, "a number"))
+        for changer, change in zip(pairs[::2], pairs[1::2], strict=True)
+    ]
+
+
+def _runs(value: Any) -> list[tuple[int, int]]:
+    numbers = [fields.integer(each, "a number") for each in fields.array(value, "the numbers")]
+    runs = Runs.unpack(numbers)
+    if any(earlier[1] >= later[0] for earlier, later in pairwise(runs)):
+        raise ValueError("the numbers of its rows are out of order, so its table is damaged")
+    return runs
+
+
+# --- taking it in -----------------------------------------------------------------------------------------------------
+
+
+def merge(writing: WriteBatch, news: News, room: Room | None = None) -> None:
+    """All that either has, less what one of them has let go. Raises NamesTooLargeError if new files exceed `room`."""
+    _Merge(writing, news).run(room)
+
+
+def merge_whole(writing: WriteBatch, news: News, holes: RowSet | None, room: Room | None = None) -> int:
+    """Merge news that hold every row of their sender. They fill `holes`, and settle what differs without a change.
+
+    Returns how many files differed in that way.
+    """
+    merging = _WholeMerge(writing, news, holes)
+    merging.run(room)
+    return merging.differing_count
+
+
+@dataclass(slots=True)
+class _Portion:
+    """What has been decided for some rows, and is written together."""
+
+    new: list[tuple[tuple[int, int], Row]] = field(default_factory=list)
+    joined: list[tuple[int, ...]] = field(default_factory=list)
+    """Records for the temporary table `joined`."""
+    changes: list[tuple[int, ...]] = field(default_factory=list)
+    paths: list[str] = field(default_factory=list)
+
+
+class _Merge:
+    def __init__(self, writing: WriteBatch, news: News) -> None:
+        self._writing = writing
+        self._table = writing.table
+        self._news = news
+        self._latest = max(self._table.value("clock"), news.latest)
+        """Never from this machine's own clock, which may be wrong."""
+        writing.rows.clock = self._latest
+        writing.rows.expired = max(writing.rows.expired, news.expired)
+        self._now_ms = max(self._latest, writing.rows.expired)
+        """The date as the pool has it."""
+        self._seen = self._table.seen()
+        self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in news.writers]
+        self._lost: list[Row] = []
+        """Live here until now."""
+        self._revival = Revival(
+            writing, {writer: seen for writer, _, seen, _ in news.writers}, (row for row, _ in news.rows(ADDED))
+        )
+        self._portion = _Portion()
+        self._policy_paths: set[str] = set()
+
+    def run(self, room: Room | None) -> None:
+        for portion in batched(self._news.rows(), _PORTION):
+            self._take_portion(portion)
+            if room and any(row.ended == NEVER and _is_file(row) and not self._is_known(row.id) for row, _ in portion):
+                room.check_capacity()
+        if (held := self._held()) is not None:
+            self._let_go(held)
+        self._flush()
+        self._take_options()
+        for path in self._policy_paths:
+            self._touch_known(*within(path))
+        writing = self._writing
+        revived = self._revival.finish()
+        writing.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
+        self._table.db.executemany(
+            "UPDATE writers SET seen = max(seen, ?), gone = max(gone, ?) WHERE id = ? AND (seen < ? OR gone < ?)",
+            [
+                (seen, gone, place, seen, gone)
+                for place, (_, _, seen, gone) in zip(self._places, self._news.writers, strict=True)
+            ],
+        )
+        writing.rows.expire(writing.rows.expired)
+        self._table.set_value("clock", self._latest)
+        writing.touched.add_roots(resolve_noted(self._table))
+        if self._policy_paths:
+            writing.policy_changed(())
+
+    def _held(self) -> Sequence[Sequence[tuple[int, int]]] | None:
+        return self._news.held
+
+    def _is_known(self, row: Id) -> bool:
+        return row.number <= self._seen.get(row.writer, 0)
+
+    def _touch_known(self, where: str, values: Mapping[str, Any]) -> None:
+        """Mark the contents of the rows that meet a condition, but not again of those that this merge has brought."""
+        self._writing.rows.touch_where(
+            f"{where} AND r.number <= (SELECT seen FROM writers WHERE id = r.writer)", values
+        )
+
+    def _note(self, row: Row) -> None:
+        self._portion.paths.append(row.path)
+        if row.path.startswith(POLICIES):
+            self._policy_paths.add(path_in(row.facts))
+
+    def _take_portion(self, portion: Sequence[tuple[Row, Sequence[tuple[int, int]]]]) -> None:
+        known: dict[Writer, list[int]] = {}
+        for row, _ in portion:
+            if self._is_known(row.id):
+                known.setdefault(row.id.writer, []).append(row.id.number)
+        mine = {row.id: row for each in known.items() for row in self._table.by_numbers(*each)}
+        taken = set[Id]()
+        for row, changes in portion:
+            if row.id in taken:  # a row is sent once for each of its changes
+                self._flush()
+                self._take(self._table.by_id(row.id) if self._is_known(row.id) else None, row, changes)
+            else:
+                self._take(mine.get(row.id), row, changes)
+            taken.add(row.id)
+        self._flush()
+
+    def _take(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
+        if mine is None and self._is_known(theirs.id):
+            return  # let go here
+        self._revival.take(mine, theirs)
+        key = self._writing.rows.key(theirs)
+        self._note(mine or theirs)
+        if mine is None:
+            self._portion.new.append((key, theirs))
+        elif (row := join(mine, theirs)) != mine:
+            self._alter(key, mine, row)
+        for changer, number in changes:
+            self._portion.changes.append((self._places[changer], number, *key))
+
+    def _alter(self, key: tuple[int, int], mine: Row, row: Row) -> None:
+        writing = self._writing
+        is_out_of_sight = row.ended < self._now_ms - STALE_MS or row.until <= writing.rows.expired
+        if mine.ended == NEVER and is_out_of_sight and mine.content.root == row.content.root and _is_file(mine):
+            self._lost.append(mine)
+        is_erased = bool(mine.content.root) and not row.content.root
+        if is_erased and not row.is_beside and not mine.path.startswith(HIDDEN):  # see `Row.is_beside`
+            writing.touched.erased.add(mine.content.root)
+        writing.rows.touch(row.path, mine.content.root)
+        self._portion.joined.append((*key, row.born, row.ended, row.until, int(row.is_beside), int(is_erased)))
+
+    def _flush(self) -> None:
+        """Write what `_take` has decided. Updates go in one statement, since SQLite journals each singly."""
+        portion, db = self._portion, self._table.db
+        self._portion = _Portion()
+        self._writing.rows.insert_copies(portion.new)
+        if portion.joined:
+            db.executemany("INSERT INTO joined VALUES(?, ?, ?, ?, ?, ?, ?)", portion.joined)
+            for is_erased in {each[-1] for each in portion.joined}:
+                db.execute(_JOIN.format(more=f", {BLANK}" if is_erased else ""), (is_erased,))
+            db.execute("DELETE FROM joined")
+        db.executemany("INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", portion.changes)
+        note_paths(self._table, portion.paths)
+        self._writing.rows.drain(self._writing.touched)
+
+    def _let_go(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
+        """Rows whose numbers the other has seen, and which it has not any more."""
+        rows = self._writing.rows
+        where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {_PORTION}"
+        for place, (_, _, seen, _), runs in zip(self._places, self._news.writers, held, strict=True):
+            for start, last in gaps((run for run in runs if run[0] <= seen), 1, min(seen, NEVER)):
+                first = start
+                while gone := list(self._table.rows(where, writer=place, first=first, last=last)):
+                    first = max(first, gone[-1].id.number) + 1
+                    for row in gone:
+                        self._note(row)
+                        rows.touch(row.path, row.content.root)
+                        self._revival.take_expired(row)
+                        if row.ended == NEVER and _is_file(row):
+                            self._lost.append(row)
+                    rows.drop([(place, row.id.number) for row in gone])
+                    self._flush()
+
+    def _take_options(self) -> None:
+        """Take the later default options of each top-level name. Of two written at once, the larger copy count wins."""
+        table, writing = self._table, self._writing
+        their_seen = {place: each[2] for place, each in zip(self._places, self._news.writers, strict=True)}
+        for name, copies, priority, origin, said, place, number in self._news.entries:
+            options = [copies, priority, origin]
+            entry, writer = table.entry(name), self._news.writers[place][0]
+            query = "SELECT copies, priority, origin, said, writer, number FROM entries WHERE id = ?"
+            *mine, my_said, my_writer, my_number = table.db.execute(query, (entry,)).fetchone()
+            is_later = (said, writer) > (my_said, table.writer_of(my_writer) if my_writer else b"")
+            if is_later:
+                table.db.execute(
+                    "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = ? WHERE id = ?",
+                    (*options, said, self._places[place], number, entry),
+                )
+                writing.touched.entries.add(entry)
+                if mine[:2] != options[:2]:
+                    self._touch_known("r.entry = :entry", {"entry": entry})
+            winner: list[Any] = options if is_later else mine
+            most = max(mine[0], copies)
+            is_concurrent = my_number > their_seen.get(my_writer, 0) and number > self._seen.get(writer, 0)
+            if is_concurrent and most > winner[0]:  # as a change of its own, which earlier releases follow too
+                writing.set_options(name, most, winner[1], winner[2])
+
+
+class _WholeMerge(_Merge):
+    def __init__(self, writing: WriteBatch, news: News, holes: RowSet | None) -> None:
+        self._is_level = news.is_level_with(writing.table)
+        super().__init__(writing, news)
+        self.differing_count = 0
+        self._holes = holes
+        self._runs: dict[Writer, list[tuple[int, int]]] = {}
+        """The numbers of the rows that were sent, as (first, last)."""
+        self._refilled: set[Id] = set()
+
+    def _is_known(self, row: Id) -> bool:
+        return super()._is_known(row) and row not in self._refilled
+
+    def _take(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
+        runs, number = self._runs.setdefault(theirs.id.writer, []), theirs.id.number
+        if runs and runs[-1][1] == number - 1:
+            runs[-1] = (runs[-1][0], number)
+        else:
+            runs.append((number, number))
+        if super()._is_known(theirs.id):
+            if mine is None:
+                if self._holes is not None and theirs.id in self._holes:
+                    self._refilled.add(theirs.id)
+            elif not is_same_version(mine, theirs):
+                self._part(mine, theirs)
+                mine = None
+        super()._take(mine, theirs, changes)
+
+    def _part(self, mine: Row, theirs: Row) -> None:
+        """Give up a number that stands for two versions. A salvaged row yields; otherwise nobody knows which is right."""
+        rows = self._writing.rows
+        self._note(mine)
+        rows.touch(mine.path, mine.content.root)
+        rows.drop([rows.key(mine)])
+        if self._holes is not None:
+            self._refilled.add(theirs.id)
+            return
+        self.differing_count += 1
+        for row in (mine, theirs):
+            if not row.path.startswith((KEYS, LINKS)):
+                self._note(row)
+                rows.insert_copy(rows.next_key(), row)
+
+    def _held(self) -> Sequence[Sequence[tuple[int, int]]]:
+        return [self._runs.get(each[0], ()) for each in self._news.writers]
+
+    def _let_go(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
+        before = len(self._lost)
+        super()._let_go(held)
+        self.differing_count += len(self._lost) - before if self._is_level else 0
+
+
+def is_same_version(one: Row, other: Row) -> bool:
+    """Tell whether two rows agree in what never changes. Erasing empties the content."""
+    is_erased = any(row.ended != NEVER and row.content == Content(row.content.kind) for row in (one, other))
+    return (one.path, one.facts, one.content.kind) == (other.path, other.facts, other.content.kind) and (
+        is_erased or one.content == other.content
+    )
+
+
+def _is_file(row: Row) -> bool:
+    return bool(row.content.root) or row.content.kind is Kind.LINK

@@ -1,0 +1,49 @@
+"""`Overflow`: keeps the contents that a large merge has touched on the disk, until the engine is told of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from itertools import chain
+from pathlib import Path
+from typing import Final
+
+import cbor2
+
+from ralnode.api import Root
+from ralnode.engine.events import NamesChanged
+from ralnode.namespace.sync.delta_spool import Spool
+from ralnode.namespace.write.row_writer import Touched
+
+_IN_MEMORY_MAX: Final = 10_000
+"""Roots: about 1 MB."""
+
+
+class Overflow:
+    def __init__(self, folder: Path) -> None:
+        self._spool = Spool(folder)
+        self._spans: list[slice] = []
+
+    def drain(self, touched: Touched) -> None:
+        """Empty `touched.roots` if it is large."""
+        if len(touched.roots) > _IN_MEMORY_MAX:
+            start = len(self._spool)
+            self._spool.append(cbor2.dumps(list(touched.roots)))
+            self._spans.append(slice(start, len(self._spool)))
+            touched.roots.clear()
+
+    def added_to(self, changed: NamesChanged, touched: Touched) -> NamesChanged:
+        """Return the change with these roots among `untold`, which can then be read only once."""
+        if not self._spans:
+            return changed
+        return replace(changed, untold=chain(self._roots(), changed.untold), untold_erased=touched.erased)
+
+    def _roots(self) -> Iterator[Root]:
+        with closing(self._spool):
+            for span in self._spans:
+                yield from cbor2.loads(self._spool[span])
+
+    def close(self) -> None:
+        """Discard the roots of a merge that has failed."""
+        self._spool.close()

@@ -1,0 +1,1 @@
+"""Local changes to the namespace."""

@@ -1,0 +1,282 @@
+"""What `ralnode add` may replace: the same files again from the same place, and nothing else without being asked."""
+
+from __future__ import annotations
+
+import re
+import stat
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from ralnode.api import NodeInfo, OccupiedError, RefusedError, numbered_paths
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model import folders
+from ralnode.namespace.model.add_target import Outcome as Outcome
+from ralnode.namespace.model.add_target import Place as Place
+from ralnode.namespace.model.rows import (
+    NEVER,
+    Content,
+    Id,
+    Kind,
+    Row,
+    decode_facts,
+    entry_of,
+    folders_above,
+    is_within,
+    joined,
+    split,
+)
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.add_wins import note_added
+from ralnode.namespace.write.batch import WriteBatch
+from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
+
+MARK_END: Final = " "
+
+
+def machine_mark(node: NodeInfo) -> str:
+    """Two machines may have one name: `0123456789ab attic:`."""
+    return f"{node.id.hex()[:12]}{MARK_END}{node.name}:"
+
+
+def is_same_origin(one: str, other: str) -> bool:
+    """Tell whether two origins are one path on one machine."""
+    return bool(one) and _nameless(one) == _nameless(other)
+
+
+def is_other_machine(origin: str, node: NodeInfo) -> bool:
+    """Tell whether an origin names a machine, and not this one."""
+    return bool(re.match(r"[0-9a-f]{12} ", origin)) and not origin.startswith(node.id.hex()[:12])
+
+
+def _nameless(origin: str) -> str:
+    """Without the name in its `machine_mark`: a machine may get another one."""
+    return re.sub(r"^([0-9a-f]{12}) .*?:/", r"\1:/", origin)
+
+
+@dataclass(frozen=True, slots=True)
+class NewFile:
+    """`path` below what is added; empty for a single file."""
+
+    path: str
+    content: Content
+    facts: bytes = b""
+    is_known: bool = False
+    """It was not read: its content is that of a version which is there."""
+
+
+def add(writing: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
+    """Give files their paths. Raises RefusedError when something else is there, UsageError for names that cannot be."""
+    writing.check_name(place.path)
+    return _Add(writing, files, place).run()
+
+
+class _Add:
+    _UNRELATED_FILES_MIN = 2
+    """If so many files meet a row, and none is equal, they are taken for other files and not for new versions."""
+
+    def __init__(self, writing: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
+        self._writing, self._table, self._files, self._place = writing, writing.table, files, place
+        self._is_single = len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
+        self._path = next(filter(self._is_free, numbered_paths(place.path))) if place.keeps_both else place.path
+        self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
+        self._rows = dict(writing.seen_below(self._path))
+        if (top := self._table.shown_at(self._path)) is not None:
+            self._rows[self._path] = top
+        self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}
+        """What was there, less the rows that an added file has been matched with."""
+        self._newcomers = {} if place.replaces or place.mirrors else place.newcomers
+        self._counts = Counter[str]()
+        self._unchanged: set[Id] = set()
+        self._moved_aside: dict[str, str] = {}
+        self._stored_as = {} if self._path == place.path else {place.path: self._path}
+
+    def run(self) -> Outcome:
+        writing, place, path, counts = self._writing, self._place, self._path, self._counts
+        if path.startswith(HIDDEN) or not ("/" in path or place.asked or writing.policies.along(path)):
+            writing.claim(entry_of(path), place.copies, place.priority)
+        self._check()
+        self._clear_other_kind()
+        old_origin = ReadTransaction(self._table).origin(path)
+        keeps_origin = bool(self._before and old_origin) and not place.replaces
+        if self._table.exists(path):
+            self._update()
+        elif self._files:
+            self._create()
+        self._settle_rest(is_other=place.replaces and "/" not in path and place.origin not in ("", old_origin))
+        if "/" not in path:
+            writing.set_origin(path, old_origin if keeps_origin else place.origin)
+        self._apply_settings()
+        if place.is_explicit and self._unchanged:
+            folder_rows = {
+                self._rows[name].id for name in self._wanted_folders() & self._rows.keys()
+            }  # for their modes
+            note_added(writing, path, self._unchanged | folder_rows)
+        numbers = counts["new"], counts["changed"], counts["same"], counts["missing"], counts["removed"]
+        return Outcome(path, *numbers, self._moved_aside, self._stored_as)
+
+    def _is_free(self, path: str) -> bool:
+        if self._is_single:
+            return _is_free_for(self._writing, path, self._files[0])
+        return self._table.kind_at(path) in (None, Kind.FOLDER)
+
+    def _check(self) -> None:
+        place, before = self._place, self._before
+        _check_known(self._writing, self._named)
+        if place.mirrors and before and all(file.content.kind is Kind.FOLDER for file in self._files):
+            raise RefusedError(
+                "the folder that you add is empty. Nothing was removed: is its disk mounted? "
+                f"To remove all of {place.path}: ralnode rm {place.path}"
+            )
+        if before and not (place.replaces or place.keeps_both or self._fills_new_folder()):
+            _check(self._writing, place, {name: row.content.root for name, row in before.items()}, self._named)
+
+    def _fills_new_folder(self) -> bool:
+        """Tell whether a folder is added onto an empty one that no add has made, such as that of `set --create`."""
+        is_empty = self._before.keys() == {self._path} and self._before[self._path].content.kind is Kind.FOLDER
+        return is_empty and not self._is_single and not ReadTransaction(self._table).origin(self._path)
+
+    def _clear_other_kind(self) -> None:
+        """Make way for a folder in the place of a file, or the reverse."""
+        was_single = self._table.kind_at(self._path) not in (None, Kind.FOLDER)
+        if not self._before or was_single == self._is_single:
+            return
+        if self._newcomers:
+            self._move_aside(self._path)
+        else:
+            self._writing.delete(self._path)
+            self._counts["removed"] += sum(row.content.kind is not Kind.FOLDER for row in self._before.values())
+        self._before.clear()
+
+    def _create(self) -> None:
+        self._writing.check_free(self._path, self._files[0].content.kind if self._is_single else Kind.FOLDER, None)
+        for name, file in self._named:
+            self._writing.check_name(name)
+            self._writing.put_new(name, file.content, file.facts)
+            self._count("new", file)
+
+    def _update(self) -> None:
+        if self._newcomers or self._place.keeps_both:
+            self._clear_files_for_folders()
+        matched = [(name, file, self._before.pop(name, None)) for name, file in self._named]
+        alike = [has_content(row, file.content, file.facts) for _, file, row in matched if row and row.content.root]
+        is_unrelated = len(alike) >= self._UNRELATED_FILES_MIN and not any(alike)
+        clashing = []
+        for name, file, row in matched:
+            if self._clashes(name, file, row, is_unrelated=is_unrelated):
+                clashing.append((name, file))
+            else:
+                self._put(name, file, row)
+        for name, file in clashing:  # last, so that the names they make up are not those of other added files
+            if self._place.keeps_both:
+                free = self._stored_as[name] = free_path(self._table, name, file.content, file.facts)
+                self._put(free, file, self._before.pop(free, None))
+            else:
+                self._move_aside(name)
+                self._put(name, file, None)
+
+    def _clear_files_for_folders(self) -> None:
+        for name in sorted(self._wanted_folders() & self._before.keys()):
+            if self._before[name].content.kind in (Kind.FILE, Kind.LINK):
+                self._move_aside(name)
+
+    def _clashes(self, name: str, file: NewFile, row: Row | None, *, is_unrelated: bool) -> bool:
+        """Tell whether a name is taken by something that must not become an old version of this file."""
+        since_ms = NEVER if self._place.keeps_both else self._newcomers.get(file.path)
+        if since_ms is None or file.content.kind is Kind.FOLDER or has_content(row, file.content, file.facts):
+            return False
+        if row is None:
+            return folders.has_content(self._table, name)
+        return is_unrelated or row.born < since_ms or row.content.kind is Kind.FOLDER
+
+    def _move_aside(self, name: str) -> None:
+        self._before.pop(name, None)
+        if self._table.kind_at(name) in (None, Kind.FOLDER):
+            self._before = {path: row for path, row in self._before.items() if not is_within(path, name)}
+        self._moved_aside[name] = move_aside(self._writing, name)
+
+    def _put(self, name: str, file: NewFile, row: Row | None) -> None:
+        if row is None and file.content.kind is Kind.FOLDER and self._table.has_below(name):
+            return
+        self._count("new" if row is None else "same" if has_content(row, file.content, file.facts) else "changed", file)
+        if row is not None and row.content == file.content and self._has_facts(row, file):
+            self._unchanged.add(row.id)
+        else:
+            self._writing.put(name, file.content, file.facts, keeps=True)
+
+    def _has_facts(self, row: Row, file: NewFile) -> bool:
+        """Tell whether a row needs no update. Earlier releases stored no mode: only a private one is worth a new row."""
+        if row.facts == file.facts or folders.is_marked(row):  # it holds tags and CORS rules; its mode is set apart
+            return True
+        facts = decode_facts(file.facts)
+        is_untouched = file.is_known or self._place.newcomers.get(file.path, NEVER) <= row.born
+        is_public = bool((facts.mode or 0) & stat.S_IROTH)
+        return is_untouched and is_public and replace(facts, mode=None) == decode_facts(row.facts)
+
+    def _count(self, what: str, file: NewFile) -> None:
+        self._counts[what] += file.content.kind is not Kind.FOLDER
+
+    def _settle_rest(self, *, is_other: bool) -> None:
+        """Count the files that the source does not have. Delete them if it is mirrored, or replaces another source."""
+        start = len(self._path) + 1
+        spared = set() if is_other else {name for name in self._rows if self._place.leaves_out(name[start:])}
+        left = [
+            name for name, row in self._before.items() if row.content.kind is not Kind.FOLDER and name not in spared
+        ]
+        self._counts["missing"] = len(left)
+        if not (self._place.mirrors or is_other):
+            return
+        for name in left:
+            self._writing.delete(name)
+        self._counts["removed"] += len(left)
+        old = {folder for name in self._rows for folder in folders_above(name)}
+        old |= {name for name, row in self._rows.items() if row.content.kind is Kind.FOLDER}
+        wanted = {each for name in (*spared, *dict(self._named)) for each in (*folders_above(name), name)}
+        for folder in sorted(old - wanted):
+            if folder.startswith(f"{self._path}/") and self._table.exists(folder):
+                self._writing.delete(folder)
+
+    def _wanted_folders(self) -> set[str]:
+        parents = {name if file.content.kind is Kind.FOLDER else split(name)[0] for name, file in self._named}
+        return parents.union(*map(folders_above, parents))
+
+    def _apply_settings(self) -> None:
+        if copies := self._place.asked.get("copies"):  # for every file of this write, whatever its folders had
+            for below, settings in self._writing.policies.within(self._path).items():
+                if below != self._path and settings.get("copies", copies) < copies:
+                    self._writing.set_policy(below, {"copies": None})
+        self._writing.set_policy(self._path, self._place.asked)
+
+
+def _is_free_for(writing: WriteBatch, path: str, file: NewFile) -> bool:
+    """Nothing is there, or the same content."""
+    row = writing.table.shown_at(path)
+    return not writing.table.has_below(path) if row is None else row.content.root == file.content.root
+
+
+def _check_known(writing: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> None:
+    """Raises RefusedError: somebody has deleted one for good meanwhile, and its blocks are going."""
+    query = "SELECT 1 FROM rows WHERE root = ? AND root != x'' LIMIT 1"
+    for name, file in named:
+        if file.is_known and writing.table.db.execute(query, (file.content.root,)).fetchone() is None:
+            raise RefusedError(f"{name} was deleted for good while it was added. Nothing was changed. Add it again")
+
+
+def _check(writing: WriteBatch, place: Place, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]) -> None:
+    if "/" in place.path:  # into a folder: only what is there already as it is, or what is new
+        other = next((name for name, file in named if before.get(name, file.content.root) != file.content.root), "")
+        if other:
+            raise RefusedError(
+                f"{other} is there already, with other content. Nothing was changed. To replace it: --replace; to keep both: --keep-both"
+            )
+        return
+    origin = ReadTransaction(writing.table).origin(place.path)
+    is_same = len(named) == len(before) and all(before.get(name) == file.content.root for name, file in named)
+    if is_same or is_same_origin(origin, place.origin):
+        return
+    whence = f"was added from {origin.partition(MARK_END)[2]}" if origin else "is there already"
+    raise OccupiedError(
+        f"{place.path} {whence}. Nothing was changed. To keep both: --name {place.path}-2; to replace it: --replace (what is there now "
+        "goes to the trash)"
+    )

@@ -1,0 +1,182 @@
+"""Lets an explicit add outlive an earlier removal that its machine had not heard of.
+
+An add does not rewrite the rows of unchanged files. It lists their numbers in a *note*, a hidden row that has ended at birth.
+A node that has such a row live, and then hears that it ended before the note was written, writes it again. Whoever has seen a
+note dates its changes later, so a later removal wins. Earlier releases pass notes on unread.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping, Sequence
+from hashlib import blake2b
+from typing import Final
+
+from ralnode.api import Facts
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.rows import (
+    DAY_MS,
+    NEVER,
+    STALE_MS,
+    Content,
+    Id,
+    Kind,
+    Row,
+    Runs,
+    Writer,
+    decode_facts,
+    encode_facts,
+    split,
+)
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.write.batch import WriteBatch
+
+ADDED: Final = f"{HIDDEN}added"
+"""Notes of rows that were added again."""
+_REMOVED: Final = f"{HIDDEN}removed"
+"""Notes of rows that were removed both before and after an add. The row itself keeps only the earlier time."""
+_LATE: Final = f"{HIDDEN}late"
+"""Notes that reached a node only after removals had expired there, which leaves no time to compare."""
+_KEPT_MS: Final = 366 * DAY_MS
+_NUMBERS_MAX: Final = 90
+"""In one note: 45 runs fit a row's facts however large their numbers are."""
+
+
+class _Note:
+    """The rows of one writer that a note lists. A malformed note lists none."""
+
+    def __init__(self, row: Row) -> None:
+        self.row = row
+        meta = decode_facts(row.facts).meta
+        try:
+            self.writer = bytes.fromhex(meta["writer"])
+            self.runs = Runs.unpack([int(number) % NEVER for number in meta["runs"].split()])
+        except (KeyError, ValueError):
+            self.writer, self.runs = b"", []
+
+    def lists(self, row: Id) -> bool:
+        index = bisect_right(self.runs, (row.number, 2 * NEVER)) if row.writer == self.writer else 0
+        return index > 0 and row.number <= self.runs[index - 1][1]
+
+    def live_rows(self, table: Table) -> Iterable[Id]:
+        query = (
+            "SELECT number FROM rows WHERE writer = (SELECT id FROM writers WHERE writer = ?) "
+            "AND number BETWEEN ? AND ? AND ended = ?"
+        )
+        for run in self.runs:
+            yield from (Id(self.writer, number) for (number,) in table.db.execute(query, (self.writer, *run, NEVER)))
+
+
+def note_added(batch: WriteBatch, path: str, unchanged: set[Id]) -> None:
+    """Record that an add to a path has found these rows unchanged, and retire the notes that say no more than that."""
+    name = blake2b(path.encode(), digest_size=16).hexdigest()
+    where = "r.parent = :parent AND r.name = :name AND r.until > r.ended + :day"
+    earlier = list(batch.table.rows(where, parent=ADDED, name=name, day=DAY_MS))
+    batch.rows.shorten([row for row in earlier if unchanged.issuperset(_Note(row).live_rows(batch.table))], DAY_MS)
+    _write_notes(batch, f"{ADDED}/{name}", unchanged, batch.clock)
+
+
+class Revival:
+    """Collects what one merge does to rows, and then writes again those that an add still wants."""
+
+    def __init__(self, batch: WriteBatch, sender_seen: Mapping[Writer, int], coming: Iterable[Row]) -> None:
+        """Call before the merge changes anything. `coming`: rows of the sender, among them all its notes."""
+        query = "SELECT coalesce(max(born), 0) FROM rows WHERE entry = (SELECT id FROM entries WHERE name = ?)"
+        (here_ms,) = batch.table.db.execute(query, (ADDED,)).fetchone()
+        self._added_ms = max(here_ms, max((row.born for row in coming if row.path.startswith(ADDED)), default=0))
+        """Rows that ended later than the last add need not be remembered."""
+        self._batch = batch
+        self._sender_seen = sender_seen
+        expired = batch.table.db.execute("SELECT writer, gone FROM writers WHERE gone > 0").fetchall()
+        self._is_sender_late = any(gone > sender_seen.get(writer, 0) for writer, gone in expired)
+        self._late_notes: list[Row] = []
+        self._ended: list[tuple[Row, int]] = []
+        self._ended_twice: list[tuple[Id, int, int]] = []
+
+    def take(self, mine: Row | None, theirs: Row) -> None:
+        """Record a row of the sender, with this node's copy of it."""
+        if mine is None:
+            if self._is_sender_late and split(theirs.path)[0] == ADDED:
+                self._late_notes.append(theirs)
+        elif theirs.ended not in (NEVER, mine.ended) and min(mine.ended, theirs.ended) <= self._added_ms:
+            if mine.ended == NEVER:
+                self._ended.append((mine, theirs.ended))
+            else:
+                self._ended_twice.append((mine.id, min(mine.ended, theirs.ended), max(mine.ended, theirs.ended)))
+
+    def take_expired(self, mine: Row) -> None:
+        """Record a row that has left the sender's trash."""
+        if mine.ended == NEVER:
+            self._ended.append((mine, 0))
+
+    def finish(self) -> set[Id]:
+        """Write the rows and notes that the merge calls for, and return the rows that live on."""
+        revived = self._revive() if self._ended else set()
+        if self._ended_twice:
+            self._note_later_removals()
+        for note in self._late_notes:
+            _insert(self._batch, f"{_LATE}/note", note.facts, note.born, STALE_MS)
+        return revived
+
+    def _revive(self) -> set[Id]:
+        since_ms, revived = min(ended for _, ended in self._ended), set[Id]()
+        added, removed, late = (self._notes(kind, since_ms) for kind in (ADDED, _REMOVED, _LATE))
+        after_expiry = late + [note for note in added if self._follows_expired_removals(note.row)]
+        for row, ended in self._ended:
+            added_ms = _latest(added if ended else after_expiry, row.id)
+            is_wanted = added_ms and added_ms >= max(ended, _latest(removed, row.id))
+            if is_wanted and not row.path.startswith(HIDDEN) and not self._has_successor(row, added_ms):
+                self._batch.rows.insert_live(row.path, row.content, row.facts)
+                revived.add(row.id)
+        return revived
+
+    def _follows_expired_removals(self, note: Row) -> bool:
+        is_unseen = note.id.number > self._sender_seen.get(note.id.writer, 0)
+        return is_unseen or note.born >= self._batch.rows.expired - DAY_MS
+
+    def _has_successor(self, row: Row, added_ms: int) -> bool:
+        """Tell whether another version has had the path since the add. Copies made for the trash do not count.
+
+        Other content that took the name after a removal is another file, and both are kept.
+        """
+        table = self._batch.table
+        rows, mine = [each for each in table.ever_at(row.path) if not each.is_beside], table.by_id(row.id)
+        was_removed = mine is not None and not mine.was_rewritten and all(each.born != mine.ended for each in rows)
+        return any(
+            each.ended == NEVER or (each.ended > added_ms and each.born != row.born)
+            for each in rows
+            if not (was_removed and row.content.root) or each.content.root in (b"", row.content.root)
+        )
+
+    def _note_later_removals(self) -> None:
+        added = self._notes(ADDED, min(first for _, first, _ in self._ended_twice))
+        by_time: dict[int, list[Id]] = {}
+        for row, first, last in self._ended_twice:
+            if first <= _latest(added, row) < last:
+                by_time.setdefault(last, []).append(row)
+        for last, rows in by_time.items():
+            _write_notes(self._batch, f"{_REMOVED}/note", rows, last)
+
+    def _notes(self, kind: str, since_ms: int) -> list[_Note]:
+        where = "r.entry = (SELECT id FROM entries WHERE name = :kind) AND r.born >= :since"
+        return list(map(_Note, self._batch.table.rows(where, kind=kind, since=since_ms)))
+
+
+def _latest(notes: Sequence[_Note], row: Id) -> int:
+    return max((note.row.born for note in notes if note.lists(row)), default=0)
+
+
+def _write_notes(batch: WriteBatch, path: str, rows: Iterable[Id], time_ms: int) -> None:
+    by_writer: dict[Writer, list[int]] = {}
+    for writer, number in sorted(set(rows)):
+        by_writer.setdefault(writer, []).append(number)
+    for writer, numbers in by_writer.items():
+        runs = Runs.pack(numbers)
+        for start in range(0, len(runs), _NUMBERS_MAX):
+            meta = {"writer": writer.hex(), "runs": " ".join(map(str, runs[start : start + _NUMBERS_MAX]))}
+            _insert(batch, path, encode_facts(Facts(meta=meta)), time_ms, _KEPT_MS)
+
+
+def _insert(batch: WriteBatch, path: str, facts: bytes, time_ms: int, kept_ms: int) -> None:
+    times = time_ms, time_ms, max(batch.clock, batch.rows.expired) + kept_ms, 0
+    batch.rows.insert(batch.rows.next_key(), path, Content(Kind.FOLDER), facts, times, None)

@@ -1,0 +1,564 @@
+"""What a node does to its own table: one `WriteBatch` is one change, with one number that the others can ask for."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+
+from ralnode.api import NO_FACTS, BadNameError, Facts, NotFoundError, OccupiedError, RefusedError, Root, UsageError
+from ralnode.api.policy import PolicyChange, check_policy_change
+from ralnode.api.quantities import format_size
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model import folders, hide_markers, policy, retention, spelling
+from ralnode.namespace.model.conflicts import resolve_one
+from ralnode.namespace.model.depth import check_depth
+from ralnode.namespace.model.modes import inherit_mode, keep_private, with_folder_mode
+from ralnode.namespace.model.name_sizes import name_bytes
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import (
+    DAY_MS,
+    HOLD_MS,
+    INTERMEDIATE_MS,
+    KEEP_MS,
+    NEVER,
+    REWRITTEN_MS,
+    Content,
+    Id,
+    Kind,
+    Row,
+    Writer,
+    check_options,
+    check_path,
+    decode_facts,
+    entry_of,
+    folders_above,
+    split,
+)
+from ralnode.namespace.model.table import BELOW, SUBTREE, Table, within
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write import bulk_move, lineage
+from ralnode.namespace.write.lineage import CHOSEN, twins_of
+from ralnode.namespace.write.row_writer import BLANK, RowWriter
+
+
+@dataclass(frozen=True, slots=True)
+class WriteRules:
+    """What a node's configuration, and the releases in its pool, mean for its changes."""
+
+    default_copies: int = 2
+    has_path_policy: Callable[[], bool] = lambda: True
+
+
+DEFAULT_RULES = WriteRules()
+
+
+class WriteBatch:
+    """Within a transaction that the caller has begun; `rows.finish` gives the change its number."""
+
+    def __init__(self, table: Table, me: Writer, now_ms: int, rules: WriteRules = DEFAULT_RULES) -> None:
+        self.table = table
+        self.policies = Policies(table)
+        self._rules = rules
+        self.rows = RowWriter(table, me, now_ms)
+        self.touched = self.rows.touched
+        self._ended_roots: set[Root] = set()
+        self._claimed: set[str] = set()
+        """Top-level names that have their default options."""
+        self._is_restoring = False
+        self._are_names_free = False
+        self._is_keeping_depth = False
+        """A move is under way that takes no path deeper, so the depth limit does not apply."""
+        self.has_added = False
+        """Whether a user's write has made rows, which the limits of namespace/model/quota.py apply to."""
+        self._emptied: set[str] = set()
+        """Paths that were there when this change began, and may be gone now."""
+        self._folders: set[str] = set()
+        """Found to be folders, or free, in this change."""
+
+    @property
+    def clock(self) -> int:
+        """Return the time of this change, in milliseconds."""
+        return self.rows.clock
+
+    # --- files and folders ------------------------------------------------------------------------------------------
+
+    def put(
+        self,
+        path: str,
+        content: Content,
+        facts: bytes = b"",
+        *,
+        keeps: bool = False,
+        is_separate: bool = False,
+        is_new: bool = False,
+    ) -> Id:
+        """A new version of a file, or a new one. It replaces what is shown at this path and nothing else. `keeps`: what was there gets
+        its full time, however often the file is replaced today. `is_separate`: it has nothing to do with the other files of this change.
+        `is_new`: it gets a row even if the same is there.
+
+        Returns the row that is shown there now. Raises, before it changes anything, BadNameError, QuotaError
+        and OccupiedError: a folder is there, or a file where a folder is needed."""
+        if (written := self.put_if_unused(path, content, facts, is_separate=is_separate)) is not None:
+            return written
+        before, count = self.table.shown_at(path), self.table.live_count(path)
+        takes_vacant = self.check_free(path, content.kind, before)
+        if before is not None and (before.content, before.facts) == (content, facts) and not is_new:
+            return before.id
+        self._admit(path, content, facts)
+        if takes_vacant:
+            self.unlink(path)
+            before, count = None, self.table.live_count(path)
+        replaces_new = before is not None and before.content.root in self.touched.roots
+        if is_separate and (replaces_new or self._has_ended(content.root)):
+            # Content that ends under one name and begins under another at the same time counts as moved.
+            self.rows.clock += 1
+        is_plain = count == 0 if before is None else count == 1 and before.path == path
+        if before is not None:
+            self._replace([before] if is_plain else twins_of(self.table, before), content, is_rewrite=not keeps)
+        written = self.rows.insert_live(path, content, facts)
+        if not is_plain and self.table.live_count(path) > 1:
+            self.touched.add_roots(resolve_one(self.table, path))
+        return written
+
+    def put_if_unused(self, path: str, content: Content, facts: bytes, *, is_separate: bool = False) -> Id | None:
+        """Do what `put` does if nothing is at or below this path. Otherwise change nothing, and return None."""
+        self.check_name(path)
+        if not self.table.is_unused(path):
+            return None
+        self._check_folders_above(path)
+        self._admit(path, content, facts)
+        if is_separate and self._has_ended(content.root):
+            self.rows.clock += 1
+        return self.rows.insert_live(path, content, facts)
+
+    def _has_ended(self, root: Root) -> bool:
+        return root in self._ended_roots or root in self.touched.erased
+
+    def mark_folder(self, path: str, *, is_marked: bool, facts: Facts = NO_FACTS) -> None:
+        """Set or clear the mark of a folder; see namespace/model/folders.py. Raises BadNameError, UsageError, and OccupiedError for a file."""
+        self.check_name(path)
+        row = self.table.shown_at(path)
+        had = folders.given_facts(decode_facts(row.facts)) if row else NO_FACTS
+        is_same = had.meta == facts.meta and facts.mtime_ms in (0, had.mtime_ms)
+        if folders.is_marked(row) == is_marked and (is_same or not is_marked):
+            return
+        if row is not None and row.content.kind is not Kind.FOLDER:
+            raise OccupiedError(f"{path} is a file. Nothing was changed")
+        had_added, dated = self.has_added, replace(facts, mtime_ms=facts.mtime_ms or self.clock)
+        new_facts = inherit_mode(folders.folder_facts(dated, is_marked=True) if is_marked else folders.IMPLIED, row)
+        with self.with_free_names(are_free=not is_marked):
+            self.put(path, Content(Kind.FOLDER), new_facts)
+        self.has_added = had_added or is_marked  # clearing the mark is how S3 removes a folder
+
+    def set_folder_mode(self, path: str, mode: int | None) -> None:
+        """Record the mode of a folder, without changing whether it is implied or marked. Raises what `put` raises."""
+        row = self.table.shown_at(path)
+        before = row.facts if row else folders.IMPLIED
+        if (row is None or row.content.kind is Kind.FOLDER) and (facts := with_folder_mode(before, mode)) != before:
+            self.put(path, Content(Kind.FOLDER), facts, keeps=True)
+
+    def put_new(self, path: str, content: Content, facts: bytes = b"") -> None:
+        """Where nothing is, and no folder above is a file: the caller knows that. Raises QuotaError."""
+        self._admit(path, content, facts)
+        self.rows.insert_live(path, content, facts)
+
+    def _admit(self, path: str, content: Content, facts: bytes) -> None:
+        """Apply the policy of a path to a file that is about to be written there. Raises BadNameError and QuotaError."""
+        if not (self._is_restoring or self._is_keeping_depth):
+            check_depth(self.table, path if content.kind is Kind.FOLDER else split(path)[0])
+        self._check_spelling(path)
+        self.has_added |= not (self._is_restoring or path.startswith(HIDDEN))
+        along = {} if self._is_restoring else self.policies.along(path)
+        if along:
+            self._charge(path, content, 0 if self._are_names_free else name_bytes(path, facts))
+        self.claim(entry_of(path))
+        for where, settings in along.items():
+            # Settings outlive their folder, for its trash. A new one of that name must not get fewer copies by them.
+            if "copies" in settings and where not in self._emptied and not self.table.exists(where):
+                inherited = self.policies.for_write(split(where)[0], self._rules.default_copies)
+                if settings["copies"] < inherited.copies:
+                    self._write_settings(where, {"copies": None})
+
+    def _charge(self, path: str, content: Content, new_name_bytes: int) -> None:
+        """Make room in the quotas over a path. Raises QuotaError before it changes anything."""
+        going = retention.room_in_quotas(self.table, self.policies, path, content, self.clock, new_name_bytes)
+        self.evict(going, room_for=path)
+
+    @contextmanager
+    def with_free_names(self, *, are_free: bool = True) -> Iterator[None]:
+        """Write rows whose names no quota may refuse. They count against it afterwards, like any other."""
+        before, self._are_names_free = self._are_names_free, self._are_names_free or are_free
+        try:
+            yield
+        finally:
+            self._are_names_free = before
+
+    def _check_spelling(self, path: str) -> None:
+        """Raise OccupiedError for a new spelling of a path with settings, unless that path is being renamed."""
+        for where in () if self._is_restoring else spelling.settings_evaded(self.table, self.policies, path):
+            if where not in self._emptied or self.table.exists(where):
+                raise OccupiedError(
+                    f"{where} has settings, and is spelled {where!a}; {path!a} would not be under them. "
+                    "Nothing was changed. Use the first spelling"
+                )
+
+    @contextmanager
+    def restoring(self) -> Iterator[None]:
+        """Put back files that the pool already has: they keep their options, and no quota refuses them."""
+        self._is_restoring = True
+        try:
+            yield
+        finally:
+            self._is_restoring = False
+
+    def check_free(self, path: str, kind: Kind, before: Row | None) -> bool:
+        """Raise OccupiedError as `put` does. Returns whether a vacant folder has to give way."""
+        is_folder = before.content.kind is Kind.FOLDER if before is not None else self.table.has_below(path)
+        is_in_the_way = kind is not Kind.FOLDER and is_folder
+        if is_in_the_way and not folders.is_vacant(self.table, path, before):
+            raise OccupiedError(
+                f"{path} is a folder. Nothing was changed. Choose another name, or remove the folder first"
+            )
+        self._check_folders_above(path)
+        return is_in_the_way
+
+    def _check_folders_above(self, path: str) -> None:
+        if split(path)[0] in self._folders:
+            return
+        for folder in folders_above(path):
+            if folder not in self._folders:
+                if self.table.kind_at(folder) not in (None, Kind.FOLDER):
+                    raise OccupiedError(
+                        f"{folder} is no folder that files can be put into. Nothing was changed. Choose another name"
+                    )
+                self._folders.add(folder)
+
+    def check_name(self, path: str) -> None:
+        """Raises BadNameError."""
+        try:
+            check_path(path)
+        except ValueError as error:
+            raise BadNameError(f"{path[:200]!r} cannot be a name: {error}. Nothing was changed") from None
+
+    def delete(self, path: str) -> None:
+        """A file, or a folder with all that is in it; into the trash. Raises NotFoundError."""
+        self.unlink(path)
+        self.release(retention.held_within(self.table, path))
+
+    def unlink(self, path: str) -> None:
+        """End the rows at and below a path whose files live on, so holds stay. Raises NotFoundError."""
+        found = self.table.shown_at(path)
+        if found is None and not self.table.has_below(path):
+            raise NotFoundError(f"there is no file or folder {path!r}. Nothing was changed")
+        twins = twins_of(self.table, found) if found else []
+        held = {row.path for row in retention.held_within(self.table, path)}
+        below = (row for each in sorted(held - {path}) for row in self.table.live_at(each))
+        self.end([*(row for row in twins if row.path in held), *below], HOLD_MS)  # see `Hold.was_moved`
+        self.end([row for row in twins if row.path not in held])
+        self._end_below(path)
+        self._emptied.update((path, *folders_above(path), *self.policies.within(path)))
+        self._leave_beside([path, *folders_above(path)])
+        self._folders.clear()
+        self._keep_folder(split(path)[0])
+
+    def _keep_folder(self, path: str) -> None:
+        """Give a row to a folder that something has left. Even if it is not empty: another node may be removing the rest."""
+        if path and not path.startswith(HIDDEN) and self.table.kind_at(path) is None:
+            self.rows.insert_live(path, Content(Kind.FOLDER), folders.IMPLIED)
+
+    def _leave_beside(self, paths: Iterable[str]) -> None:
+        """What stood beside one of these must not take the name that is free now."""
+        for path in paths:
+            parent, name = split(path)
+            found = self.table.db.execute(
+                "SELECT writer, number FROM rows WHERE parent = ? AND name = ? AND shown IS NOT name AND ended = ? "
+                f"AND NOT beside AND kind != {Kind.FOLDER}",  # several rows of a folder are one folder
+                (parent, name, NEVER),
+            ).fetchall()
+            self.table.db.executemany("UPDATE rows SET beside = 1 WHERE writer = ? AND number = ?", found)
+            self.rows.changed.update(found)
+
+    def move(self, old: str, new: str, *, may_shorten: bool = True) -> None:
+        """Nobody is asked: the end of the old names and the new ones are one change. Takes the options along. What somebody else
+        changes meanwhile stays under the old name. `may_shorten`: see `carry_settings`. Raises NotFoundError, RefusedError."""
+        self._is_keeping_depth = new.count("/") <= old.count("/")
+        try:
+            with self.with_free_names():  # they are charged together, before anything changes
+                self._move(old, new, may_shorten=may_shorten)
+        finally:
+            self._is_keeping_depth = False
+
+    def _move(self, old: str, new: str, *, may_shorten: bool) -> None:
+        if new == old or new.startswith(old + "/"):
+            raise RefusedError(f"{old} cannot be moved into itself. Nothing was changed")
+        top = self.table.shown_at(old)
+        has_below = bulk_move.list_below(self.table, old)
+        if top is None and not has_below:
+            raise NotFoundError(f"there is no file or folder {old!r}. Nothing was changed")
+        if self.policies.along(new):
+            top_bytes = name_bytes(new, top.facts) if top else 0
+            self._charge(new, Content(Kind.FOLDER), top_bytes + bulk_move.listed_name_bytes(self.table, old, new))
+        self.take_options_along(old, new, may_shorten=may_shorten)
+        self.unlink(old)  # what it holds stays held: the file is not deleted
+        is_plain = has_below and bulk_move.is_plain(self.table, self.policies, old, new)
+        if top is not None:
+            self.put(new, top.content, top.facts, keeps=True)
+        if is_plain:
+            path, row = next(bulk_move.listed(self.table, old, new))
+            self._check_folders_above(path)
+            self._admit(path, row.content, row.facts)  # what this does for one row holds for all
+            self.rows.insert_moved(old, new)
+        elif has_below:
+            for path, row in bulk_move.listed(self.table, old, new):
+                self.put(path, row.content, row.facts, keeps=True)
+        is_folder = top is None or top.content.kind in (Kind.FOLDER, Kind.DAG)
+        for path, settings in self.policies.within(old).items():
+            if self.table.exists(target := new + path[len(old) :]):
+                self.carry_settings(target, settings, may_shorten=may_shorten)
+            if is_folder:  # editors move a file away and write it anew; and `keep` still guards the versions here
+                self._write_settings(path, dict.fromkeys(sorted(settings.keys() - {"keep_seconds"})))
+
+    def carry_settings(self, target: str, settings: PolicyChange, *, may_shorten: bool = True) -> None:
+        """Give a moved path its settings, except a `keep` that would cut short the trash that is already there.
+
+        Without `may_shorten`, as for keys of programs, neither one that is shorter than what a user has set for the target.
+        """
+        keep_seconds, there, reason = settings.get("keep_seconds"), self.policies.at(target), ""
+        if keep_seconds is not None and retention.would_shorten(self.table, target, keep_seconds):
+            reason = "trash"
+        elif keep_seconds is not None and keep_seconds < there.keep_seconds and not may_shorten:
+            reason = "a longer one" if "keep_seconds" in there.set_at else ""
+        if reason:
+            settings = {name: value for name, value in settings.items() if name != "keep_seconds"}
+            self.touched.notes.append(
+                f"a shorter keep did not move to {target}, which has {reason}. To apply it: ralnode set PATH --keep TIME"
+            )
+        self._write_settings(target, settings)
+
+    def seen_below(self, folder: str) -> list[tuple[str, Row]]:
+        """Everything in a folder, under the names that people see."""
+        return list(ReadTransaction(self.table).everything(folder))
+
+    def erase(self, path: str) -> list[Root]:
+        """For good, with all versions and what is in the trash: the blocks are free at once, the rows stay as long as any other so that
+        everybody hears of it. What others have written beside it stays. Raises NotFoundError."""
+        parent, name = split(path)
+        found = self.table.shown_at(path)
+        twins = twins_of(self.table, found) if found else []
+        former = f"(r.parent = :parent AND r.name = :name AND r.ended < {NEVER}) OR {BELOW}"
+        if not lineage.choose(self.table, twins, former, {"parent": parent, "name": name, "path": path}):
+            raise NotFoundError(f"there is no file or folder {path!r}, and none was deleted. Nothing was changed")
+        lineage.choose_expanded_folders(self.table, path)
+        lineage.choose_rows_before_moves(self.table)
+        self.end(twins)
+        live_count = len(twins) + self._end_below(path, erases=True) + self._end_below(path)
+        self._blank(f"{CHOSEN} AND (+r.root != x'' OR +r.until BETWEEN {HOLD_MS} AND {NEVER - 1})", {})
+        self._leave_beside([path, *folders_above(path)])
+        if live_count:
+            self._keep_folder(parent)
+        return [root for (root,) in self.table.db.execute("SELECT root FROM chosen WHERE root != x''")]
+
+    def empty_trash(self, folder: str = "") -> int:
+        """Erase all that has ended at or below a path, held or not. Returns how many versions of files."""
+        where, values = within(folder)
+        return self._blank(f"{retention.ENDED} AND {where}", values)
+
+    def evict(self, rows: Sequence[Row], room_for: str = "") -> None:
+        """Blank rows that namespace/model/retention.py lets go. Their blocks become cache: an undelete may be under way elsewhere."""
+        self.rows.update(rows, f"{BLANK}, beside = 1")
+        sizes = {row.content.root: row.content.size_bytes for row in rows}
+        self.touched.add_roots(sizes)
+        if rows and room_for:
+            more = f" and {len(sizes) - 1:,} more" if len(sizes) > 1 else ""
+            self.touched.notes.append(
+                f"to make room for {room_for}, {format_size(sum(sizes.values()))} left the trash early: {rows[0].path}{more}"
+            )
+
+    def release(self, rows: Sequence[Row]) -> None:
+        """End the hold on these versions, for good."""
+        current = (self.table.by_id(row.id) for row in rows if row.is_held)
+        self.rows.update([row for row in current if row and row.is_held], f"until = until - {HOLD_MS}")
+
+    def _blank(self, where: str, values: Mapping[str, str]) -> int:
+        """Erase the ended rows that meet a condition, release their holds, and return how many there were.
+
+        A row that is blank and not held must not meet it.
+        """
+        is_hidden = f"substr(r.parent || r.name, 1, {len(HIDDEN)}) = :hidden"
+        values, count = {**values, "hidden": HIDDEN}, 0
+        # Assigning `until` rewrites its index even if it stays the same, which is a third of the time.
+        for held, assignments in ((f"+r.until >= {HOLD_MS}", f"{BLANK}, until = until - {HOLD_MS}"), ("1", BLANK)):
+            some = f"{where} AND {held}"
+            count += self.rows.update_where(f"{some} AND NOT {is_hidden}", values, assignments, self.touched.erased)
+            count += self.rows.update_where(f"{some} AND {is_hidden}", values, assignments)
+        return count
+
+    def bring_back(self, rows: Sequence[tuple[str, Row]]) -> None:
+        """Old versions become the newest."""
+        for path, row in rows:
+            if row.content.kind is Kind.DAG and self.table.has_below(path):
+                self.delete(path)  # it has become rows since
+            facts = keep_private(row.facts, row.content.kind, self.table.shown_at(path))
+            with self.restoring():
+                self.put(path, row.content, facts, keeps=True)
+
+    # --- options ----------------------------------------------------------------------------------------------------
+
+    def claim(self, name: str, copies: int = 0, priority: int = 0) -> None:
+        """Give a top-level name its default options if it is new: these, or this node's."""
+        is_exempt = self._is_restoring or (name.startswith(HIDDEN) and not copies)
+        if not (name in self._claimed or name in self._emptied or is_exempt or self.table.exists(name)):
+            self.set_options(name, copies or self._rules.default_copies, priority, "")
+        self._claimed.add(name)
+
+    def set_origin(self, name: str, origin: str) -> None:
+        """Record where a top-level name was added from."""
+        query = "SELECT copies, priority FROM entries WHERE id = ?"
+        copies, priority = self.table.db.execute(query, (self.table.entry(name),)).fetchone()
+        self.set_options(name, copies, priority, origin)
+
+    def set_policy(self, path: str, change: PolicyChange) -> None:
+        """Change settings of a path, as a user asks. Raises UsageError, and RefusedError in a pool with older releases."""
+        check_policy_change(change)
+        if not change:
+            return
+        top = self.table.shown_at(path)
+        path = top.path if top else path  # files that stand beside each other share their settings
+        before = self.policies.for_write(path, self._rules.default_copies)
+        if self._rules.has_path_policy() or before.set_at:
+            self._write_settings(path, change)
+        elif not policy.needs_no_feature(path, change, before):
+            raise RefusedError(f"a setting for {path} needs a newer ralnode on all machines. Nothing was changed")
+        elif "/" not in path:
+            copies = change.get("copies", before.copies) or self._rules.default_copies
+            self.set_options(
+                path, copies, change.get("priority", before.priority) or 0, ReadTransaction(self.table).origin(path)
+            )
+        if (keep_seconds := change.get("keep_seconds")) is not None:
+            where, values = within(path)
+            ended = self.table.rows(f"{retention.ENDED} AND {where}", **values)
+            governed = (row for row in ended if self.policies.at(row.path).set_at["keep_seconds"] == path)
+            self.rows.shorten(governed, max(DAY_MS, keep_seconds * 1000, self.rows.expired + DAY_MS - self.clock))
+            for mark, kept_ms in hide_markers.outliving(self.table):
+                self.rows.shorten([mark], kept_ms)
+
+    def _write_settings(self, path: str, change: PolicyChange) -> None:
+        for setting, value in change.items():
+            place = policy.row_path(path, setting)
+            self.end(self.table.live_at(place))
+            if value is not None:
+                self.rows.insert_live(place, Content(Kind.FOLDER), policy.row_facts(path, value))
+        self.policy_changed([path])
+
+    def policy_changed(self, paths: Iterable[str]) -> None:
+        """Read the settings again, and mark the contents at and below these paths for the engine."""
+        self.table.set_value(policy.REVISION, self.table.value(policy.REVISION) + 1)
+        self.policies = Policies(self.table)
+        for where, values in map(within, paths):
+            self.rows.touch_where(where, values)
+
+    def set_options(self, name: str, copies: int, priority: int, origin: str) -> None:
+        """Set the default options and the origin of a top-level name. Raises UsageError."""
+        self._claimed.add(name)
+        try:
+            check_options(copies, priority, origin)
+        except ValueError as error:
+            raise UsageError(f"{error}. Nothing was changed") from None
+        entry = self.table.entry(name)
+        found = self.table.db.execute(
+            "SELECT copies, priority, origin, said FROM entries WHERE id = ?", (entry,)
+        ).fetchone()
+        if found[:3] == (copies, priority, origin) and found[3]:
+            return
+        self.table.db.execute(
+            "UPDATE entries SET copies = ?, priority = ?, origin = ? WHERE id = ?", (copies, priority, origin, entry)
+        )
+        self.rows.said.add(entry)
+        self.touched.entries.add(entry)
+        if found[:2] != (copies, priority):
+            self.rows.touch_where("r.entry = :entry", {"entry": entry})
+
+    def take_options_along(self, old: str, new: str, *, may_shorten: bool = True) -> None:
+        """Give a new top-level name the copies and priority of the path that its files come from.
+
+        What is shown beside another file has that file's settings, and takes those along too.
+        """
+        if (top := self.table.shown_at(old)) is not None and top.path != old:
+            old = top.path
+            self.carry_settings(new, self.policies.along(old).get(old, {}), may_shorten=may_shorten)
+        old, new = entry_of(old), entry_of(new)
+        found = self.table.db.execute("SELECT copies, priority FROM entries WHERE name = ?", (old,)).fetchone()
+        if (
+            found
+            and old != new
+            and not (new in self._emptied or self.table.live_count(new) or self.table.has_below(new))
+        ):
+            self.set_options(new, found[0], found[1], "")
+
+    # --- rows -------------------------------------------------------------------------------------------------------
+
+    def _replace(self, rows: Sequence[Row], content: Content, *, is_rewrite: bool) -> None:
+        """End the rows of a file that gets a new version, by rules 3 and 4 of namespace/model/retention.py."""
+        old, path = rows[0].content.root, rows[0].path
+        is_other = bool(old and content.root) and old != content.root and not path.startswith(HIDDEN)
+        may_thin = is_rewrite and is_other and "keep_seconds" not in self.policies.at(path).set_at
+        # 636bb0d may have moved the date of the trash ahead: a day from now would then be over at once.
+        if may_thin and self.rows.expired <= self.clock:
+            parent, name = split(path)
+            where = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND (r.until - r.ended) % 1000 = {REWRITTEN_MS}"
+            day = max(self.clock // DAY_MS * DAY_MS, self.table.ages(self.clock).steady_since_ms)
+            today = list(self.table.rows(f"{where} ORDER BY r.ended, r.number", parent=parent, name=name, day=day))
+            # Only a rewritten row tells that it had a successor. Any other would seem deleted once that has gone.
+            others = f"r.parent = :parent AND r.name = :name AND r.ended >= :day AND (r.until - r.ended) % 1000 = 0 AND r.ended < {NEVER}"
+            ends = (
+                {row.ended for row in self.table.rows(others, parent=parent, name=name, day=day)} if today[1:] else ()
+            )
+            self.rows.shorten([row for row in today[1:] if row.born not in ends], INTERMEDIATE_MS)
+        self.end(rows, (HOLD_MS if is_other else 0) + (REWRITTEN_MS if is_rewrite else 0))
+
+    def end(self, rows: Sequence[Row], extra_ms: int = 0) -> None:
+        """End live rows. Each stays for a day at least, since its end needs time to get round."""
+        ended = []
+        for row in rows:
+            until = self.kept_until(row.path) + extra_ms
+            ended.append((self.clock, until, *self.rows.key(row)))
+            self.rows.touch(row.path, row.content.root)
+            self._ended_roots.add(row.content.root)
+        self.table.db.executemany(
+            "UPDATE rows SET ended = min(ended, ?), until = min(until, ?), shown = NULL WHERE writer = ? AND number = ?",
+            ended,
+        )
+        self.rows.changed.update(map(self.rows.key, rows))
+
+    def _end_below(self, folder: str, *, erases: bool = False) -> int:
+        """End the live rows below a folder as `end` does, and return how many. `erases`: only files, and blank them."""
+        count, live = 0, f"{SUBTREE} AND +r.ended = {NEVER}" + (" AND +r.root != x''" if erases else "")
+        with_keep = (path for path, settings in self.policies.within(folder).items() if "keep_seconds" in settings)
+        for path in sorted({*with_keep, folder}, key=len, reverse=True):  # the nearest setting counts
+            until = self.kept_until(path)
+            where, values = ("1", {}) if path == folder else within(path)
+            count += self.rows.update_where(
+                f"{live.replace(':path', ':folder')} AND {where}",
+                {**values, "folder": folder},
+                f"ended = {self.clock}, until = min(until, {until}), shown = NULL" + (f", {BLANK}" if erases else ""),
+                self.touched.erased if erases and not folder.startswith(HIDDEN) else self._ended_roots,
+            )
+        return count
+
+    def kept_until(self, path: str) -> int:
+        """Return the `until` of a row that ends in this change."""
+        return max(self.clock + self._kept_ms(path), self.rows.expired + DAY_MS)
+
+    def _kept_ms(self, path: str) -> int:
+        if path.startswith(HIDDEN):
+            return DAY_MS
+        return max(DAY_MS, self.policies.at(path).keep_seconds * 1000) if self.policies.along(path) else KEEP_MS
+
+    def keep_in_trash(self, rows: Sequence[Row], latest_ms: int) -> None:
+        """What others have removed long ago, and was still here: from today on it can be brought back for 30 days. `latest_ms`: no change is
+        known that is later."""
+        for row in rows:
+            ended = max(latest_ms, row.born + 1)  # content that ends when it begins would count as moved
+            times = row.born, ended, max(latest_ms, self.rows.expired) + max(KEEP_MS, self._kept_ms(row.path)), 0
+            self.rows.insert(self.rows.next_key(), row.path, row.content, row.facts, times, None)

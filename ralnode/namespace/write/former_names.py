@@ -1,0 +1,71 @@
+"""Drops former names before their time, once the owner has deleted their files for good.
+
+A former name is a row that has ended and has no content. It normally stays as long as the trash, so that a machine
+which was away learns that the file was erased. If the row has gone by then, that machine puts its own copy of the file
+into the trash instead. Peers drop the rows as they do after an expiry, so this needs no feature.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.namespace.model.hide_markers import MARKS, MARKS_A_ROW
+from ralnode.namespace.model.name_sizes import FREE_NAME_BYTES, NAME_BYTES_SQL
+from ralnode.namespace.model.policy import Policies
+from ralnode.namespace.model.rows import NEVER, is_within
+from ralnode.namespace.model.table import Table, within
+from ralnode.namespace.write.batch import WriteBatch
+
+_FORMER: Final = f"+r.ended < {NEVER} AND +r.root = x'' AND substr(r.parent || r.name, 1, {len(HIDDEN)}) != :hidden"
+_ORPHANED_MARK: Final = f"r.parent > :first AND r.parent < :last AND NOT {MARKS_A_ROW}"
+
+
+def former_bytes(table: Table, path: str) -> int:
+    """Return the room that the former names at and below a path take."""
+    where, values = within(path)
+    query = f"SELECT total({NAME_BYTES_SQL}) FROM rows r WHERE {where} AND {_FORMER}"
+    return int(table.db.execute(query, {**values, "hidden": HIDDEN}).fetchone()[0])
+
+
+def burdened_paths(table: Table, path: str, pool_bytes: int, quota_share: float) -> list[str]:
+    """Return the paths, at or below `path`, whose former names are worth dropping.
+
+    That is `path` itself if its former names take at least `pool_bytes`. Otherwise it is each folder whose former names
+    take more than `quota_share` of its quota, and more than half of `FREE_NAME_BYTES`.
+    """
+    if not (size_bytes := former_bytes(table, path)):
+        return []
+    if size_bytes >= pool_bytes:
+        return [path]
+    policies = Policies(table)
+    return [
+        folder if is_within(folder, path) else path
+        for folder, settings in {**(policies.along(path) if path else {}), **policies.within(path)}.items()
+        if "quota_bytes" in settings
+        and former_bytes(table, folder) > max(FREE_NAME_BYTES // 2, quota_share * settings["quota_bytes"])
+    ]
+
+
+def drop_former(batch: WriteBatch, path: str, until_ms: int) -> int:
+    """Delete the former names at and below a path that ended by a time, with their marks. Return how many there were."""
+    where, values = within(path)
+    count = _drop(
+        batch, f"{where} AND {_FORMER} AND +r.ended <= :until", {**values, "hidden": HIDDEN, "until": until_ms}
+    )
+    if count:
+        _drop(batch, _ORPHANED_MARK, {"first": MARKS, "last": f"{MARKS[:-1]}0"})
+        place, number = batch.rows.next_key()
+        # A peer that has not seen this number gets the list of the remaining rows, and drops the others.
+        batch.table.db.execute("UPDATE writers SET gone = ? WHERE id = ?", (number, place))
+        batch.table.usage_bounds.clear()
+    return count
+
+
+def _drop(batch: WriteBatch, where: str, values: dict[str, str | int]) -> int:
+    db, count = batch.table.db, batch.rows.touch_where(where, values)
+    keys = f"SELECT r.writer, r.number FROM rows r WHERE {where}"
+    db.execute(f"DELETE FROM changes WHERE (row_writer, row_number) IN ({keys})", values)
+    db.execute(f"DELETE FROM rows AS r WHERE {where}", values)
+    batch.table.counted = (NEVER, 0)  # count the rows anew
+    return count

@@ -1,0 +1,43 @@
+"""Two different files want one name: one of them gets another, and neither becomes an old version."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+from ralnode.api import numbered_paths, with_remark
+from ralnode.namespace.model.rows import Content, Kind, Row, decode_facts
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.write.batch import WriteBatch
+
+
+def move_aside(batch: WriteBatch, path: str) -> str:
+    """Rename the file at a path after its date, as `DSC_0001 (2026-12-17 20.15).JPG`, and return its new path.
+
+    A folder gets a number. Raises BadNameError, before it changes anything, if that path would be too long.
+    """
+    row = batch.table.shown_at(path)
+    if row is None or row.content.kind is Kind.FOLDER:
+        new = next(filter(batch.table.is_unused, numbered_paths(path)))
+    else:
+        when = datetime.fromtimestamp(max(0, decode_facts(row.facts).mtime_ms or row.born) / 1000, UTC)
+        new = free_path(batch.table, with_remark(path, f"{when:%Y-%m-%d %H.%M}"), row.content, row.facts)
+    batch.check_name(new)
+    with batch.restoring():
+        batch.move(path, new)
+    return new
+
+
+def free_path(table: Table, path: str, content: Content, facts: bytes) -> str:
+    """Return the first of `path`, `path (2)` and so on that is unused, or has this content already."""
+    return next(
+        each
+        for each in numbered_paths(path)
+        if table.is_unused(each) or has_content(table.shown_at(each), content, facts)
+    )
+
+
+def has_content(row: Row | None, content: Content, facts: bytes) -> bool:
+    """Tell whether a row has these bytes, or this link target. Dates and permissions do not count."""
+    if row is None or (row.content.kind, row.content.root) != (content.kind, content.root):
+        return False
+    return content.kind is not Kind.LINK or decode_facts(row.facts).target == decode_facts(facts).target

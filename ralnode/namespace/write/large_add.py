@@ -1,0 +1,233 @@
+"""An add that is too large for one change: it is checked as a whole, written part by part, and settled in the end.
+
+Each part decides as `adding.add` does, but looks only at the rows of its own files. Nothing is removed before all parts are
+written, so an add that stops half-way has lost nothing, and the same add again completes it. One change may write several parts.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import RefusedError, numbered_paths
+from ralnode.namespace.model import folders
+from ralnode.namespace.model.add_target import Outcome, Place
+from ralnode.namespace.model.rows import Kind, entry_of, folders_above, joined, split
+from ralnode.namespace.model.table import Table
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
+from ralnode.namespace.write.add_rules import NewFile, _Add, _check, _check_known, is_same_origin
+from ralnode.namespace.write.add_wins import note_added
+from ralnode.namespace.write.batch import WriteBatch
+
+_PAGE_ENTRIES: Final = 2000
+
+
+class LargeAdd:
+    """One folder. Call `look`, `check` for each part if that says so, `write` for each part, and `settle` until it is done."""
+
+    def __init__(self, place: Place, *, has_files: bool) -> None:
+        self.part_count = 0
+        """Of those written."""
+        self._place, self._asked_path, self._has_files = place, place.path, has_files
+        self._was_there = self._is_other = False
+        self._unchecked_count = 0
+        self._counts = Counter[str]()
+        self._moved_aside: dict[str, str] = {}
+        self._stored_as: dict[str, str] = {}
+        self._wanted = array("q")
+        """Hashes of the paths that are added. One that collides only stays."""
+        self._kept: set[str] = set()
+        """What was moved aside, and is not missing."""
+        self._spared_folders: set[str] = set()
+        self._to_visit: list[tuple[str, str | None]] = []
+        """Folders, each with the last name seen in it; None once all in it is settled."""
+
+    @property
+    def outcome(self) -> Outcome:
+        numbers = [self._counts[what] for what in ("new", "changed", "same", "missing", "removed")]
+        new, changed, same, missing, removed = numbers
+        return Outcome(self._place.path, new, changed, same, missing, removed, self._moved_aside, self._stored_as)
+
+    def look(self, names: ReadTransaction) -> bool:
+        """Tell whether a part may be refused for what is there. Raises RefusedError."""
+        place = self._place
+        if not _has_rows(names.table, place.path):
+            return False
+        if place.mirrors and not self._has_files:
+            raise RefusedError(
+                "the folder that you add is empty. Nothing was removed: is its disk mounted? "
+                f"To remove all of {place.path}: ralnode rm {place.path}"
+            )
+        if not self._may_be_refused(names):
+            return place.mirrors or place.replaces  # other adds move aside what is in their way
+        self._unchecked_count = 0 if "/" in place.path else sum(1 for _ in names.below(place.path))
+        return True
+
+    def check(self, writing: WriteBatch, files: Sequence[NewFile], *, is_last: bool) -> None:
+        """Raise RefusedError if a part would replace what it must not. Changes nothing."""
+        self._unchecked_count -= len(files)
+        part = _Part(writing, files, self._place)
+        if self._may_be_refused(ReadTransaction(writing.table)):
+            part.check(has_others=is_last and self._unchecked_count > 0)
+        if self._place.mirrors or self._place.replaces:
+            part.check_kinds()
+
+    def write(self, writing: WriteBatch, files: Sequence[NewFile], newcomers: dict[str, int]) -> Outcome:
+        """Give the files of the next part their paths, and return what came of these. Raises as `adding.add`."""
+        is_first, names = not self.part_count, ReadTransaction(writing.table)
+        if is_first:
+            self._begin(writing)
+        place = replace(self._place, newcomers=newcomers)
+        part = _Part(writing, files, place)
+        if self._was_there and self._may_be_refused(names) and (is_first or "/" in place.path):
+            part.check(has_others=False)
+        outcome = part.write(self.part_count, is_first=is_first)
+        if (
+            is_first
+            and "/" not in place.path
+            and not (self._was_there and (self._is_other or names.origin(place.path)))
+        ):
+            writing.set_origin(place.path, place.origin)
+        self._note(part, outcome)
+        return outcome
+
+    def settle(self, writing: WriteBatch) -> bool:
+        """Count or delete some of what the source does not have. Return whether that was all."""
+        place, left_count = self._place, _PAGE_ENTRIES
+        while self._to_visit and left_count > 0:
+            left_count -= 1 + self._visit(writing, *self._to_visit.pop())
+        if not self._to_visit and place.replaces and "/" not in place.path:  # last, so that another try still replaces
+            writing.set_origin(place.path, place.origin)
+        return not self._to_visit
+
+    def end_parts(self) -> None:
+        """Prepare for `settle`. Blocking."""
+        np.frombuffer(self._wanted, np.int64).sort()
+        self._to_visit = [(self._place.path, "")] if self._was_there else []
+
+    def _may_be_refused(self, names: ReadTransaction) -> bool:
+        place = self._place
+        is_again = "/" not in place.path and is_same_origin(names.origin(place.path), place.origin)
+        return not (place.replaces or place.keeps_both or is_again)
+
+    def _begin(self, writing: WriteBatch) -> None:
+        place, table = self._place, writing.table
+        writing.check_name(place.path)
+        if place.keeps_both:
+            path = next(each for each in numbered_paths(place.path) if table.kind_at(each) in (None, Kind.FOLDER))
+            place = self._place = replace(place, path=path)
+            self._stored_as = {} if path == self._asked_path else {self._asked_path: path}
+        if not ("/" in place.path or place.asked or writing.policies.along(place.path)):
+            writing.claim(entry_of(place.path), place.copies, place.priority)
+        if not table.exists(place.path):
+            writing.check_free(place.path, Kind.FOLDER, None)
+        self._was_there = _has_rows(table, place.path)
+        origin = ReadTransaction(table).origin(place.path)
+        self._is_other = place.replaces and "/" not in place.path and place.origin not in ("", origin)
+
+    def _note(self, part: _Part, outcome: Outcome) -> None:
+        self.part_count += 1
+        self._counts.update(part.counts)
+        self._moved_aside.update(outcome.moved_aside)
+        self._stored_as.update(outcome.stored_as)
+        if self._was_there:
+            self._wanted.extend(map(hash, (*part.paths, *outcome.stored_as.values())))
+            self._kept.update(outcome.moved_aside.values())
+
+    def _visit(self, writing: WriteBatch, folder: str, after: str | None) -> int:
+        """Settle the next page of a folder, or the folder itself. Return the number of entries."""
+        place = self._place
+        removes = place.mirrors or self._is_other
+        if after is None:
+            if removes and folder not in self._spared_folders and writing.table.exists(folder):
+                writing.delete(folder)
+            return 0
+        page = ReadTransaction(writing.table).page(folder, after, _PAGE_ENTRIES)
+        if len(page) == _PAGE_ENTRIES:
+            self._to_visit.append((folder, _position(page[-1])))
+        for entry in (each for each in page if _position(each) != after and each.path not in self._kept):
+            is_wanted = self._is_wanted(entry.path)
+            if not self._is_other and place.leaves_out(entry.path[len(place.path) + 1 :]):
+                self._spared_folders.update(folders_above(entry.path))
+            elif entry.row is None or entry.row.content.kind is Kind.FOLDER:
+                self._to_visit += [(entry.path, "")] if is_wanted else [(entry.path, None), (entry.path, "")]
+            elif not is_wanted:
+                self._counts.update(missing=1, removed=int(removes))
+                if removes:
+                    writing.delete(entry.path)
+        return len(page)
+
+    def _is_wanted(self, path: str) -> bool:
+        at = bisect_left(self._wanted, hash(path))
+        return at < len(self._wanted) and self._wanted[at] == hash(path)
+
+
+class _Part(_Add):
+    """Some files of a folder, with the rows at their paths and above them."""
+
+    _UNRELATED_FILES_MIN = 1  # the others may be in other parts; in doubt both are kept
+
+    def __init__(self, writing: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
+        self._writing, self._table, self._files, self._place = writing, writing.table, files, place
+        self._is_single, self._path = False, place.path
+        self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
+        self._folders = self._wanted_folders()
+        self.paths = self._folders.union(name for name, _ in self._named)
+        self._has_below = cache(self._table.has_below)
+        rows = ((name, self._table.shown_at(name)) for name in self.paths if self._has_below(split(name)[0]))
+        self._rows = {name: row for name, row in rows if row is not None}
+        self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}
+        self._newcomers = {} if place.replaces or place.mirrors else place.newcomers
+        self.counts = self._counts = Counter[str]()
+        self._unchanged, self._moved_aside, self._stored_as = set(), {}, {}
+
+    def check(self, *, has_others: bool) -> None:
+        """Raise RefusedError unless all that is there is the same. `has_others`: more is there than is added."""
+        before = {name: self._before[name].content.root for name, _ in self._named if name in self._before}
+        is_refused = has_others and "/" not in self._path
+        _check(self._writing, self._place, {} if is_refused else before, self._named)
+
+    def check_kinds(self) -> None:
+        """Raise OccupiedError where a file has become a folder, or the reverse. The top one gives way by itself."""
+        if self._table.kind_at(self._path) in (None, Kind.FOLDER):
+            for name, file in self._named:
+                if name not in self._rows or self._rows[name].content.kind is not file.content.kind:
+                    self._writing.check_free(name, file.content.kind, self._rows.get(name))
+
+    def write(self, number: int, *, is_first: bool) -> Outcome:
+        _check_known(self._writing, self._named)
+        self._clear_other_kind()
+        is_blocked = any(self._rows[name].content.kind is not Kind.FOLDER for name in self._folders & self._rows.keys())
+        are_new = [not is_blocked and self._is_new(name) for name, _ in self._named]
+        for (name, file), is_new in zip(self._named, are_new, strict=True):
+            if is_new:
+                self._writing.check_name(name)
+                self._writing.put_new(name, file.content, file.facts)
+                self._count("new", file)
+        self._named = [each for each, is_new in zip(self._named, are_new, strict=True) if not is_new]
+        self._update()
+        if is_first:
+            self._apply_settings()
+        if self._place.is_explicit and self._unchanged:
+            folder_rows = {self._rows[name].id for name in self._folders & self._rows.keys()}
+            note_added(self._writing, f"{self._path}\0{number}", self._unchanged | folder_rows)
+        return Outcome(self._path, moved_aside=self._moved_aside, stored_as=self._stored_as)
+
+    def _is_new(self, name: str) -> bool:
+        return not self._has_below(split(name)[0]) or (name not in self._rows and not self._table.has_below(name))
+
+
+def _has_rows(table: Table, path: str) -> bool:
+    """Tell whether anything but implied folders is at or below a path."""
+    return not folders.is_vacant(table, path, table.shown_at(path))
+
+
+def _position(entry: DirEntry) -> str:
+    return f"{entry.name}/" if entry.is_folder else entry.name

@@ -1,0 +1,57 @@
+"""Finds the other rows that hold the same file, which a removal has to take along. Changes no row."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from ralnode.namespace.model.rows import (
+    NEVER,
+    Row,
+    folders_above,
+    split,
+)
+from ralnode.namespace.model.table import Table
+
+CHOSEN: Final = "(r.writer, r.number) IN (SELECT writer, number FROM chosen)"
+_CHOOSE: Final = "INSERT OR IGNORE INTO chosen SELECT r.writer, r.number, r.root, r.born"
+
+
+def twins_of(table: Table, row: Row) -> list[Row]:
+    """Return all live rows of its path with the same content: nodes have written the same."""
+    return [
+        each for each in table.live_at(row.path) if (each.sameness, each.is_beside) == (row.sameness, row.is_beside)
+    ]
+
+
+def choose(table: Table, rows: Sequence[Row], where: str, values: Mapping[str, Any]) -> bool:
+    """Begin the temporary table `chosen` with these rows and those that meet a condition. Tell whether there are any."""
+    table.db.execute("DELETE FROM chosen")
+    _add(table, rows)
+    return bool(table.db.execute(f"{_CHOOSE}, 0 FROM rows r WHERE {where}", values).rowcount or rows)
+
+
+def choose_expanded_folders(table: Table, path: str) -> None:
+    """Add the folders above a path that came by their CID, from when they became chosen rows: its content is in them, too."""
+    above = map(split, folders_above(path))
+    where = f"r.parent = :parent AND r.name = :name AND r.kind = 4 AND r.ended < {NEVER} AND r.ended IN (SELECT born FROM chosen)"
+    _add(table, [row for parent, name in above for row in table.rows(where, parent=parent, name=name)])
+
+
+def choose_rows_before_moves(table: Table) -> None:
+    """Add the rows that the chosen had before they were moved: there the old name has ended and the new one begun in one change."""
+    latest = "FROM chosen WHERE step = :step AND root != x''"
+    query = (
+        f"{_CHOOSE}, :step + 1 FROM (SELECT DISTINCT root {latest}) t CROSS JOIN rows r ON r.root = t.root "
+        f"WHERE r.root != x'' AND r.ended < {NEVER} AND (+r.root, +r.ended) IN (SELECT root, born {latest})"
+    )
+    step = 0
+    while table.db.execute(query, {"step": step}).rowcount:
+        step += 1
+
+
+def _add(table: Table, rows: Sequence[Row]) -> None:
+    table.db.executemany(
+        "INSERT OR IGNORE INTO chosen VALUES(?, ?, ?, ?, 0)",
+        [(table.number_of(row.id.writer), row.id.number, row.content.root, row.born) for row in rows],
+    )

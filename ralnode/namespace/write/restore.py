@@ -1,0 +1,217 @@
+"""Restores a path from the trash, or to its state at a past time, within one transaction.
+
+A file that came later goes to the trash only on request, and never if it may be all that is left of a file of that time.
+Where a file has taken the name of a folder, or the reverse, it stays, the name is reported, and all else comes back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence, Set
+from contextlib import suppress
+from dataclasses import dataclass
+
+from ralnode.api import OccupiedError, RefusedError
+from ralnode.namespace.model.modes import mode_of
+from ralnode.namespace.model.rows import DAY_MS, NEVER, Kind, Row, folders_above, is_within, split
+from ralnode.namespace.model.table import BELOW, Table, within
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.write.batch import WriteBatch
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    rows: Sequence[Row]
+    later: Sequence[str] = ()
+    """Files that came later, and stay."""
+    trashed: Sequence[str] = ()
+    lost: Sequence[str] = ()
+    """Files whose version of that time is known to be gone."""
+    may_be_incomplete: bool = False
+    """Versions of that time may have expired, which leaves no trace."""
+    taken: Sequence[str] = ()
+    """Names that did not come back, since a file is where a folder was, or the reverse."""
+
+
+def restore_deleted(batch: WriteBatch, path: str) -> Restored:
+    """Bring back what was last deleted at and below a path. A deletion of which nothing can come back is passed over."""
+    rows, taken = list[Row](), set[str]()
+    for deletion in ReadTransaction(batch.table).deletions(path, with_displaced=True):
+        rows, names = _without_clashes(batch.table, deletion)
+        taken |= names
+        if rows:
+            break
+    _bring_back(batch, rows)
+    where, values = within(path)
+    times = {row.ended for row in rows}
+    folders = list(
+        batch.table.rows(f"r.kind = {Kind.FOLDER} AND r.until < {NEVER} AND {where} ORDER BY r.parent", **values)
+    )
+    for folder in folders:  # the empty ones that went with them
+        if folder.ended in times and not batch.table.exists(folder.path):
+            with suppress(OccupiedError):  # a file has taken the name of a folder above
+                batch.bring_back([(folder.path, folder)])
+    return Restored(rows, taken=sorted(taken))
+
+
+def _without_clashes(table: Table, deleted: Sequence[Row]) -> tuple[list[Row], set[str]]:
+    """Return the rows that can come back, and the names that keep the others out. Among them, what went later wins."""
+    files, folders, taken = dict[str, Row](), set[str](), set[str]()
+    for row in sorted(deleted, key=lambda row: (row.ended, row.path), reverse=True):
+        above = [each for each in folders_above(row.path) if each not in folders]
+        if file := next(
+            (each for each in above if each in files or table.kind_at(each) not in (None, Kind.FOLDER)), ""
+        ):
+            taken.add(file)
+        elif row.path not in folders and not table.exists(row.path):
+            files[row.path] = row
+            folders.update(above)
+        elif not _was_expanded(table, row):
+            taken.add(row.path)
+    return [files[each] for each in sorted(files)], taken
+
+
+def _was_expanded(table: Table, row: Row) -> bool:
+    """Tell whether this is a folder that came by its CID, and ended by becoming rows."""
+    where = f"{BELOW} AND r.born = :time LIMIT 1"
+    return row.content.kind is Kind.DAG and bool(list(table.rows(where, path=row.path, time=row.ended)))
+
+
+def restore_as_of(
+    batch: WriteBatch, path: str, time_ms: int, *, trash_later: bool, skipped: Set[str] = frozenset()
+) -> Restored:
+    """Make the versions of a time current; change nothing if none can be. Raises OccupiedError and RefusedError.
+
+    Whatever is at one of the `skipped` paths stays as it is.
+    """
+    looking = ReadTransaction(batch.table)
+    wanted = {row.path: row for row in looking.at(path, time_ms) if row.path not in skipped}
+    if not wanted:
+        return Restored(())
+    past = _Past(batch, path, time_ms)
+    remnants = past.remnants()
+    folders = {above for each in wanted for above in folders_above(each)}
+    folders |= {each for each, row in wanted.items() if row.content.kind is Kind.FOLDER}
+    trashed, taken = list[str](), set[str]()
+    for place in sorted(each for each in folders | wanted.keys() if is_within(each, path)):
+        if not _has_other_kind(batch, place, is_folder=place in folders):
+            continue
+        files = _files(looking, place)
+        if place in wanted and wanted[place].content.kind is Kind.DAG:  # it was expanded, and can only come back whole
+            files = {name: row for name, row in files.items() if past.lives[row.path][0].born > wanted[place].ended}
+        elif files and (not trash_later or any(row.path in remnants for row in files.values())):
+            taken.add(place)
+            continue
+        _check_trash_keeps(batch, files)
+        batch.delete(place)
+        trashed += files
+    if taken:
+        wanted = {name: row for name, row in wanted.items() if taken.isdisjoint((name, *folders_above(name)))}
+    if not wanted:
+        return Restored((), taken=sorted(taken))
+    _bring_back(batch, list(wanted.values()))
+    present = _files(looking, path).items()
+    later = {
+        name: row for name, row in present if name not in wanted and skipped.isdisjoint((name, *folders_above(name)))
+    }
+    if trash_later:
+        going = {name: row for name, row in later.items() if row.path not in remnants}
+        _check_trash_keeps(batch, going)
+        batch.rows.clock += 1  # or a renamed file would count as moved back, and the trash would not list it
+        for name in going:
+            batch.delete(name)
+        trashed += going
+        _delete_empty_folders(batch, path, folders)
+    staying = sorted(later.keys() - set(trashed))
+    may_be_incomplete = any(past.may_have_expired(each, time_ms) for each in (path, *batch.policies.within(path)))
+    return Restored(list(wanted.values()), staying, sorted(trashed), past.lost, may_be_incomplete, sorted(taken))
+
+
+class _Past:
+    """The history of the files at and below a path, and its gaps at one time."""
+
+    def __init__(self, batch: WriteBatch, path: str, time_ms: int) -> None:
+        self._batch = batch
+        self._time_ms = time_ms
+        self.lives: dict[str, list[Row]] = {}
+        where, values = within(path)
+        for row in batch.table.rows(f"r.kind != {Kind.FOLDER} AND {where} ORDER BY r.born, r.ended", **values):
+            self.lives.setdefault(row.path, []).append(row)
+        self.lost = sorted(each for each, rows in self.lives.items() if self._is_lost(rows))
+
+    def _is_lost(self, rows: Sequence[Row]) -> bool:
+        earlier = [row for row in rows if row.born <= self._time_ms]
+        if then := [row for row in earlier if row.ended > self._time_ms]:
+            return not then[-1].content.root and then[-1].content.kind is not Kind.LINK
+        return bool(earlier) and earlier[-1].was_rewritten  # its successor has expired
+
+    def may_have_expired(self, path: str, ended_ms: int) -> bool:
+        """Tell whether a row that ended then would be gone by now."""
+        batch = self._batch
+        kept_ms, ages = max(DAY_MS, batch.policies.at(path).keep_seconds * 1000), batch.table.ages(batch.clock)
+        has_aged = bool(ages.gaps) and ended_ms <= ages.date_before(kept_ms)  # on a lone machine the date stands still
+        return has_aged or ended_ms + kept_ms <= batch.rows.expired
+
+    def remnants(self) -> set[str]:
+        """Return the paths that may hold a later version of a lost file, also under a new name or extension."""
+        lost = set(self.lost)
+        found = set(lost)
+        births: dict[int, set[str]] = {}
+        for path, rows in self.lives.items():
+            may_be_successor = rows[0].born > self._time_ms and self.may_have_expired(path, rows[0].born)
+            if may_be_successor or path.rpartition(".")[0] in lost:
+                found.add(path)
+            for row in rows:
+                births.setdefault(row.born, set()).add(path)
+        waiting = list(found)
+        while waiting:  # a rename ends one row and begins another in the same instant
+            for row in self.lives[waiting.pop()]:
+                renamed = births.pop(row.ended, set()) - found if row.ended > self._time_ms else set()
+                found |= renamed
+                waiting += renamed
+        return found
+
+
+def _bring_back(batch: WriteBatch, rows: Sequence[Row]) -> None:
+    """Restore rows. Deleted folders that return with them get the modes that they had."""
+    above = {folder: row for row in rows for folder in folders_above(row.path)}
+    own = {row.path for row in rows}
+    missing = [folder for folder in above if folder not in own and not batch.table.exists(folder)]
+    batch.bring_back([(row.path, row) for row in rows])
+    where = f"r.parent = :parent AND r.name = :name AND r.kind = {Kind.FOLDER} AND r.ended BETWEEN :since AND {NEVER}"
+    for folder in missing:
+        parent, name = split(folder)
+        found = batch.table.rows(where, parent=parent, name=name, since=above[folder].ended)
+        last = max(found, key=lambda row: row.ended, default=None)
+        with batch.restoring():
+            batch.set_folder_mode(folder, mode_of(last))
+
+
+def _files(looking: ReadTransaction, path: str) -> dict[str, Row]:
+    return {name: row for name, row in looking.below(path) if row.content.kind is not Kind.FOLDER}
+
+
+def _has_other_kind(batch: WriteBatch, path: str, *, is_folder: bool) -> bool:
+    kind = batch.table.kind_at(path)
+    if kind is None:
+        return not is_folder and batch.table.has_below(path)
+    return is_folder != (kind is Kind.FOLDER)
+
+
+def _check_trash_keeps(batch: WriteBatch, files: dict[str, Row]) -> None:
+    for name, row in files.items():
+        if not batch.policies.at(row.path).keep_seconds:
+            raise RefusedError(
+                f"{name} came later, and would be deleted for good because its keep is 0. Nothing was changed. "
+                "Delete it yourself, or set a longer keep"
+            )
+
+
+def _delete_empty_folders(batch: WriteBatch, path: str, wanted: set[str]) -> None:
+    """Delete the folders below a path that are not wanted and hold no file."""
+    present: set[str] = set()
+    needed = set(wanted)
+    for name, row in batch.seen_below(path):
+        (present if row.content.kind is Kind.FOLDER else needed).update((name, *folders_above(name)))
+    for folder in sorted(present - needed):
+        if split(folder)[0] in needed:
+            batch.delete(folder)

@@ -1,0 +1,258 @@
+"""`RowWriter`: numbers, inserts, updates and expires the rows of one change. The rules for paths are in batch.py."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from ralnode.api import Root
+from ralnode.engine.blockmap.content_set import HIDDEN
+from ralnode.engine.cluster.trusted_time import Ages
+from ralnode.namespace.integrity.checksums import COMPUTED, ROW_FIELDS, row_checksum
+from ralnode.namespace.model.hide_markers import MARKS, MARKS_A_ROW
+from ralnode.namespace.model.name_sizes import name_bytes
+from ralnode.namespace.model.rows import (
+    HOLD_MS,
+    NEVER,
+    REWRITTEN_MS,
+    Content,
+    Id,
+    Row,
+    Writer,
+    entry_of,
+    is_within,
+    split,
+)
+from ralnode.namespace.model.table import BELOW, Table
+
+BLANK = "root = x'', size = 0, dag = 0, leaves = 0, leaf_bytes = 0, interiors = 0, interior_bytes = 0"
+_FETCHED_AT_ONCE = 1000
+_INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
+"""Any error rolls the whole transaction back. Without OR FAIL, SQLite journals ten pages a row to undo it singly."""
+
+
+@dataclass(slots=True)
+class Touched:
+    """What a transaction has changed, for those who keep the blocks."""
+
+    roots: dict[Root, None] = field(default_factory=dict)
+    """In the order of their rows, in which they are read again faster than in that of a set."""
+    erased: set[Root] = field(default_factory=set)
+    """Deleted for good."""
+    entries: set[int] = field(default_factory=set)
+    notes: list[str] = field(default_factory=list)
+    """Lines for the event log."""
+
+    def add_roots(self, roots: Iterable[Root]) -> None:
+        self.roots.update(dict.fromkeys(roots))
+
+    def add(self, other: Touched) -> None:
+        self.roots |= other.roots
+        self.erased |= other.erased
+        self.entries |= other.entries
+        self.notes += other.notes
+
+
+class RowWriter:
+    """Works within a transaction that the caller has begun; `finish` gives the change its number."""
+
+    def __init__(self, table: Table, me: Writer, now_ms: int) -> None:
+        self.table = table
+        self.touched = Touched()
+        self.drain: Callable[[Touched], None] = lambda _touched: None
+        """Called between the parts of a large change. It may move `touched.roots` elsewhere."""
+        clock, self.expired = table.values("clock", "expired")
+        self.clock: int = max(clock + 1, now_ms)
+        self._writer, self._me = me, table.number_of(me)
+        (self._before,) = table.db.execute("SELECT seen FROM writers WHERE id = ?", (self._me,)).fetchone()
+        self._number = self._before
+        self.changed: set[tuple[int, int]] = set()
+        """Rows that have ended, or were marked."""
+        self._has_changed_many = False
+        """There are more of them in the temporary table `changed`."""
+        self.said: set[int] = set()
+        """Entries whose options are new."""
+        self._entries: dict[str, int] = {}
+
+    def finish(self) -> None:
+        last = max(self._number, self._before + 1)
+        if not (self.changed or self._has_changed_many or self.said or self._number > self._before):
+            return
+        db = self.table.db
+        if self._has_changed_many:
+            db.execute("INSERT OR FAIL INTO changes SELECT ?, ?, writer, number FROM changed", (self._me, last))
+            db.execute("DELETE FROM changed")
+        db.executemany(
+            "INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", [(self._me, last, *row) for row in self.changed]
+        )
+        db.executemany(
+            "UPDATE entries SET said = max(?, min(said, 1 << 62) + 1), writer = ?, number = ? WHERE id = ?",
+            [(self.clock, self._me, last, entry) for entry in self.said],
+        )
+        db.execute("UPDATE writers SET seen = ? WHERE id = ?", (last, self._me))
+        self.table.set_value("clock", self.clock)
+
+    def next_key(self) -> tuple[int, int]:
+        """Take the number for a new row of this node."""
+        self._number += 1
+        return self._me, self._number
+
+    def insert_live(self, path: str, content: Content, facts: bytes) -> Id:
+        self.insert(self.next_key(), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
+        return Id(self._writer, self._number)
+
+    def insert_copy(self, key: tuple[int, int], row: Row) -> None:
+        """Insert a row that was written elsewhere or before. The caller resolves clashes at its path."""
+        self.insert_copies([(key, row)])
+
+    def insert_copies(self, rows: Sequence[tuple[tuple[int, int], Row]]) -> None:
+        """Do `insert_copy` for each."""
+        records = []
+        for key, row in rows:
+            times = (row.born, row.ended, row.until, int(row.is_beside))
+            shown = split(row.path)[1] if row.ended == NEVER else None
+            records.append(self._record(key, row.path, row.content, row.facts, times, shown))
+        self.table.db.executemany(_INSERT, records)
+
+    def insert(
+        self,
+        row: tuple[int, int],
+        path: str,
+        content: Content,
+        facts: bytes,
+        times: tuple[int, int, int, int],
+        shown: str | None,
+    ) -> None:
+        self.table.db.execute(_INSERT, self._record(row, path, content, facts, times, shown))
+
+    def _record(
+        self,
+        row: tuple[int, int],
+        path: str,
+        content: Content,
+        facts: bytes,
+        times: tuple[int, int, int, int],
+        shown: str | None,
+    ) -> tuple[Any, ...]:
+        """Return the values for `_INSERT`, and account for the row."""
+        parent, name = split(path)
+        values: tuple[Any, ...] = (
+            row[1], parent, name, int(content.kind), content.root, content.size_bytes, content.dag_bytes,
+            content.leaf_count, content.leaf_bytes, content.interior_count, content.interior_bytes, facts, *times,
+        )  # fmt: skip
+        checksum = row_checksum(self.table.writer_of(row[0]), values)
+        for folder in self.table.usage_bounds:
+            self.table.usage_bounds[folder] += (
+                content.size_bytes + name_bytes(path, facts) if is_within(path, folder) else 0
+            )
+        return (*row, self.touch(path, content.root), *values[1:], shown, checksum)
+
+    def insert_moved(self, old: str, new: str) -> None:
+        """Write the rows listed in the temporary table `moving` again, below `new`. This change has ended them."""
+        db = self.table.db
+        fields = (
+            ":me AS writer, :number + m.place AS number, :new || substr(o.parent, length(:old) + 1) AS parent, "
+            "m.shown AS name, kind, root, size, dag, leaves, leaf_bytes, interiors, interior_bytes, facts, "
+            f":clock AS born, {NEVER} AS ended, {NEVER} AS until, 0 AS beside"
+        )
+        db.execute(
+            f"INSERT OR FAIL INTO new_rows SELECT writer, number, :entry, {', '.join(ROW_FIELDS[1:])}, name, {COMPUTED} "
+            f"FROM (SELECT {fields} FROM moving m CROSS JOIN rows o ON o.writer = m.writer AND o.number = m.number) r",
+            {"me": self._me, "number": self._number, "entry": self.touch(new, b""), "clock": self.clock}
+            | {"old": old, "new": new},
+        )
+        self._number += db.execute("SELECT coalesce(max(place), 0) FROM moving").fetchone()[0]
+        self.table.usage_bounds.clear()
+
+    def update_where(
+        self, where: str, values: Mapping[str, Any], assignments: str, also: set[Root] | None = None
+    ) -> int:
+        """Change all `rows r` that meet a condition, and return how many. Their contents are added to `also`."""
+        count = self.touch_where(where, values, also)
+        if count:
+            db, self._has_changed_many = self.table.db, True
+            db.execute(f"INSERT OR IGNORE INTO changed SELECT r.writer, r.number FROM rows r WHERE {where}", values)
+            db.execute(f"UPDATE rows AS r SET {assignments} WHERE {where}", values)
+        return count
+
+    def touch_where(self, where: str, values: Mapping[str, Any], also: set[Root] | None = None) -> int:
+        """Mark the contents and entries of all `rows r` that meet a condition, and return how many rows do."""
+        count, found = 0, self.table.db.execute(f"SELECT r.root, r.entry FROM rows r WHERE {where}", values)
+        while some := found.fetchmany(_FETCHED_AT_ONCE):
+            count += len(some)
+            roots = [root for root, _ in some if root]
+            self.touched.add_roots(roots)
+            self.touched.entries.update(entry for _, entry in some)
+            if also is not None:
+                also.update(roots)
+            self.drain(self.touched)
+        return count
+
+    def update(self, rows: Sequence[Row], assignments: str) -> None:
+        keys = [self.key(row) for row in rows]
+        self.table.db.executemany(f"UPDATE rows SET {assignments} WHERE writer = ? AND number = ?", keys)
+        self.changed.update(keys)
+
+    def shorten(self, rows: Iterable[Row], kept_ms: int) -> None:
+        """Keep these rows for at most so long after their end. Holds stay."""
+        longer = [row for row in rows if row.kept_until > row.ended + kept_ms + REWRITTEN_MS]
+        self.update(longer, f"until = ended + {kept_ms} + iif(until >= {HOLD_MS}, {HOLD_MS}, 0)")
+
+    def drop(self, rows: Sequence[tuple[int, int]]) -> None:
+        """Without a trace."""
+        self.table.db.executemany("DELETE FROM changes WHERE row_writer = ? AND row_number = ?", rows)
+        self.table.db.executemany("DELETE FROM rows WHERE writer = ? AND number = ?", rows)
+
+    def touch(self, path: str, root: Root) -> int:
+        """Returns the entry's number."""
+        name = entry_of(path)
+        if name not in self._entries:
+            self._entries[name] = self.table.entry(name)
+        entry = self._entries[name]
+        self.touched.entries.add(entry)
+        if root:
+            self.touched.roots[root] = None
+        return entry
+
+    def key(self, row: Row) -> tuple[int, int]:
+        return self.table.number_of(row.id.writer), row.id.number
+
+    def expire(self, until: int) -> None:
+        """Move the date of the trash forward, and delete the rows that were kept until then. All nodes adopt that date."""
+        self.expired = max(until, self.expired)
+        self.table.set_value("expired", self.expired)
+        self._delete_due(f"r.until < {NEVER} AND r.until <= :expired", {"expired": self.expired})
+
+    def expire_aged(self, ages: Ages) -> None:
+        """Delete the rows that have had their time in the trash, not counting gaps. The date of the trash stays."""
+        skipped = " + ".join(f"max(0, min({gap.size_ms}, {gap.end_ms} - r.ended))" for gap in ages.gaps) or "0"
+        due = f"r.until < {NEVER} AND r.until <= :now AND r.until + {skipped} <= :now"
+        for kind in (f"r.parent NOT GLOB '{MARKS}*'", f"r.parent GLOB '{MARKS}*' AND NOT {MARKS_A_ROW}"):
+            self._delete_due(f"{due} AND {kind}", {"now": ages.now_ms})
+
+    def _delete_due(self, due: str, values: Mapping[str, int]) -> None:
+        db = self.table.db
+        self._forget_folders(due, values)
+        if not self.touch_where(due, values):
+            return
+        entries = db.execute(f"SELECT DISTINCT +entry FROM rows r WHERE {due}", values).fetchall()
+        theirs = f"FROM rows r CROSS JOIN changes c ON c.row_writer = r.writer AND c.row_number = r.number WHERE {due}"
+        last = db.execute(f"SELECT max(c.number), c.writer {theirs} GROUP BY c.writer", values).fetchall()
+        db.executemany("UPDATE writers SET gone = max(gone, ?) WHERE id = ?", last)
+        db.execute(
+            f"DELETE FROM changes WHERE (writer, number, row_writer, row_number) IN (SELECT c.* {theirs})", values
+        )
+        db.execute(f"DELETE FROM rows AS r WHERE {due}", values)
+        db.executemany(
+            "DELETE FROM entries WHERE id = ? AND (said = 0 OR name GLOB ?) AND NOT EXISTS (SELECT 1 FROM rows WHERE entry = entries.id)",
+            [(entry, f"{HIDDEN}*") for (entry,) in entries],
+        )
+
+    def _forget_folders(self, due: str, values: Mapping[str, int]) -> None:
+        """Of whose CIDs this node has made the blocks: they cannot be made again without what expires now."""
+        below = BELOW.replace(":path", "f.path")
+        was_there = f"{due} AND r.born <= f.time AND r.ended > f.time AND (f.path = '' OR {below})"
+        db = self.table.db
+        db.execute(f"DELETE FROM folders AS f WHERE EXISTS (SELECT 1 FROM rows r WHERE {was_there})", values)
+        db.execute("DELETE FROM folder_blocks WHERE folder NOT IN (SELECT id FROM folders)")

@@ -1,0 +1,107 @@
+"""What a key for programs may do to history: add deletions, and hide steps from gateways. No row is kept a moment less."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from ralnode.api.policy import QuotaError
+from ralnode.namespace.model.conflicts import resolve_one
+from ralnode.namespace.model.hide_markers import (
+    BOTH,
+    DELETION,
+    END,
+    VERSION,
+    hidden_parts,
+    mark_path,
+    original_of,
+    with_original,
+)
+from ralnode.namespace.model.modes import keep_private
+from ralnode.namespace.model.quota import admit_blank_deletion
+from ralnode.namespace.model.retention import names_exceed_quota
+from ralnode.namespace.model.rows import NEVER, Content, Id, Kind, Row
+from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.query.timeline import Step, deletion, timeline
+from ralnode.namespace.write.batch import WriteBatch
+
+_UNDOING_FACTOR: Final = 2
+"""Removing a delete marker writes a row, and is refused once the names take this many times the quota. The margin lets
+a client empty a full folder version by version. The limit stops one that deletes and undeletes without end."""
+
+
+def add_deletion(batch: WriteBatch, path: str) -> Step | None:
+    """Delete the file at a path if there is one, and return the new deletion. Raises BadNameError.
+
+    None: no file is there, and too many such deletions or names are kept. They end no row, so no other node misses one.
+    """
+    batch.check_name(path)
+    if (row := batch.table.shown_at(path)) and row.content.kind is Kind.FILE:
+        batch.delete(path)
+        if found := deletion(batch.table, path):  # none if it stood beside another file, whose name it has
+            return found
+    elif not names_exceed_quota(batch.table, batch.policies, path) and admit_blank_deletion(batch.table, batch.clock):
+        batch.has_added = True
+    else:
+        return None
+    times = batch.clock, batch.clock, batch.kept_until(path), 0
+    batch.rows.insert(batch.rows.next_key(), path, Content(Kind.FILE), DELETION, times, None)
+    found = deletion(batch.table, path)
+    assert found is not None
+    return found
+
+
+def successor(steps: Sequence[Step], is_chosen: Callable[[Step], bool]) -> Row | None:
+    """Return the earlier version that becomes current when the chosen steps leave a timeline, if any does."""
+    first = next((step for step in steps if not is_chosen(step)), None)
+    return first.row if first and first != steps[0] and not first.is_deletion else None
+
+
+def withdraw(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bool]) -> list[Step]:
+    """Hide the chosen steps of a file, make the newest of the others hold, and return the chosen.
+
+    Raises OccupiedError, and QuotaError if that would bring back a deleted file in a folder that is flooded with names.
+    """
+    table, steps = batch.table, timeline(batch.table, path)
+    chosen, shown = list(filter(is_chosen, steps)), table.shown_at(path)
+    rows = ReadTransaction(table).versions_at(path)
+    hidden = {row.id: VERSION for row in rows if is_chosen(Step(row, False))}
+    hidden |= {row.id: VERSION for row in rows if row.ended != NEVER and VERSION in hidden_parts(table, row)}
+    for step in chosen:
+        if step.is_deletion:
+            hidden[step.row.id] = hidden.get(step.row.id, "" if step.row.content.root else VERSION) + END
+    staying = {step.row.id for step in steps if step.is_deletion and not is_chosen(step)}
+    if earlier := successor(steps, is_chosen):
+        if shown is None and names_exceed_quota(table, batch.policies, path, _UNDOING_FACTOR):
+            raise QuotaError(
+                f"{path} cannot be brought back, because the names in its folder are far beyond the quota. Nothing was "
+                "changed. The pool's owner can free the former ones with `ralnode rm --trash`"
+            )
+        _make_current(batch, path, earlier)
+    elif shown and shown.id in hidden:
+        batch.delete(path)
+    for before in rows:
+        if before.ended == NEVER and (row := table.by_id(before.id)):
+            if row.ended != NEVER:
+                hidden[row.id] = hidden.get(row.id, END)  # a twin has ended with it, which is no deletion
+            elif row.id in hidden:
+                batch.end([row])
+                batch.touched.add_roots(resolve_one(table, row.path))
+    for row_id, parts in hidden.items():
+        _mark(batch, row_id, BOTH if VERSION in parts and row_id not in staying else parts)
+    return chosen
+
+
+def _make_current(batch: WriteBatch, path: str, row: Row) -> None:
+    """Write a version again. No quota refuses it, since it counts already; the limit of rows does."""
+    facts = keep_private(row.facts, Kind.FILE, batch.table.shown_at(path))
+    with batch.restoring():
+        batch.put(path, row.content, with_original(facts, original_of(row), batch.clock), keeps=True, is_new=True)
+    batch.has_added = True
+
+
+def _mark(batch: WriteBatch, row_id: Id, parts: str) -> None:
+    row = batch.table.by_id(row_id)
+    if row and not set(parts) <= set(hidden_parts(batch.table, row)):
+        times = batch.clock, batch.clock, row.until, 0
+        batch.rows.insert(batch.rows.next_key(), mark_path(row_id, parts), Content(Kind.FOLDER), b"", times, None)

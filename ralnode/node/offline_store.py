@@ -1,0 +1,71 @@
+"""Opens the store of a node that does not run, alone: no listener, no engine. For what must not meet a running node."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass
+from typing import cast
+
+from ralnode.api import Context, NodeApi, Storage
+from ralnode.core.config.derived import settings_of
+from ralnode.core.config.effective import Config
+from ralnode.core.plugins.construction import NoNode, build_one
+from ralnode.core.plugins.host import PluginSet
+from ralnode.core.plugins.selection import choose
+from ralnode.core.process.logs import logger
+from ralnode.engine.encoding.fields import INT_MAX
+from ralnode.identity.data_dir import DataDir
+from ralnode.identity.identity import NodeIdentity, open_identity
+from ralnode.identity.join_source import find_join_code
+from ralnode.identity.last_start import check_data_dir
+from ralnode.identity.move_marker import is_occupied
+
+
+@asynccontextmanager
+async def store_alone(
+    config: Config, plugins: PluginSet, environ: Mapping[str, str]
+) -> AsyncIterator[tuple[NodeIdentity, Storage]]:
+    """As `build_store`, and open."""
+    with build_store(config, plugins, environ) as (identity, storage):
+        await storage.open(lambda keys: None)
+        try:
+            yield identity, storage
+        finally:
+            await storage.close()
+
+
+@contextmanager
+def build_store(
+    config: Config, plugins: PluginSet, environ: Mapping[str, str]
+) -> Iterator[tuple[NodeIdentity, Storage]]:
+    """Not opened. The lock of the data folder keeps a node from starting meanwhile. Raises UnavailableError when one runs."""
+    assert config.node.data_dir is not None, "config.load fills it in"
+    if not is_occupied(config.node.data_dir):
+        check_data_dir(config, environ)
+    with DataDir(config.node.data_dir) as data:
+        code = find_join_code(config.node, environ)
+        identity = open_identity(data.path, code.secret if code else None, joins=False)
+        settings = settings_of(config.node, data.path, data.wanted_capacity(config.node.capacity_bytes) or INT_MAX, ())
+        api = cast("NodeApi", NoNode())
+        context = Context(settings, identity, api, logger("storage"), random.Random(0), data.next_boot_nonce())
+        yield identity, build_one(choose(plugins, config).one("storage"), config, context)
+
+
+@dataclass(frozen=True, slots=True)
+class Rebuilt:
+    block_count: int
+    data_dir: str
+
+
+async def rebuild_index(
+    config: Config, plugins: PluginSet, environ: Mapping[str, str], progress: Callable[[int, int], None]
+) -> Rebuilt:
+    """`progress(done_bytes, total_bytes)`. Raises UnavailableError when a node runs there. Changes nothing but the index."""
+    with build_store(config, plugins, environ) as (_identity, storage):
+        try:
+            block_count = await storage.rebuild_index(progress)
+            return Rebuilt(block_count, str(config.node.data_dir))
+        finally:
+            await storage.close()

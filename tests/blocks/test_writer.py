@@ -1,0 +1,221 @@
+"""Handing blocks to the store: no waiting for the disk, bounded memory, and only what is durable is told."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, cast
+
+import pytest
+
+from ralnode.api import Block, BlockKey, Reservation, Storage, StorageError
+from ralnode.blocks.writer import Budget, GroupWriter
+from ralnode.core.limits import GROUPS_UNDER_WAY_MAX
+from ralnode.testing.store_under_test import make_block
+
+BLOCK_BYTES = 1000
+GROUP_BYTES = 4 * BLOCK_BYTES
+
+
+class SlowStore:
+    """Writes when `writes` is set, makes durable when `syncs` is set."""
+
+    def __init__(self, *, writes: bool = True, syncs: bool = False) -> None:
+        self.writes, self.syncs = asyncio.Event(), asyncio.Event()
+        self.taken: list[BlockKey] = []
+        self.error: Exception | None = None
+        for event, is_set in ((self.writes, writes), (self.syncs, syncs)):
+            if is_set:
+                event.set()
+
+    async def put(
+        self,
+        blocks: Sequence[Block],
+        reservation: Reservation | None = None,
+        written: Callable[[], None] | None = None,
+        *,
+        staged: bool = False,
+    ) -> None:
+        self.taken += [block.key for block in blocks]
+        await self.writes.wait()
+        if self.error is not None:
+            raise self.error
+        if written is not None:
+            written()
+        await self.syncs.wait()
+
+
+class Told:
+    def __init__(self) -> None:
+        self.keys: list[BlockKey] = []
+        self.size_bytes = 0
+
+    async def __call__(self, keys: Sequence[BlockKey], size_bytes: int) -> None:
+        self.keys += keys
+        self.size_bytes += size_bytes
+
+
+def writer_to(store: SlowStore, told: Told, budget: Budget | None = None) -> GroupWriter:
+    return GroupWriter(cast(Storage, store), None, told, group_bytes=GROUP_BYTES, budget=budget)
+
+
+def blocks(count: int, first: int = 0) -> list[Block]:
+    return [make_block(first + number, BLOCK_BYTES) for number in range(count)]
+
+
+async def at_rest() -> None:
+    """Everything that can go on has done so."""
+    for _ in range(20):
+        await asyncio.sleep(0)
+
+
+async def is_waiting(work: asyncio.Task[Any]) -> bool:
+    await at_rest()
+    return not work.done()
+
+
+async def test_a_disk_that_syncs_slowly_does_not_hold_up_what_comes() -> None:
+    store, told, budget = SlowStore(), Told(), Budget(2 * GROUP_BYTES)
+    count = 4 * GROUPS_UNDER_WAY_MAX
+    async with writer_to(store, told, budget) as writer:
+        await writer.add(blocks(count))
+        assert len(store.taken) == count
+        assert budget.held_bytes == 0
+        more = asyncio.create_task(writer.add(blocks(4, count)))
+        assert await is_waiting(more), "what is not durable is bounded, too"
+        assert told.keys == []
+        store.syncs.set()
+        await more
+        await writer.finish()
+    assert (sorted(told.keys), told.size_bytes) == (sorted(store.taken), (count + 4) * BLOCK_BYTES)
+
+
+async def test_content_in_memory_is_bounded_over_all_writers() -> None:
+    store, told, budget = SlowStore(writes=False, syncs=True), Told(), Budget(2 * GROUP_BYTES)
+    async with writer_to(store, told, budget) as one, writer_to(store, told, budget) as other:
+        adding = [asyncio.create_task(writer.add(blocks(20, first))) for writer, first in ((one, 0), (other, 100))]
+        assert all([await is_waiting(each) for each in adding])
+        assert budget.held_bytes <= 2 * GROUP_BYTES + BLOCK_BYTES
+        store.writes.set()
+        await asyncio.gather(*adding)
+        await asyncio.gather(one.finish(), other.finish())
+    assert (len(told.keys), budget.held_bytes) == (40, 0)
+
+
+async def test_a_writer_does_not_wait_for_what_others_gather() -> None:
+    store, told, budget = SlowStore(syncs=True), Told(), Budget(GROUP_BYTES)
+    async with writer_to(store, told, budget) as idle, writer_to(store, told, budget) as busy:
+        await idle.add(blocks(3))
+        await asyncio.wait_for(busy.add(blocks(40, 100)), 10)
+        await busy.finish()
+        assert len(told.keys) == 40
+    assert budget.held_bytes == 0
+
+
+@pytest.mark.parametrize("writes", [True, False])
+async def test_leaving_waits_for_the_store_and_gives_up_what_was_only_gathered(writes: bool) -> None:
+    store, told, budget = SlowStore(writes=writes), Told(), Budget()
+
+    async def work() -> None:
+        async with writer_to(store, told, budget) as writer:
+            await writer.add(blocks(6))
+            await asyncio.Event().wait()
+
+    working = asyncio.create_task(work())
+    assert await is_waiting(working)
+    working.cancel()
+    assert await is_waiting(working), "no block may be stored after this was left"
+    store.writes.set()
+    store.syncs.set()
+    with pytest.raises(asyncio.CancelledError):
+        await working
+    assert (len(store.taken), len(told.keys), budget.held_bytes) == (4, 4, 0)
+
+
+async def test_what_storing_raised_comes_out_and_nothing_is_told() -> None:
+    store, told, budget = SlowStore(), Told(), Budget()
+    store.error = StorageError("the disk is gone")
+    with pytest.raises(StorageError, match="the disk is gone"):
+        async with writer_to(store, told, budget) as writer:
+            await writer.add(blocks(4))
+            await writer.finish()
+    assert (told.keys, budget.held_bytes) == ([], 0)
+
+
+class Noted(SlowStore):
+    """Each group becomes durable by itself, in any order. Remembers which documents it was given beside how many blocks."""
+
+    def __init__(self) -> None:
+        super().__init__(syncs=True)
+        self.durable: list[asyncio.Event] = []
+        self.notes: list[tuple[int, bytes]] = []
+        self.failing: set[int] = set()
+
+    async def put(
+        self,
+        blocks: Sequence[Block],
+        reservation: Reservation | None = None,
+        written: Callable[[], None] | None = None,
+        *,
+        staged: bool = False,
+    ) -> None:
+        number = len(self.durable)
+        self.durable.append(asyncio.Event())
+        await super().put(blocks, reservation, written, staged=staged)
+        await self.durable[number].wait()
+        if number in self.failing:
+            raise StorageError("the disk is gone")
+
+    async def save_state(self, items: Mapping[bytes, bytes | None]) -> None:
+        self.notes += [(len(self.taken), name) for name in items]
+
+
+class Work:
+    """Three groups, with a word after each when it is durable; the word is what is noted."""
+
+    def __init__(self, store: Noted) -> None:
+        self.words: list[bytes] = []
+        self.writer = GroupWriter(cast(Storage, store), notes=self._notes, group_bytes=GROUP_BYTES)
+
+    async def _notes(self) -> Mapping[bytes, bytes | None]:
+        words, self.words = self.words, []
+        return dict.fromkeys(words)
+
+    async def add(self, number: int) -> None:
+        await self.writer.add(blocks(4, 4 * number), then=lambda: self.words.append(b"%d" % number))
+
+
+async def test_what_is_durable_is_told_in_order_and_noted_beside_the_group_that_follows() -> None:
+    store = Noted()
+    work = Work(store)
+    async with work.writer:
+        await work.add(0)
+        await work.add(1)
+        await at_rest()
+        store.durable[1].set()
+        await at_rest()
+        assert work.words == [], "the first is missing still"
+        store.durable[0].set()
+        await at_rest()
+        assert work.words == [b"0", b"1"]
+        await work.add(2)
+        await at_rest()
+        assert store.notes == [(8, b"0"), (8, b"1")]
+        store.durable[2].set()
+        await work.writer.finish()
+    assert store.notes[2:] == [(12, b"2")]
+
+
+async def test_nothing_is_noted_that_comes_after_a_group_that_failed() -> None:
+    store = Noted()
+    store.failing = {1}
+    work = Work(store)
+    with pytest.raises(StorageError, match="the disk is gone"):
+        async with work.writer:
+            for number in range(3):
+                await work.add(number)
+            await at_rest()
+            for event in store.durable:
+                event.set()
+            await work.writer.finish()
+    assert [name for _, name in store.notes] == [b"0"]

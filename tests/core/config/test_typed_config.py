@@ -1,0 +1,58 @@
+"""The configuration as people write it and editors save it."""
+
+from pathlib import Path
+
+import pytest
+
+from ralnode.api import ConfigError
+from ralnode.core.config.effective import Config, load
+from ralnode.identity.identity import KEY_FILE
+from ralnode_install.config_file import read_settings
+
+
+def read(folder: Path, text: str, encoding: str = "utf-8", **environ: str) -> Config:
+    (folder / "ralnode.toml").write_bytes(text.encode(encoding))
+    return load({"HOME": str(folder), **environ}, path=folder / "ralnode.toml", is_root=False)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_the_node_and_install_read_a_file_from_windows(tmp_path: Path, encoding: str) -> None:
+    node = read(tmp_path, '[node]\r\nname = "Köln"\r\nlog_level = "DEBUG"', encoding).node
+    assert (node.name, node.log_level) == ("Köln", "debug")
+    assert read_settings(tmp_path / "ralnode.toml")["node", "name"] == "Köln"
+
+
+@pytest.mark.parametrize(("line", "cure"), [
+    ("capacity = 500GB", 'write capacity = "500GB"'), ("capacity = 500", 'capacity = "500 GB"'),
+    ("capacity_bytes = 500", "add a unit"), ('capacity = "1,500GB"', "1500 or 1.5"), ("name = \u201ca\u201d", "curly"),
+    ("copies: 2", "write copies = 2"), ("copies\u00a0= 2", "U+00A0"), ('sources_dir = "~Pictures"', "~/Pictures"),
+    ('known_peers = ["http://nas:8080"]', "nas:10090"), ('known_peers = ["nas 10090"]', "not an address"),
+    ("join_code = ral1hush", 'join_code = "..."'), ("[node]", "twice"),
+])  # fmt: skip
+def test_a_mistake_is_told_with_its_line_and_cure(tmp_path: Path, line: str, cure: str) -> None:
+    with pytest.raises(ConfigError, match="line 3") as caught:
+        read(tmp_path, f"[node]\n\n{line}\n")
+    assert cure in str(caught.value) and "hush" not in str(caught.value)
+
+
+def test_a_missing_header_is_named(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match=r"line 1: 'capacity' .* below a line \[node\]"):
+        read(tmp_path, 'capacity = "5GB"')
+
+
+def test_an_empty_path_is_not_set_unless_a_node_was_made_by_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    text = '[node]\nsources_dir = ""\ndata_dir = ""'
+    assert read(tmp_path, text).node == read(tmp_path, "").node
+    (tmp_path / KEY_FILE).touch()
+    assert read(tmp_path, text).node.data_dir == Path()
+
+
+@pytest.mark.parametrize("value", ['["a, b"]', '"a; b"', '["http://a:9080/files", " b:10090 ", ""]'])
+def test_spellings_of_two_peers(tmp_path: Path, value: str) -> None:
+    assert read(tmp_path, f"[node]\nknown_peers = {value}").node.known_peers == (("a", 10090), ("b", 10090))
+
+
+def test_gossip_ports_among_the_peers_are_explained(tmp_path: Path) -> None:
+    usual, other = read(tmp_path, "", XNODE_KNOWN_PEERS="a:9090,b:7946,c:10090").warnings
+    assert "a:10090 is tried too" in usual and "XNODE_P2P_PORT" in other

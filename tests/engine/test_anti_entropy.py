@@ -1,0 +1,138 @@
+"""Two nodes tell each other what they know, in as few and as short messages as it takes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from random import Random
+
+import pytest
+
+from ralnode.api import Address, GossipOutput, Instant, NodeId, NodeInfo, Peer, PeerError
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.cluster.anti_entropy import Exchange, News
+from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync, encode_sync
+from ralnode.engine.cluster.sync_scheduler import RoundOptions, Rounds
+from ralnode.testing.fake_identity import FakeIdentity
+
+NOW = Instant(100.0, 1_700_000_000_000)
+SOMEWHERE = Address("10.0.0.9", 9)
+
+
+class NoGossip:
+    def exchange(self) -> bytes:
+        return b""
+
+    def exchange_received(self, data: bytes, sender: NodeId, seen_at: Address, now: Instant) -> list[GossipOutput]:
+        return []
+
+
+class Side:
+    """One node, as far as exchanges go. It knows only its peer."""
+
+    def __init__(self, name: str) -> None:
+        self.identity = FakeIdentity(name)
+        self.id = self.identity.id
+        self.asked = Peer(self.id, (Address("10.0.0.1", 10090),))
+        self.others: list[Peer] = []
+        self.catalogue = Catalogue(self.id, self.identity)
+        self.name = name
+        self.say(1000)
+        self.rounds = Rounds(self.id, self, RoundOptions(1e9, 1e9), Random(1))
+        self.exchange = Exchange(NoGossip(), self.catalogue, Files(), self.rounds)  # type: ignore[arg-type]
+
+    def say(self, capacity_bytes: int) -> None:
+        self.catalogue.put_node(NodeInfo(self.id, self.name, capacity_bytes), NOW)
+
+    def live_others(self) -> Sequence[NodeId]:
+        return [peer.id for peer in self.others if peer.id]
+
+    def is_live(self, node: NodeId) -> bool:
+        return node in self.live_others()
+
+    def peer(self, node: NodeId) -> Peer:
+        return next(peer for peer in self.others if peer.id == node)
+
+    def live_peers(self) -> Sequence[Peer]:
+        return self.others
+
+    def lost_peers(self) -> Sequence[Peer]:
+        return []
+
+    def take(self, data: bytes, sender: Side) -> News:
+        return self.exchange.take(data, sender.id, SOMEWHERE, NOW)
+
+
+@pytest.fixture
+def sides() -> tuple[Side, Side]:
+    """Ann and bob, who have met."""
+    ann, bob = Side("ann"), Side("bob")
+    ann.others, bob.others = [bob.asked], [ann.asked]
+    talk(ann, bob)
+    return ann, bob
+
+
+def talk(asker: Side, other: Side) -> list[int]:
+    """A request, its answer, and what is pushed after it; the lengths of all messages."""
+    requests, lengths = [asker.exchange._request(NOW, other.asked)], []
+    while requests:
+        request = requests.pop()
+        answer = other.exchange.answer(other.take(request.body, asker).body, NOW)
+        back = asker.take(answer, other)
+        asker.rounds.answered(other.asked, other.id, NOW.seconds)
+        requests += asker.exchange.push(back.body, other.asked, other.id, NOW)
+        lengths += [len(request.body), len(answer)]
+    return lengths
+
+
+def test_both_know_everything_after_one_exchange_and_the_next_is_short(sides: tuple[Side, Side]) -> None:
+    ann, bob = sides
+    assert ann.catalogue.digest() == bob.catalogue.digest()
+    assert {info.name for info in bob.catalogue.node_infos()} == {"ann", "bob"}
+    assert not ann.exchange.has_news(bob.id)
+    lengths = talk(bob, ann)
+    assert len(lengths) == 2
+    assert max(lengths) < 250
+
+
+def test_news_heard_of_a_node_before_it_is_known_to_live_are_kept(sides: tuple[Side, Side]) -> None:
+    ann, bob = sides
+    bob.say(2000)
+    ann.others = []
+    ann.exchange.heard(bob.id, bob.catalogue.version(bob.id), NOW)
+    assert ann.rounds.due(200.0, ann.exchange.has_news) == []
+    ann.others = [bob.asked]
+    ann.rounds.news_at(bob.id, 200.0)
+    assert ann.rounds.due(200.0, ann.exchange.has_news) == [bob.asked]
+
+
+def test_a_message_has_no_more_records_than_can_be_verified_in_a_moment(sides: tuple[Side, Side]) -> None:
+    ann, bob = sides
+    for number in range(500):
+        side = Side(f"node {number}")
+        ann.catalogue.merge(side.catalogue.delta({}, 1 << 20), NOW)
+    answer = ann.exchange.answer(SyncBody(digest=bob.catalogue.digest()), NOW)
+    records = decode_sync(answer).records
+    assert 200 < len(records) < 450
+    assert bob.take(answer, ann).merged.nodes, "also when they are as short as can be"
+    assert bob.exchange.has_news(ann.id), "the rest is asked for at once"
+    with pytest.raises(PeerError, match="records in one message"):
+        bob.take(encode_sync(SyncBody(records=records * 3)), ann)
+
+
+def test_a_malformed_message_changes_nothing(sides: tuple[Side, Side]) -> None:
+    ann, bob = sides
+    ann.say(2000)
+    answer = ann.exchange.answer(SyncBody(digest=bob.catalogue.digest()), NOW)
+    before = bob.catalogue.digest()
+    with pytest.raises(PeerError, match="malformed"):
+        bob.take(answer[:-1], ann)
+    assert bob.catalogue.digest() is before
+
+
+def test_versions_of_nodes_that_somebody_has_invented_are_not_kept(sides: tuple[Side, Side]) -> None:
+    ann, bob = sides
+    for number in range(1000):
+        ann.exchange.heard(number.to_bytes(32, "big"), 5, NOW)
+    ann.exchange.heard(bob.id, 1000, NOW)
+    assert set(ann.exchange._heard) == {bob.id}

@@ -1,0 +1,289 @@
+"""The sentence of truth, for one situation after the other, and the figures around it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from tables import take_plan
+
+from ralnode.api import (
+    Activity,
+    ClusterStatus,
+    Entry,
+    Health,
+    Instant,
+    Liveness,
+    NodeId,
+    NodeInfo,
+    Plan,
+    Report,
+    Source,
+    Usage,
+)
+from ralnode.engine.blockmap.block_lists import Leaves
+from ralnode.engine.blockmap.block_rows import ABSENT, COPY
+from ralnode.engine.blockmap.block_table import BlockTable
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.cluster.hosts import Machines
+from ralnode.engine.events import NamesChanged
+from ralnode.engine.health.headline import listed
+from ralnode.engine.health.pool_status import DRAINED, Facts, NodeFacts, StatusMaker
+from ralnode.engine.health.replica_reports import Copies
+from ralnode.engine.health.unreadable_contents import Damaged
+
+ME, ANN, BOB = NODES = [name * 32 for name in (b"m", b"a", b"b")]
+NAMES = {ME: "me", ANN: "ann", BOB: "bob"}
+FILM = Source(b"film", "film", 10_000_000, 10, 10_000_000, 1, 50, entries=("film",))
+BOOK = replace(FILM, root=b"book", name="book", entries=("book",))
+REPORT = Report(b"plan", planned_count=1)
+WHOLE = Copies()
+
+
+class Pool:
+    """Three nodes with a plan for each file: `kept` says on which of them its copies are, for all blocks or for each half."""
+
+    def __init__(self, *sources: Source, kept: Collection[tuple[NodeId, ...]] = ((ANN, BOB),)) -> None:
+        self.sources = sources or (FILM,)
+        self.files = Files()
+        self.table = BlockTable(self.files.roots)
+        entries = {
+            each.name: Entry(each.name, each.size_bytes, 1, each.copies, 5, each.is_directory, each.root)
+            for each in self.sources
+        }
+        self.files.take(NamesChanged(self.sources, entries=entries))
+        parts = list(kept)
+        for at, source in enumerate(self.sources):
+            keys = np.arange(10 * at, 10 * at + 10, dtype=np.uint64)
+            owners = [parts[block * len(parts) // 10] for block in range(10)]
+            held = np.array([COPY if ME in owner else ABSENT for owner in owners], np.uint8)
+            self.table.put(source, Leaves.of(keys, np.full(10, 1_000_000, np.uint32)), held)
+        rows = [
+            [NODES.index(o[rank]) if rank < len(o) else -1 for o in owners] * len(self.sources) for rank in range(3)
+        ]
+        take_plan(self.table, Plan(np.zeros(len(self.table), np.uint8), np.array(rows, np.int16)))
+        self.maker = StatusMaker(self.table, self.files)
+
+    def damaged(self, nodes, holders):
+        """What a survey finds if every node has just what the plan gives it."""
+        owners, keys = self.table.all_rows().owner_table(), self.table.all_rows().keys
+        off = {NODES.index(node.info.id): node.info for node in nodes if node.liveness is Liveness.DEAD}
+        offline = [(info, keys[(owners == at).any(axis=0)] if info.id in holders else None) for at, info in off.items()]
+        return Damaged(self.table, keys[np.isin(owners, [-1, *off]).all(axis=0)], offline=offline)
+
+    def look(
+        self,
+        copies: Copies = WHOLE,
+        *,
+        off: Collection[NodeId] = (),
+        suspect: Collection[NodeId] = (),
+        records: Mapping[NodeId, Mapping[str, object]] | None = None,
+        holders: Collection[NodeId] = NODES,
+        repair_in: float = 500.0,
+        known: Collection[NodeId] = NODES,
+        **facts: object,
+    ) -> ClusterStatus:
+        nodes = []
+        for node in known:
+            liveness = Liveness.DEAD if node in off else Liveness.SUSPECT if node in suspect else Liveness.ALIVE
+            info = NodeInfo(node, NAMES[node], 10**9, room_bytes=10**9, copy_bytes=10**6, report=REPORT)
+            info = replace(info, **(records or {}).get(node, {}))  # type: ignore[arg-type]
+            nodes.append(NodeFacts(info, liveness, 30.0, repair_in if node in off else None))
+        made = Facts(
+            me=ME, group="home", version="1", now=Instant(0, 0), nodes=nodes, unlisted=frozenset(), holders=list(holders), digest=b"plan", copies=copies, usage=Usage(10**9, 0),
+            events=(), node_text=lambda node: NAMES[node], root_text=lambda root: root.decode(),
+            machines=Machines([node.info for node in nodes]), damaged=self.damaged(nodes, holders),
+        )  # fmt: skip
+        return self.maker.make(replace(made, **facts))  # type: ignore[arg-type]
+
+
+MISSING = Copies(missing_bytes=3_000_000, missing_files=frozenset([b"film"]))
+NOWHERE = replace(MISSING, nowhere_files=frozenset([b"film"]), is_nowhere=True)
+ASKING = {"copies": NOWHERE, "is_damage_exact": False}
+SEE = "See `ralnode ls --damaged`."
+CHECKING = {"checking": Activity("Checking this node's files", 3200, 11_000)}
+SILENT = {BOB: {"report": Report()}}
+LEAVING, GONE = {BOB: {"draining": True}}, {BOB: {"draining": True, "activity": DRAINED}}
+DISK_FULL = {BOB: {"activity": "disk full"}}
+FULL = {node: {"used_bytes": 990_000_000} for node in NODES}
+LACK = "There is no room for 5.0 MB of further copies"
+
+
+@pytest.mark.parametrize(
+    ("pool", "look", "health", "sentence"),
+    [
+        ({}, {}, Health.HEALTHY, "Your file is stored on 2 machines."),
+        ({}, {"records": FULL}, Health.FULL, "Your file is stored on 2 machines. There is no room for more."),
+        # A new file has lost nothing.
+        ({}, {"copies": MISSING}, Health.UNCOPIED, "Copying film to a second machine: 3.0 MB to copy."),
+        ({}, {"copies": Copies((BOB,))}, Health.UNCOPIED, "Copying film to a second machine."),
+        # Nothing can be copied where no other machine is on.
+        ({"kept": [(ME,)]}, {"holders": [ME], "off": [ANN, BOB]}, Health.TOO_FEW_MACHINES,
+         "film has only one copy left. Switch on ann or bob, or add a machine."),
+        ({"kept": [(ME,)]}, {"holders": [ME]}, Health.TOO_FEW_MACHINES, "Add a second machine to protect your files."),
+        ({"kept": [(ME,)]}, {"holders": [ME], "known": [ME], "unlisted": {"film"}}, Health.UNCOPIED,
+         "Counting the copies of film."),
+        ({"kept": [(ME,)]}, {"holders": [ME], "off": [ANN, BOB], "copies": Copies(unplaced_bytes=1)}, Health.UNCOPIED,
+         "Counting the copies of film."),
+        ({"source": replace(FILM, copies=9), "kept": [(ME, ANN, BOB)]}, {}, Health.TOO_FEW_MACHINES,
+         "Only 3 machines are online: film has 3 copies for now, not 9."),
+        # A machine went, and copies with it.
+        ({}, {"off": [BOB]}, Health.REPAIRING,
+         "bob went offline: film will be copied again in about 8 min, unless it comes back."),
+        ({}, {"off": [BOB], "repair_in": 0.0, "copies": MISSING}, Health.REPAIRING,
+         "bob went offline, copying film again: 3.0 MB to copy."),
+        ({"kept": [(ME, ANN)]}, {"off": [ANN, BOB]}, Health.REPAIRING,
+         "ann and bob went offline. Your files can be read, but are on one machine only. Switch on ann or bob."),
+        ({"kept": [(ME, ANN)]}, {"off": [BOB]}, Health.HEALTHY, "Your file is stored on 2 machines."),
+        # One that is being drained is as good as gone, but serves.
+        ({}, {"records": LEAVING, "copies": MISSING, "holders": [ME, ANN]}, Health.UNCOPIED,
+         "Copying film from bob to other machines: 3.0 MB to copy."),
+        ({"kept": [(ME, ANN)]}, {"records": GONE, "holders": [ME, ANN]}, Health.HEALTHY,
+         "Everything on bob is safe on other machines. You can switch it off."),
+        # Nobody can serve a block.
+        ({}, {"off": [ANN, BOB]}, Health.UNAVAILABLE, f"1 file cannot be opened until ann or bob is back online. {SEE}"),
+        ({"kept": [(ANN, BOB), (BOB,)]}, {"off": [ANN, BOB]}, Health.UNAVAILABLE,
+         f"1 file cannot be opened until bob is back online. {SEE}"),
+        ({"kept": [(ANN,), (BOB,)]}, {"off": [ANN, BOB]}, Health.UNAVAILABLE,
+         f"1 file cannot be opened until ann and bob are back online. {SEE}"),
+        ({"kept": [()]}, {}, Health.UNAVAILABLE, f"1 file cannot be opened: no known machine has the missing parts. {SEE}"),
+        ({"source": replace(FILM, file_count=3), "kept": [()]}, {}, Health.UNAVAILABLE,
+         f"3 files cannot be opened: no known machine has the missing parts. {SEE}"),
+        ({}, {**ASKING, "off": [BOB], "holders": [ME, ANN]}, Health.UNAVAILABLE,
+         f"At least 1 file cannot be opened. Switch on bob: it may have the missing parts. {SEE}"),
+        # There is no place for all copies.
+        ({}, {"copies": Copies(unplaced_bytes=5_000_000)}, Health.NO_ROOM,
+         f"{LACK}. Add a machine, raise a capacity (`ralnode capacity`) or remove files (`ralnode rm`)."),
+        ({}, {"copies": Copies(unplaced_bytes=5_000_000), "records": DISK_FULL}, Health.NO_ROOM,
+         f"{LACK}: bob's disk is full of other data. Make room there, or add a machine."),
+        # Not everything is known yet.
+        ({}, CHECKING, Health.CHECKING, "Checking this node's files: 3,200 of 11,000."),
+        ({}, {**ASKING, "is_settling": True}, Health.CHECKING, "Looking for the other machines."),
+        ({}, {"suspect": [ANN]}, Health.CHECKING, "Waiting for an answer from ann."),
+        # This node cannot tell the truth.
+        ({}, {"alarm": "The clock is wrong."}, Health.AT_RISK, "The clock is wrong. Your file is stored on 2 machines."),
+    ],
+)  # fmt: skip
+def test_the_sentence_says_what_is_known_and_what_is_waited_for(
+    pool: dict[str, object], look: dict[str, object], health: Health, sentence: str
+) -> None:
+    source = pool.pop("source", FILM)
+    whole = Pool(source, **pool)  # type: ignore[arg-type]
+    if health is Health.NO_ROOM:
+        assert whole.look(**look).health is not health, "rooms may just be changing"  # type: ignore[arg-type]
+    made = whole.look(**look, now=Instant(20, 0))  # type: ignore[arg-type]
+    assert (made.sentence, made.health) == (sentence, health)
+
+
+def test_what_a_machine_that_went_had_is_copied_again_and_not_for_the_first_time() -> None:
+    pool = Pool()
+    assert pool.look().health is Health.HEALTHY
+    made = pool.look(MISSING, off=[BOB], holders=[ME, ANN])
+    assert (made.health, made.sentence) == (Health.REPAIRING, "Copying film again: 3.0 MB to copy.")
+
+
+def test_a_file_that_has_its_copies_is_well_whatever_the_others_lack() -> None:
+    pool = Pool(FILM, BOOK)
+    pool.look()
+    made = pool.look(replace(MISSING, disagreeing=(BOB,), missing_files=frozenset([b"book"])))
+    assert {entry.name: entry.health for entry in made.entries} == {"book": Health.REPAIRING, "film": Health.HEALTHY}
+
+
+def test_a_file_that_was_whole_on_one_machine_is_not_on_two_because_others_have_come() -> None:
+    pool = Pool()
+    assert pool.look(holders=[ME]).health is Health.TOO_FEW_MACHINES
+    assert pool.look(Copies((ANN, BOB))).health is Health.UNCOPIED
+
+
+def test_folders_are_called_folders() -> None:
+    album = replace(BOOK, is_directory=True)
+    assert Pool(album).look().sentence == "Your folder is stored on 2 machines."
+    assert Pool(album, FILM).look().sentence == "All your files are stored on 2 machines."
+    once = replace(FILM, copies=1)
+    assert Pool(album, once).look().sentence == "All your files are stored on as many machines as you chose."
+
+
+def test_who_is_waited_for_is_named_for_programs_too() -> None:
+    pool = Pool()
+    assert pool.look().awaited == ()
+    assert pool.look(suspect=[BOB]).awaited == ("bob",)
+    made = pool.look(Copies((BOB,)), records=SILENT)
+    assert (made.awaited, made.sentence) == (("bob",), "Waiting to hear from bob which files it has.")
+
+
+def test_no_files_tells_how_to_begin() -> None:
+    pool = Pool()
+    pool.files.take(NamesChanged(gone=(FILM.root,), entries={"film": None}))
+    assert "ralnode add" in pool.look().sentence
+    assert pool.look(alarm="The clock is wrong.").sentence == "The clock is wrong."
+
+
+def test_what_is_only_in_the_trash_worries_nobody() -> None:
+    pool = Pool(FILM, BOOK)
+    pool.files.take(NamesChanged((replace(FILM, entries=()),), entries={"film": None}))
+    made = pool.look(replace(NOWHERE, missing_bytes=0))
+    assert [(entry.name, entry.health) for entry in made.entries] == [("book", Health.HEALTHY)]
+
+
+def test_of_many_files_and_machines_a_few_are_named() -> None:
+    assert listed(["a"], "or") == "a"
+    assert listed(["a", "b"], "or") == "a or b"
+    assert listed(["a", "b", "c", "d"], "and") == "a, b, c and d"
+    assert listed(["a", "b", "c", "d", "e", "f"], "and") == "a, b, c and 3 others"
+
+
+def test_what_can_be_stored_reckons_with_copies_on_different_nodes_and_with_those_still_to_be_made() -> None:
+    assert Pool().look().storable_bytes == 1_500_000_000  # three free disks of 1 GB, two copies of each block
+    assert Pool().look(Copies(unplaced_bytes=3_000_000)).storable_bytes == 1_497_000_000
+    assert Pool().look(off=[ANN]).storable_bytes == 10**9
+    assert Pool().look(off=[ANN, BOB]).storable_bytes == 0
+    small = {ANN: {"room_bytes": 10**8}, BOB: {"draining": True}}
+    assert Pool().look(records=small).storable_bytes == 10**8
+
+
+def test_the_time_left_is_told_once_copying_has_begun_and_not_before() -> None:
+    rates = {ME: (2_000.0, 298_000.0)}
+    before = Pool().look(MISSING, rates=rates)
+    assert before.seconds_left is None
+    made = Pool().look(MISSING, rates=rates, records={ANN: {"activity": "downloading"}})
+    assert made.seconds_left == 10
+    assert made.sentence == "Copying film to a second machine: 3.0 MB to copy, about 10 s left."
+
+
+def test_copies_of_a_machine_that_was_forgotten_are_missed_at_once() -> None:
+    pool = Pool()
+    assert pool.look().health is Health.HEALTHY
+    assert pool.look(Copies((ANN,)), known=[ME, ANN], holders=[ME, ANN]).health is Health.REPAIRING
+
+
+def test_files_that_were_whole_stay_so_while_a_new_plan_moves_them() -> None:
+    pool = Pool()
+    assert pool.look().health is Health.HEALTHY
+    made = pool.look(
+        MISSING, digest=b"another plan", records={ANN: {"report": replace(REPORT, missing_bytes=3_000_000)}}
+    )
+    assert made.health is Health.MOVING
+    assert made.sentence == "Moving files to ann: 3.0 MB to copy. All of them keep their copies meanwhile."
+    assert pool.look(MISSING).health is Health.REPAIRING, "a block was damaged: no plan has taken it away"
+
+
+def test_a_file_whose_blocks_are_not_known_yet_is_not_called_safe() -> None:
+    """As on a machine whose disk is too full to learn them."""
+    (film,) = Pool().look(unlisted=frozenset({"film"})).entries
+    assert film.health is Health.UNCOPIED
+
+
+def test_a_machine_that_has_long_had_another_plan_is_no_evidence() -> None:
+    pool = Pool()
+    pool.look()
+    assert pool.look(Copies((BOB,)), disagreeing_seconds=2.0).health is Health.HEALTHY
+    made = pool.look(Copies((BOB,)), disagreeing_seconds=12.0)
+    assert made.health is Health.CHECKING and "bob" in made.sentence
+
+
+def test_what_a_machine_lacks_after_a_restart_is_not_taken_for_a_move() -> None:
+    pool, lacking = Pool(), {"report": replace(REPORT, missing_count=3), "started_unix_ms": 9}
+    pool.look()
+    assert pool.look(MISSING, digest=b"another plan", records={ANN: lacking}).health is Health.REPAIRING

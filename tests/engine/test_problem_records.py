@@ -1,0 +1,62 @@
+"""Problems in records, how often they are told, and which address the status shows."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from ralnode.api import Address, NodeInfo
+from ralnode.api.problems import LEFT_OUT, SCANNING, WAITING, Problem
+from ralnode.engine.cluster import problem_records
+from ralnode.engine.cluster.signed_records import Record, sign, verify
+from ralnode.engine.health.pool_status import shown_addresses
+from ralnode.testing.fake_identity import FakeIdentity
+
+ANN = FakeIdentity("ann")
+WAITS = (Problem(WAITING, is_transient=True),)
+
+
+def test_texts_are_cut_so_that_every_count_fits_the_record() -> None:
+    found = problem_records.bounded(tuple(Problem(f"kind {n}", n, "\x1b\udcff" + "ö" * 900 + "why") for n in range(16)))
+    signed = sign(ANN, 1, Record(NodeInfo(ANN.id, "n" * 1000, 1, problems=found), 1))
+    told = verify(ANN, signed.envelope).record.info.problems
+    assert [each.count for each in told] == list(range(16))
+    assert told[0].text.endswith("why")
+    assert (told[-1].text, told[-1].summary) == ("", "15 problems (kind 15)")
+
+
+@pytest.mark.parametrize("value", [7, [[]] * 999, [["a", -1, "", False, False]], [["a", 1, "\x1b", False, True]]])
+def test_a_malformed_problem_is_still_a_problem(value: Any) -> None:
+    (found,) = problem_records.unpack(value)
+    assert (found.kind, found.text, found.is_transient) == ("unknown", "", False)
+
+
+def test_peers_hear_only_of_a_wait_that_lasts() -> None:
+    throttle = problem_records.Throttle()
+    seen = [WAITS] * 3 + [()] + [WAITS] * 5
+    assert [throttle.due(found, (), now) for now, found in enumerate(seen)] == [None] * 8 + [WAITS]
+
+
+def test_there_is_no_healthy_gap_between_scanning_and_waiting() -> None:
+    assert problem_records.Throttle().due(WAITS, (Problem(SCANNING, is_transient=True),), 0) == WAITS
+
+
+def test_counts_are_told_rarely_and_the_end_soon() -> None:
+    throttle, one, two = problem_records.Throttle(), (Problem(LEFT_OUT),), (Problem(LEFT_OUT, 2),)
+    assert throttle.due(one, (), 0) == one
+    assert throttle.due(two, one, 9) is None
+    assert throttle.due(two, one, 10) == two
+    assert throttle.due((), two, 11) == ()
+
+
+def test_a_sum_with_a_lower_bound_is_a_lower_bound() -> None:
+    (total,) = problem_records.merge([Problem(LEFT_OUT, 2), Problem(LEFT_OUT, 3, is_lower_bound=True)])
+    assert total.summary == "at least 5 watched items are not stored"
+
+
+def test_an_address_that_two_machines_have_is_not_shown() -> None:
+    shared = Address("192.0.2.1", 1)
+    one = NodeInfo(b"1", "one", 1, addresses=(shared, Address("198.51.100.1", 1)))
+    two = replace(one, id=b"2", addresses=(shared, Address("198.51.100.2", 1)))
+    assert shown_addresses([one, two]) == {b"1": "198.51.100.1:1", b"2": "198.51.100.2:1"}
+    assert shown_addresses([one]) == {b"1": "192.0.2.1:1"}

@@ -1,0 +1,79 @@
+"""What a node offers: a little less than it has, in steps, and not less at once when other programs write to its disk."""
+
+import pytest
+
+from ralnode.api import Instant, Usage
+from ralnode.api.limits import GIB, MIB
+from ralnode.engine.placement.space_offer import Intake, Room, lacking_bytes, quantised
+
+
+def measured(room: Room, seconds: float = 0.0, room_mib: int = 1000, disk_free_mib: int = 0, used_mib: int = 0) -> int:
+    """In MiB."""
+    usage = Usage(
+        1000 * MIB,
+        used_mib * MIB,
+        room_bytes=room_mib * MIB,
+        disk_free_bytes=disk_free_mib * MIB,
+        disk_total_bytes=GIB if disk_free_mib else 0,
+    )
+    return room.measured(usage, 0, Instant(seconds, 0)) // MIB
+
+
+@pytest.mark.parametrize(
+    ("room_mib", "offered_mib"), [(0, 0), (4, 0), (100, 96), (200, 196), (1000, 992), (100_000, 98_816)]
+)
+def test_room_for_a_few_blocks_is_kept_for_swaps(room_mib: int, offered_mib: int) -> None:
+    assert measured(Room(), room_mib=room_mib) == offered_mib
+
+
+def test_interior_nodes_are_taken_off() -> None:
+    assert Room().measured(Usage(GIB, 0, room_bytes=100 * MIB), 50 * MIB, Instant(0, 0)) == 46 * MIB
+
+
+def test_small_changes_do_not_show_and_large_ones_do() -> None:
+    room = Room()
+    before = measured(room)
+    for room_mib in (1002, 1005, 1001):
+        assert measured(room, room_mib=room_mib) == before
+    assert measured(room, room_mib=900) < before
+    assert measured(room, room_mib=1000) == before
+
+
+def test_other_programs_take_room_only_when_their_use_lasts() -> None:
+    room = Room()
+    before = measured(room, disk_free_mib=1000)
+    assert measured(room, 1, disk_free_mib=300) == before
+    assert measured(room, 300, disk_free_mib=1000) == before
+    assert measured(room, 301, disk_free_mib=300) == before
+    assert measured(room, 900, disk_free_mib=300) == before
+    assert measured(room, 901, disk_free_mib=300) < 300
+    assert measured(room, 902, disk_free_mib=1000) == before, "more is believed at once"
+
+
+def test_what_this_node_itself_stores_takes_nothing_off() -> None:
+    room = Room()
+    before = measured(room, disk_free_mib=1000)
+    assert measured(room, 2000, disk_free_mib=400, used_mib=600) == before
+
+
+@pytest.mark.parametrize("room_bytes", [0, 1, 127, 128, 10**9, 5 * 10**11, 2**60 + 12345])
+def test_a_rounded_room_is_never_more_and_at_most_two_percent_less(room_bytes: int) -> None:
+    assert room_bytes * 0.98 <= quantised(room_bytes) <= room_bytes
+
+
+def test_copies_that_find_no_place_are_counted_with_no_node_keeping_a_block_twice() -> None:
+    assert lacking_bytes([100, 100], 100, 200) == 0
+    assert lacking_bytes([1000, 50], 100, 200) == 50
+
+
+def test_the_pause_after_a_refusal_doubles_and_is_short_again_after_a_good_hour() -> None:
+    room, usage = Room(), Usage(1000 * MIB, 0, room_bytes=1000 * MIB)
+
+    def pause_seconds(start: int) -> int:
+        offers = [
+            room.measured(usage, 0, Instant(start + second, 0), Intake(0, 1000 * MIB, second <= 10, lambda: True))
+            for second in range(100)
+        ]
+        return offers.count(0)
+
+    assert [pause_seconds(start) for start in (0, 100, 5000)] == [20, 40, 20]

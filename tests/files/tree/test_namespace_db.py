@@ -1,0 +1,151 @@
+"""Changes of the table of names: durable on return, together where they wait together, and each whole or not at all."""
+
+import asyncio
+import sqlite3
+import threading
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+from named_files import START, Machine, MakeMachine
+
+from ralnode.api import Instant, LocalError, PeerError, RefusedError, UsageError
+from ralnode.engine.events import NamesChanged
+from ralnode.namespace.model.rows import KEEP_MS
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.store import Names
+from ralnode.namespace.write.batch import WriteBatch
+
+
+async def test_changes_that_wait_for_the_disk_become_durable_together(attic: Machine) -> None:
+    before = len(attic.told)
+    await asyncio.gather(*(attic.put(f"file {number:03}") for number in range(200)))
+    assert await attic.paths() == [f"file {number:03}" for number in range(200)]
+    assert len(attic.told) - before <= 2, "one wait for the disk, and perhaps one for the first that came"
+    assert len(attic.files.entries) == 200
+
+
+@pytest.mark.parametrize("error", [RefusedError("no"), ZeroDivisionError("a bug")])
+async def test_a_change_that_fails_leaves_nothing_behind_and_the_others_whole(attic: Machine, error: Exception) -> None:
+    def fail(writing: WriteBatch) -> None:
+        writing.delete("old")
+        writing.put("half", writing.table.shown_at("other").content)  # type: ignore[union-attr]
+        raise error
+
+    await asyncio.gather(attic.put("old"), attic.put("other"))
+    found = await asyncio.gather(attic.put("a"), attic.keeper.change(fail), attic.put("b"), return_exceptions=True)
+    assert found == [None, error, None]
+    assert await attic.paths() == ["a", "b", "old", "other"]
+    assert set(attic.files.entries) == {"a", "b", "old", "other"}
+
+
+@pytest.mark.parametrize(
+    ("trouble", "cure", "says"),
+    [
+        ("max_page_count = 1", "max_page_count = 100000", "full"),
+        ("query_only = 1", "query_only = 0", "readonly"),
+    ],
+)
+async def test_a_disk_that_takes_nothing_is_told_and_nothing_has_changed(
+    attic: Machine, trouble: str, cure: str, says: str
+) -> None:
+    await attic.put("before")
+    told = len(attic.told)
+    attic.names.table.db.execute(f"PRAGMA {trouble}")
+
+    def many(writing: WriteBatch) -> None:
+        for number in range(500):
+            writing.put(f"folder/{number}", writing.table.shown_at("before").content)  # type: ignore[union-attr]
+
+    with pytest.raises(LocalError, match=rf"cannot be written: .*{says}.*\. Nothing was changed"):
+        await attic.keeper.change(many)
+    assert (await attic.paths(), len(attic.told)) == (["before"], told)
+    attic.names.table.db.execute(f"PRAGMA {cure}")
+    await attic.keeper.change(many)
+    assert len(await attic.paths()) == 501
+
+
+async def test_a_change_whose_caller_has_gone_harms_nobody(attic: Machine) -> None:
+    gone = asyncio.create_task(attic.put("gone"))
+    other = asyncio.create_task(attic.put("other"))
+    await asyncio.sleep(0)
+    gone.cancel()
+    await other
+    assert "other" in await attic.paths()
+    assert set(attic.files.entries) == set(await attic.paths())
+
+
+async def test_what_another_node_says_is_taken_in_whole_or_refused(make_machine: MakeMachine, attic: Machine) -> None:
+    cellar = make_machine("cellar")
+    await asyncio.gather(attic.put("a"), cellar.put("b"))
+    news = await cellar.keeper.news_for(await attic.keeper.seen())
+    for bad in (news[:-1], b"", b"\x80", news + b"\0"):
+        with pytest.raises(PeerError, match="malformed"):
+            await attic.keeper.merge(bad)
+    cellar.now = attic.now._replace(unix_ms=attic.now.unix_ms + 10 * 86_400_000)
+    await cellar.put("late")
+    with pytest.raises(PeerError, match="clocks is wrong"):
+        await attic.keeper.merge(await cellar.keeper.news_for(await attic.keeper.seen()))
+    assert await attic.paths() == ["a"]
+    assert isinstance(await attic.keeper.merge(news), NamesChanged)
+    assert await attic.paths() == ["a", "b"]
+    assert set(attic.files.entries) == {"a", "b"}
+
+
+async def test_names_that_are_no_text_are_refused(attic: Machine) -> None:
+    with pytest.raises(UsageError, match="not valid UTF-8"):
+        await attic.keeper.look(lambda looking: looking.stat("\udcff"))
+    with pytest.raises(UsageError, match="not valid UTF-8"):
+        await attic.keeper.change(lambda writing: writing.delete("\udcff"))
+    await attic.put("good")
+    assert await attic.paths() == ["good"]
+
+
+async def test_the_engine_hears_of_a_change_whose_caller_has_gone(
+    attic: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Ctrl-C while old files go to make room."""
+    await attic.put("film")
+    await attic.keeper.change(lambda writing: writing.delete("film"))
+    tend, begun = attic.names.tend, threading.Event()
+
+    def slow(*dates: int) -> NamesChanged:
+        begun.set()
+        time.sleep(0.1)
+        return tend(*dates)
+
+    monkeypatch.setattr(attic.names, "tend", slow)
+    attic.now = Instant(attic.now.seconds, attic.now.unix_ms + 2 * KEEP_MS)
+    caller = asyncio.create_task(
+        attic.keeper.run_expiry_task(lambda names: names.tend(attic.now.unix_ms, attic.now.unix_ms))
+    )
+    await asyncio.to_thread(begun.wait)
+    caller.cancel()
+    await asyncio.wait([caller])
+    await attic.keeper.seen()
+    assert not len(attic.files)
+
+
+async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    await attic.put("film")
+    may_end, tell = threading.Event(), attic.names.tell
+
+    def slow(*arguments: Any) -> None:
+        assert may_end.wait(10)
+        tell(*arguments)
+
+    monkeypatch.setattr(attic.names, "tell", slow)
+    telling = asyncio.create_task(attic.keeper.news_for({}))
+    await asyncio.sleep(0)
+    await attic.put("book")
+    may_end.set()
+    assert await telling
+
+
+def test_a_keeper_that_cannot_open_its_readers_closes_the_table(tmp_path: Path) -> None:
+    names = Names.in_folder(tmp_path, bytes(32), "attic", bytes(4))
+    with pytest.raises(LocalError, match="cannot open"):
+        NamespaceDb(names, tmp_path / "gone", lambda: START, print)
+    with pytest.raises(sqlite3.ProgrammingError, match="closed"):
+        names.table.seen()

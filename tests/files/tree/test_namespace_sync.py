@@ -1,0 +1,302 @@
+"""Nodes fetch what they lack of each other's tables, in pieces; what makes no sense is refused and ends."""
+
+import asyncio
+import errno
+import os
+import threading
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from named_files import Machine, MakeMachine, file
+
+from ralnode.api import Address, NodeId, Peer, PeerError
+from ralnode.core.loop.inbox import Inbox
+from ralnode.core.loop.tasks import Tasks
+from ralnode.engine.encoding import dagcbor
+from ralnode.engine.events import NamesPulled, PullNames
+from ralnode.namespace.service import peer_sync as module
+from ralnode.namespace.service.peer_sync import NamespaceSync, decode_request, encode_request, is_request
+from ralnode.namespace.sync import delta_spool, merge_overflow
+
+HERE = Address("192.0.2.1", 1)
+PEER = Peer(bytes(32), (HERE,))
+
+
+class Wire:
+    """The part of a transport that asks: the answers come from `answer`."""
+
+    def __init__(self) -> None:
+        self.answer: Callable[[bytes], Any]
+        self.count = 0
+
+    async def sync(self, _peer: Peer, body: bytes) -> tuple[NodeId, Address, bytes]:
+        self.count += 1
+        return bytes(32), HERE, await self.answer(body)
+
+
+class Side:
+    def __init__(self, machine: Machine) -> None:
+        self.machine, self.wire, self.inbox = machine, Wire(), Inbox()
+        self.tasks = Tasks(lambda error: None)
+        self.pulling = NamespaceSync(machine.keeper, self.wire, self.inbox, self.tasks)  # type: ignore[arg-type]
+
+    async def pull(self) -> str:
+        """Why it failed."""
+        self.pulling.begin(PullNames(PEER))
+        async with asyncio.timeout(20):
+            (event,) = await self.inbox.take(10.0)
+        assert isinstance(event, NamesPulled)
+        return event.reason
+
+
+@pytest.fixture
+async def sides(make_machine: MakeMachine) -> AsyncIterator[tuple[Side, Side]]:
+    """The first asks the second."""
+    one, two = Side(make_machine("one")), Side(make_machine("two"))
+    one.wire.answer = lambda body: two.pulling.answer(bytes(32), body)
+    one.machine.names.told_max = two.machine.names.told_max = None  # these machines take each change in one event
+    yield one, two
+    for side in (one, two):
+        await side.tasks.close()
+
+
+async def test_what_one_lacks_comes_in_as_many_pieces_as_it_needs(
+    sides: tuple[Side, Side], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    one, two = sides
+    monkeypatch.setattr(module, "PIECE_BYTES", 1000)
+    await asyncio.gather(*(two.machine.put(f"file {number}") for number in range(50)))
+    assert await one.pull() == ""
+    assert await one.machine.paths() == await two.machine.paths()
+    assert one.machine.files.mark == two.machine.files.mark
+    assert one.wire.count >= 5
+    one.wire.count = 0
+    assert await one.pull() == ""
+    assert one.wire.count == 1, "nothing is lacking any more"
+
+
+async def test_pieces_belong_to_one_answer_also_when_the_table_changes_meanwhile(
+    sides: tuple[Side, Side], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    one, two = sides
+    monkeypatch.setattr(module, "PIECE_BYTES", 1000)
+    await asyncio.gather(*(two.machine.put(f"file {number}") for number in range(50)))
+
+    async def answer(body: bytes) -> bytes:
+        await two.machine.put(f"late {one.wire.count}")
+        return await two.pulling.answer(bytes(32), body)
+
+    one.wire.answer = answer
+    assert await one.pull() == ""
+    assert len(await one.machine.paths()) == 51
+    with pytest.raises(PeerError, match="not here any more"):
+        await two.pulling.answer(bytes(32), encode_request({}, 1, 1000))
+
+
+def answered(*rest: Any) -> bytes:
+    return dagcbor.encode([module.VERSION, module.TYPE_NAMES, *rest])
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        b"", b"\xff", dagcbor.encode(7), dagcbor.encode([1, 2, 1, 0, b""]), answered(1, 5),
+        answered(1, 5, b""), answered(1, 5, b"too much"), answered(1, -5, b""), answered("1", 1, b"x"), answered(1, 1, "x"),
+        answered(1, 1, b"x"),
+    ],
+)  # fmt: skip
+async def test_answers_that_make_no_sense_are_refused_and_change_nothing(sides: tuple[Side, Side], body: bytes) -> None:
+    one, _ = sides
+
+    async def answer(_body: bytes) -> bytes:
+        return body
+
+    one.wire.answer = answer
+    assert "malformed" in await one.pull()
+    assert (await one.machine.paths(), one.wire.count) == ([], 1)
+
+
+def open_spools(tmp_path: Path) -> list[str]:
+    """Return the files without a name that this process has open below a folder."""
+    targets = (os.path.realpath(each) for each in Path("/proc/self/fd").iterdir())
+    return [each for each in targets if each.startswith(str(tmp_path)) and each.endswith("(deleted)")]
+
+
+async def fill(side: Side, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give it news that go through files on both sides."""
+    monkeypatch.setattr(module, "PIECE_BYTES", 20_000)
+    monkeypatch.setattr(delta_spool, "_BUFFER_BYTES", 30_000)
+    await side.machine.keeper.change(lambda batch: [batch.put(f"d/{each}", file(str(each))) for each in range(1200)])
+
+
+async def test_long_news_go_through_files_that_have_no_name(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
+    one, two = sides
+    await fill(two, monkeypatch)
+    before, counts = set(tmp_path.rglob("*")), []
+
+    async def answer(body: bytes) -> bytes:
+        counts.append(len(open_spools(tmp_path)))
+        assert set(tmp_path.rglob("*")) == before
+        return await two.pulling.answer(bytes(32), body)
+
+    one.wire.answer = answer
+    assert await one.pull() == ""
+    assert max(counts) == 2 and not open_spools(tmp_path)
+    assert await one.machine.paths() == await two.machine.paths()
+
+
+async def test_the_engine_hears_of_contents_that_waited_on_the_disk(sides, monkeypatch, tmp_path) -> None:
+    one, two = sides
+    await fill(two, monkeypatch)
+    monkeypatch.setattr(merge_overflow, "_IN_MEMORY_MAX", 100)
+    events: list[Any] = []
+    one.machine.names.told_max = 1000
+    monkeypatch.setattr(one.machine.keeper._contents, "_tell", events.append)
+    roots = {file(str(each)).root for each in range(1200)}
+    assert await one.pull() == ""
+    assert {source.root for event in events for source in event.sources} == roots
+    await two.machine.keeper.change(lambda batch: batch.erase("d"))
+    assert await one.pull() == ""
+    assert {root for event in events for root in event.erased} == roots and not open_spools(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "change", [lambda batch: batch.set_options("d", 3, 0, ""), lambda batch: batch.set_policy("d", {"copies": 3})]
+)
+@pytest.mark.parametrize("is_joining", [True, False])
+async def test_options_do_not_bring_all_contents_into_memory(sides, monkeypatch, change, is_joining: bool) -> None:
+    one, two = sides
+    await fill(two, monkeypatch)
+    assert is_joining or await one.pull() == ""
+    await two.machine.keeper.change(change)
+    monkeypatch.setattr(merge_overflow, "_IN_MEMORY_MAX", 100)
+    events, kept_counts, added_to = list[Any](), list[int](), merge_overflow.Overflow.added_to
+
+    def counting(self, changed, touched):
+        kept_counts.append(len(touched.roots))
+        return added_to(self, changed, touched)
+
+    one.machine.names.told_max = 100
+    monkeypatch.setattr(one.machine.keeper._contents, "_tell", events.append)
+    monkeypatch.setattr(merge_overflow.Overflow, "added_to", counting)
+    assert await one.pull() == ""
+    assert max(kept_counts) <= 100
+    told = [(source.root, source.copies) for event in events for source in event.sources]
+    assert sorted(told) == sorted((file(str(each)).root, 3) for each in range(1200))
+
+
+async def test_a_pull_that_breaks_off_leaves_nothing(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
+    one, two = sides
+    await fill(two, monkeypatch)
+
+    async def answer(body: bytes) -> bytes:
+        if one.wire.count == 4:
+            raise OSError("cut")
+        if one.wire.count == 3:
+            monkeypatch.setattr(module, "_ABANDONED_SECONDS", 0.01)
+        return await two.pulling.answer(bytes(32), body)
+
+    one.wire.answer = answer
+    assert await one.pull() == "cut" and await one.machine.paths() == []
+    async with asyncio.timeout(20):
+        while open_spools(tmp_path):
+            await asyncio.sleep(0.01)
+
+
+async def test_a_full_disk_still_sends_its_names(sides: tuple[Side, Side], monkeypatch) -> None:
+    one, two = sides
+    await fill(two, monkeypatch)
+
+    def refuse(*_arguments: Any) -> int:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(delta_spool.os, "pwrite", refuse)
+    monkeypatch.setattr(delta_spool, "_UNWRITTEN_BYTES_MAX", 40_000)
+    assert "No space left on device. Make room" in await one.pull()
+    monkeypatch.setattr(delta_spool, "_UNWRITTEN_BYTES_MAX", 1_000_000)
+    assert await one.pull() == "" and len(await one.machine.paths()) == 1200
+
+
+async def test_news_may_take_longer_than_a_request(sides: tuple[Side, Side], monkeypatch) -> None:
+    one, two = sides
+    await two.machine.put("film")
+    may_end, tell = threading.Event(), two.machine.names.tell
+    monkeypatch.setattr(two.machine.names, "tell", lambda *arguments: may_end.wait(20) and tell(*arguments))
+    monkeypatch.setattr(module, "_ANSWER_SECONDS", 0.001)
+    of_636bb0d = asyncio.create_task(two.pulling.answer(b"o" * 32, dagcbor.encode([1, 4, b"", 0, 0])))
+
+    async def answer(body: bytes) -> bytes:
+        if one.wire.count == 3:
+            may_end.set()
+        return await two.pulling.answer(bytes(32), body)
+
+    one.wire.answer = answer
+    assert await one.pull() == "" and await one.machine.paths() == ["film"] and one.wire.count >= 3
+    *_, total, piece = dagcbor.decode(await of_636bb0d)
+    assert len(piece) == total > 0, "it cannot be told to ask again"
+
+
+async def test_a_member_that_is_never_ready_is_given_up(sides: tuple[Side, Side], monkeypatch) -> None:
+    one, _ = sides
+    monkeypatch.setattr(module, "_READY_SECONDS_MAX", 0.05)
+
+    async def later(_body: bytes) -> bytes:
+        return answered(1, 0, b"", True)
+
+    one.wire.answer = later
+    assert "does not get its list of files ready" in await one.pull()
+
+
+async def test_a_new_node_takes_the_whole_table_from_one_peer(sides: tuple[Side, Side]) -> None:
+    one, two = sides
+    await two.machine.put("film")
+    asked = []
+
+    async def answer(body: bytes) -> bytes:
+        asked.append(decode_request(body)[0])
+        return await two.pulling.answer(bytes(32), body)
+
+    one.wire.answer = answer
+    await asyncio.gather(one.pulling.pull(PEER), one.pulling.pull(Peer(b"3" * 32, (HERE,))))
+    assert asked.count({}) == 1 and asked[-1]
+
+
+async def test_a_member_that_sends_bytes_one_by_one_or_never_answers_is_given_up(
+    sides: tuple[Side, Side], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    one, _ = sides
+
+    async def drip(_body: bytes) -> bytes:
+        return answered(1, 1_000_000, b"x")
+
+    async def silence(_body: bytes) -> bytes:
+        await asyncio.Event().wait()
+        raise AssertionError
+
+    one.wire.answer = drip
+    assert "wrong length" in await one.pull()
+    assert one.wire.count == 1
+    monkeypatch.setattr(module, "SYNC_SECONDS_MAX", 0.05)
+    one.wire.answer = silence
+    assert await one.pull() == "TimeoutError"
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        b"", b"\x85", dagcbor.encode([1, 4]), dagcbor.encode([1, 4, b"short", 0, 0]), dagcbor.encode([1, 4, b"", -1, 0]),
+        dagcbor.encode([1, 4, "", 0, 0]), dagcbor.encode([1, 4, b"", 0, "x"]), encode_request({}, 99, 0),
+    ],
+)  # fmt: skip
+async def test_malformed_requests_are_refused(sides: tuple[Side, Side], body: bytes) -> None:
+    with pytest.raises(PeerError):
+        await sides[0].pulling.answer(bytes(32), body)
+
+
+def test_a_request_is_known_by_its_first_bytes() -> None:
+    seen = {bytes(36): 7, b"x" * 36: 1 << 40}
+    body = encode_request(seen, 3, 4)
+    assert is_request(body) and decode_request(body) == (seen, 3, 4)
+    assert not is_request(b"") and not is_request(dagcbor.encode([1, 1, b"", 0, 0]))

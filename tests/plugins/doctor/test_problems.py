@@ -1,0 +1,35 @@
+"""How `doctor` judges the problems that machines report."""
+
+from dataclasses import replace
+
+import pytest
+from page_status import node, status
+
+from ralnode.api.problems import DISK_KINDS, FILE_FAILING, READ_ONLY, UNREADABLE, Problem
+from ralnode.cli.client import NodeClient
+from ralnode.core.config.effective import load
+from ralnode.identity import secret_file
+from ralnode_doctor import command, disk, peers, problems
+from ralnode_doctor.finding import Level, Target
+
+
+@pytest.mark.parametrize("kind", DISK_KINDS)
+@pytest.mark.parametrize(("is_me", "level"), [(True, Level.BAD), (False, Level.WARNING)])
+def test_a_failing_disk_is_an_error_on_its_own_machine_and_a_warning_elsewhere(kind, is_me, level):
+    failing = node("attic", is_me=is_me, problems=(Problem(kind),))
+    findings = problems.look(Target(None, None, replace(status(0), nodes=(failing,))))
+    assert [each.level for each in findings if each.about == kind] == [level]
+
+
+@pytest.mark.parametrize("kind", [UNREADABLE, READ_ONLY, FILE_FAILING])
+def test_doctor_does_not_touch_a_disk_that_may_hang(kind, tmp_path, monkeypatch):
+    told = replace(status(0), nodes=(node("attic", problems=(Problem(kind, text="it hangs"),)),))
+    touched = []
+    monkeypatch.setattr(command, "_running", lambda _client: (told, None))
+    monkeypatch.setattr(secret_file, "read_secret", lambda path, _size: touched.append(path))
+    monkeypatch.setattr(command, "load_config", lambda _: load({}, {"node.data_dir": str(tmp_path)}, is_root=False))
+    monkeypatch.setattr(command, "node_client", lambda _: NodeClient([tmp_path / "no socket"]))
+    monkeypatch.setattr(command, "PARTS", (disk, peers, problems))
+    findings = command._examine(None).findings
+    assert not touched
+    assert any(each.level is Level.BAD and "it hangs" in each.found for each in findings)

@@ -1,0 +1,223 @@
+"""`ralnode install` takes existing nodes along. packaging/systemd-test does the same with real services."""
+
+from __future__ import annotations
+
+import os
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from ralnode.api import ConfigError, LocalError, RefusedError, UnavailableError
+from ralnode.core.config.effective import load
+from ralnode.identity.data_dir import DataDir
+from ralnode.identity.identity import open_identity, stored_id
+from ralnode.identity.last_start import check_data_dir, record_start
+from ralnode_install import access, data_folder_dropin
+from ralnode_install.install_steps import placing
+from ralnode_install.layout import Layout
+from ralnode_install.node_migration import Choice, hold_service, plan_nodes
+from ralnode_install.program import Program
+from ralnode_install.step import carry_out
+from ralnode_watch.folder_list import read_folders, write_folders
+from ralnode_watch.granting import Service
+from ralnode_watch.model import WatchedFolder
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="only root may install")]
+ANNA = Choice("anna")
+
+
+class Machine:
+    def __init__(self, layout: Layout, program: Program) -> None:
+        self.layout, self._program = layout, program
+        self.home, self.state = layout.at("/home/anna"), layout.state_dir("ralnode")
+        self.annas, self.disk = self.home / ".local/share/ralnode", layout.at("/mnt/disk/ralnode")
+        (self.home / ".config/ralnode").mkdir(parents=True)
+        with layout.at("/etc/passwd").open("a") as passwd:
+            passwd.write("anna:x:1000:1000::/home/anna:/bin/sh\n")
+
+    def run_by_hand(self, text: str = "", **flags: str) -> bytes:
+        (self.home / ".config/ralnode/ralnode.toml").write_text(text)
+        environ = {"HOME": str(self.home)}
+        config = load(environ, {f"node.{key}": value for key, value in flags.items()}, is_root=False)
+        folder = config.node.data_dir
+        node = open_identity(folder).id
+        record_start(config, environ)
+        for path in (folder, *folder.iterdir(), *self.home.rglob("*")):
+            os.chown(path, 1000, 1000)
+        return node
+
+    def install(self, choice: Choice = ANNA, *, steps: int = 99, dry_run: bool = False) -> str:
+        """Carry out at most so many steps, and return the notes and faults."""
+        plan = plan_nodes(self.layout, choice)
+        reports = carry_out(placing(self.layout, self._program, plan, start=False), dry_run=dry_run)
+        list(zip(range(steps), reports, strict=False))
+        return "\n".join([*plan.notes, *map(str, plan.faults.values())])
+
+    def configure(self, line: str) -> None:
+        self.layout.config_dir.mkdir(exist_ok=True)
+        self.layout.config.write_text(f"[node]\n{line}\n")
+
+    def service_node(self) -> bytes | None:
+        environ = {"STATE_DIRECTORY": str(self.state)}
+        config = load(environ, path=self.layout.config)
+        check_data_dir(config, environ)
+        assert {path.stat().st_uid for path in config.node.data_dir.glob("*")} <= {990}
+        return stored_id(config.node.data_dir)
+
+
+@pytest.fixture
+def machine(layout: Layout, program: Program, monkeypatch: pytest.MonkeyPatch) -> Machine:
+    monkeypatch.setattr(access, "_HIDDEN", (layout.at("/home"),))
+    monkeypatch.setattr(access, "entry_commands", lambda layout, path: [])  # pytest's folders are closed to others
+    return Machine(layout, program)
+
+
+@pytest.mark.parametrize("interrupted_after", range(8))
+def test_the_users_node_becomes_the_service_with_its_settings(machine: Machine, interrupted_after: int) -> None:
+    (machine.home / "nas.key").write_text("key")
+    text = '[node]\nname = "old"\nzone = "Küche \\"1\\""\n[ui.web]\ntls_key = "~/nas.key"'
+    me = machine.run_by_hand(text, name="attic", known_peers="[::1]:7", sources_dir=f"{machine.home}/100%")
+    machine.install(steps=interrupted_after)
+    assert machine.install() == ""
+    assert machine.service_node() == stored_id(machine.state) == me
+    written = tomllib.loads(machine.layout.config.read_text())
+    assert written["node"] == {
+        "name": "attic", "zone": 'Küche "1"', "known_peers": ["[::1]:7"], "sources_dir": f"{machine.home}/100%",
+    }  # fmt: skip
+    key = Path(written["ui"]["web"]["tls_key"])
+    assert (key.read_text(), key.stat().st_uid, key.parent) == ("key", 990, machine.layout.config_dir)
+    (drop_in,) = machine.layout.drop_in_dir("ralnode").iterdir()
+    assert f'BindReadOnlyPaths="-{machine.home}/100%%"' in drop_in.read_text()
+
+
+def test_a_node_on_a_disk_of_its_own_stays_there(machine: Machine) -> None:
+    me = machine.run_by_hand(f'[node]\ndata_dir = "{machine.disk}"')
+    machine.install()
+    assert machine.service_node() == stored_id(machine.disk) == me
+
+
+def test_the_services_own_settings_win_and_that_is_said(machine: Machine) -> None:
+    me = machine.run_by_hand("[node]\ncapacity_bytes = 50_000_000")
+    machine.configure(f'capacity = "1 GB"\ndata_dir = "{machine.disk}"')
+    assert "node.capacity was not carried over" in machine.install()
+    assert machine.service_node() == stored_id(machine.disk) == me
+
+
+def test_the_node_follows_every_change_of_data_dir_but_no_typo(machine: Machine) -> None:
+    me = machine.run_by_hand(f'[node]\ndata_dir = "{machine.disk}"')
+    machine.install()
+    for line in (f'data_dir = "{machine.disk}2"', "", f'data_dir = "{machine.disk}"'):
+        machine.configure(line)
+        with pytest.raises(ConfigError, match="sudo ralnode install"):
+            machine.service_node()
+        machine.install()
+        assert machine.service_node() == me
+    machine.configure(f'datadir = "{machine.disk}"')
+    assert "unknown key" in machine.install()
+    assert stored_id(machine.disk) == me
+    assert data_folder_dropin.allowed_folders(machine.layout, "ralnode") == [machine.disk]
+
+
+def test_a_disk_that_is_missing_at_the_first_start_after_a_move_founds_no_pool(machine: Machine) -> None:
+    machine.run_by_hand()
+    machine.install()
+    machine.configure(f'data_dir = "{machine.disk}"')
+    machine.install()
+    machine.disk.rename(machine.disk.with_name("unmounted"))
+    assert "not mounted" in machine.install()
+    with pytest.raises(ConfigError, match="not mounted"):
+        machine.service_node()
+
+
+def test_a_unit_that_names_its_own_data_folder_is_left_alone(machine: Machine) -> None:
+    me = machine.run_by_hand(f'[node]\ndata_dir = "{machine.disk}"')
+    machine.install()
+    machine.configure("")
+    (machine.layout.drop_in_dir("ralnode") / "own.conf").write_text(f"Environment=RALNODE_DATA_DIR={machine.disk}")
+    assert "own.conf" in machine.install()
+    assert stored_id(machine.disk) == me
+
+
+def test_a_node_that_is_not_the_callers_default_must_be_named(machine: Machine) -> None:
+    me = machine.run_by_hand(data_dir=str(machine.disk), name="attic")
+    with pytest.raises(RefusedError, match=f"--from {machine.disk}"):
+        machine.install()
+    machine.install(Choice(folder=machine.disk))
+    assert machine.service_node() == me
+    assert "attic" in machine.layout.config.read_text()
+
+
+def test_a_service_that_has_a_node_keeps_it(machine: Machine) -> None:
+    first, second = machine.run_by_hand(), machine.run_by_hand(data_dir=str(machine.disk))
+    assert f"{machine.disk} stays where it is" in machine.install()
+    for choice in (Choice(folder=machine.disk), Choice(is_new=True)):
+        with pytest.raises(RefusedError, match="already has a node"):
+            machine.install(choice)
+    assert (machine.service_node(), stored_id(machine.disk)) == (first, second)
+
+
+@pytest.mark.parametrize("choice", [ANNA, Choice(is_new=True)])
+def test_the_packages_service_waits_for_a_decision(machine: Machine, choice: Choice) -> None:
+    me = machine.run_by_hand()
+    machine.configure("")
+    assert hold_service(machine.layout) == machine.annas
+    with pytest.raises(ConfigError, match="sudo ralnode install"):
+        machine.service_node()
+    machine.install(choice)
+    assert machine.service_node() == (None if choice.is_new else me)
+
+
+def test_a_dry_run_a_running_node_and_missing_plugins_change_nothing(machine: Machine) -> None:
+    me = machine.run_by_hand()
+    machine.install(dry_run=True)
+    with DataDir(machine.annas), pytest.raises(UnavailableError, match="is running"):
+        machine.install()
+    (machine.home / ".config/ralnode/plugins/ralnode_mine").mkdir(parents=True)
+    with pytest.raises(RefusedError, match="ralnode_mine"):
+        machine.install()
+    assert stored_id(machine.annas) == me
+    assert not machine.layout.config_dir.exists() and not machine.state.exists()
+
+
+def test_a_new_data_folder_is_created_for_the_service(machine: Machine) -> None:
+    machine.configure(f'data_dir = "{machine.disk}"')
+    machine.install()
+    assert (machine.disk.stat().st_uid, machine.disk.stat().st_mode & 0o777) == (990, 0o700)
+
+
+def test_guards_against_a_link_in_place_of_the_services_records(machine: Machine) -> None:
+    machine.run_by_hand()
+    for folder in (machine.state, machine.disk):
+        folder.mkdir(parents=True)
+    machine.disk.chmod(0o755)
+    (machine.state / "data-folders").symlink_to(machine.disk)
+    with pytest.raises(LocalError, match="a link"):
+        hold_service(machine.layout)
+    assert (machine.disk.stat().st_mode & 0o777, list(machine.disk.iterdir())) == (0o755, [])
+
+
+def test_guards_homes_from_a_watched_folder_that_the_service_names(machine: Machine) -> None:
+    machine.run_by_hand()
+    (machine.annas / "node.json").write_text(f'{{"sources": "{machine.home}/photos"}}')
+    machine.install()
+    (machine.state / "node.json").write_text(f'{{"sources": "{machine.home}/letters"}}')
+    machine.install()
+    (drop_in,) = data_folder_dropin.made(machine.layout)
+    assert "photos" in drop_in.read_text() and "letters" not in drop_in.read_text()
+    machine.configure("")
+    machine.install()
+    assert not data_folder_dropin.made(machine.layout)
+    assert "set sources_dir" in "".join(access.unreadable_notes(machine.layout))
+
+
+def test_only_the_users_own_watched_folders_are_opened_to_the_service(machine: Machine) -> None:
+    folders = [WatchedFolder("1", machine.home / "photos", "a"), WatchedFolder("2", machine.home.parent / "otto", "b")]
+    for folder in folders:
+        folder.path.mkdir()
+    machine.run_by_hand(sources_dir=f"{machine.home}/removed since")
+    write_folders(machine.annas, folders)
+    assert f"sudo ralnode watch add {folders[1].path}" in machine.install()
+    assert read_folders(machine.state) == folders
+    assert list(Service(machine.layout, machine.layout.config).grants()) == [folders[0].path]
+    assert not data_folder_dropin.made(machine.layout)
