@@ -12,6 +12,7 @@ from typing import Any, Final, Generic, TypeVar
 
 import pluggy
 
+from ralnode.api.problems import ProblemKind
 from ralnode.api.roles import Context, Discovery, Gateway, Gossip, Planner, Service, Storage, Transport, Ui
 
 PROJECT: Final = "ralnode"
@@ -42,6 +43,12 @@ class Provider(Generic[R]):
     build: Callable[[Context, Any], R]
     options: type = NoOptions
     summary: str = ""
+    always_on: bool = False
+    """Whether a discovery, gateway, page or service runs even if `[use]` does not list it."""
+    data_files: tuple[str, ...] = ()
+    """Glob patterns for the names that the provider creates at the top of the data folder."""
+    problem_kinds: tuple[ProblemKind, ...] = ()
+    """The words for the kinds of problem that the provider's service reports."""
 
 
 @dataclass(frozen=True, slots=True)

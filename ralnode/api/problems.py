@@ -57,6 +57,21 @@ _WORDS: Final = {
 }  # fmt: skip
 """For each kind: singular, plural and advice."""
 KINDS: Final = tuple(_WORDS)
+_PLUGIN_WORDS: Final[dict[str, tuple[str, str, str]]] = {}
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemKind:
+    """The words for a plugin's own kind of problem. `singular` and `plural` follow a count, as in "2 tapes are full"."""
+
+    kind: str
+    singular: str
+    plural: str
+    advice: str
+
+    def register(self) -> None:
+        """Make the words known in this process, as loading the plugin does. The words of built-in kinds cannot change."""
+        _PLUGIN_WORDS[self.kind] = (self.singular, self.plural, self.advice)
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,4 +99,4 @@ class Problem:
 
     def _words(self) -> tuple[str, str, str]:
         unknown = (f"problem ({self.kind})", f"problems ({self.kind})", "run `ralnode doctor` on that machine")
-        return _WORDS.get(self.kind, unknown)
+        return _WORDS.get(self.kind) or _PLUGIN_WORDS.get(self.kind, unknown)

@@ -58,6 +58,7 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.peer_sync import is_request
 from ralnode.namespace.write.add_rules import NewFile, Place, add
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.node.extensions import RESERVED_COMMANDS
 from ralnode.node.node import Node
 from ralnode_import.pull.download import download
 
@@ -72,7 +73,7 @@ def new_node(
     extras: Callable[[AsyncExitStack], Awaitable[None]] | None = None,
 ) -> Node:
     """See `Node`."""
-    plugins.reserve_node_commands(COMMANDS)
+    plugins.reserve_node_commands({*COMMANDS, *RESERVED_COMMANDS})
     node = Node(config, plugins, environ, extras)
     node.api, node.peers = Api(node), Peers(node)
     return node

@@ -129,9 +129,13 @@ async def _main(
         folders = FolderRegistry(node)
         stack.push_async_callback(folders.close)
         await folders.start(sources if is_first or no_sources else (), forgets_flags=no_sources)
+        for extension in node.extensions:
+            stack.push_async_callback(extension.close)
+            await extension.start(sources if is_first or no_sources else (), no_sources=no_sources)
         receiver = FdReceiver(socket_path)
         app = control_app(node, logs.logger("control"), receiver.take)
         app.routes.extend(folder_routes(node, folders))
+        app.routes.extend(route for extension in node.extensions for route in extension.routes())
         await stack.enter_async_context(serve_control(app, socket_path))
         await stack.enter_async_context(receiver)
         start.end()

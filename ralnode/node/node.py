@@ -137,6 +137,7 @@ from ralnode.namespace.store import Names
 from ralnode.namespace.write.add_rules import Outcome
 from ralnode.namespace.write.batch import WriteRules
 from ralnode.node.effects import LEVELS, Dispatcher
+from ralnode.node.extensions import Extensions
 from ralnode.node.metrics import cluster, process
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
@@ -223,7 +224,8 @@ class Node:
         """It stops only to be opened again at once, by another `Node`."""
         self.watchers: list[FolderWatcher] = []
         self.inbox, self.border, self.gc_guard = Inbox(), Border(), GcGuard()
-        self.problems = ProblemReporter(WatchProblems(lambda: self.watchers))
+        self.extensions = Extensions()
+        self.problems = ProblemReporter(WatchProblems(lambda: self.watchers), self.extensions.problems)
         self.offsite = OffsiteRecord()
         self.udp = UdpEndpoint(self.inbox)
         self.bandwidth = BandwidthLimit(config.node.bandwidth_limit) if config.node.bandwidth_limit else None
@@ -356,6 +358,7 @@ class Node:
         if PATH_POLICY not in self.engine.active_features and Policies(names.table).within(""):
             self.core_loop.turn([FeatureActivated(PATH_POLICY)])  # the record that said so was lost with the index
         self.is_open = True
+        self.extensions.load(self)
         self.engine.events.extend(EventLine(clock().unix_ms, "error", text) for text in repairs)
         if everything.is_incomplete and not everything.is_lost and names.table.is_checked:
             self.say(
@@ -389,6 +392,8 @@ class Node:
         closing("the report of problems", reporting.close, limits.TASKS_STOP_SECONDS)
         reporting.spawn("problems", self.problems.run(self.engine, self.inbox))
         reporting.spawn("off-site copy", self.offsite.follow(self.api))
+        for name, extension in self.extensions.loaded.items():
+            reporting.spawn(f"plugin {name}", extension.run())
 
     def _hinted(self, hint: Hint) -> None:
         self.inbox.offer(PeerHinted(hint.address, hint.origin))
@@ -539,6 +544,7 @@ class Node:
         self.folders = Folders(self.storage, self.keeper)
         self.names_guard = NamesGuard(self.keeper, self.pulling, self.folders, self.engine, self.say)
         self.problems.sources.append(self.names_guard.problems)
+        self.problems.sources.append(self.services.problems)
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
         self.namespace = NamespaceAccess(self.keeper, self.engine, self.finder, clock, self.check_clock)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
@@ -618,7 +624,7 @@ class Node:
         if limit:
             rates = {**rates, self.identity.id: limit.steady(rates[self.identity.id])}
         status = self.engine.status(clock(), rates, self.problems.current())
-        warning = "; ".join(filter(None, (each.warning() for each in (self.services, self.plugins) if each)))
+        warning = "; ".join(filter(None, (each.warning() for each in (self.services, self.plugins, self.extensions))))
         me = next(node for node in status.nodes if node.is_me)
         warning = "; ".join(filter(None, (me.warning, warning, me.problem_warning)))
         advice = (
@@ -635,6 +641,8 @@ class Node:
             readers=self.readers(),
             upload_bytes=self.writes.unfinished_bytes(),
         )
+        for extension in self.extensions:
+            status = extension.amend_status(status)
         return with_offsite(status, self.offsite.current)
 
     def readers(self) -> Readers:
@@ -670,6 +678,8 @@ class Node:
             sample("ralnode_events_waiting", len(self.inbox)),
             *process.samples(),
             cluster.build_info(status.version, status.planner, self.chosen.one("storage").provider.name),
+            *(each for extension in self.extensions for each in extension.metrics()),
+            *self.services.metrics(),
         ]
 
     def addresses(self) -> tuple[Address, ...]:

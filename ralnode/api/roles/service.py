@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from collections.abc import Iterable
+from typing import Protocol, runtime_checkable
+
+from ralnode.api.problems import Problem
+from ralnode.api.roles.surface import Metric
 
 
 class Service(Protocol):
@@ -22,4 +26,22 @@ class Service(Protocol):
 
     def warning(self) -> str:
         """Return a line for `ralnode status`, or "" while all is well. Called often; does no IO."""
+        ...
+
+
+@runtime_checkable
+class ProblemService(Protocol):
+    """An optional addition to `Service`, for faults that keep the pool from being called healthy."""
+
+    def problems(self) -> Iterable[Problem]:
+        """Return the current problems, which travel in the node's record. The node asks every second, so do no IO."""
+        ...
+
+
+@runtime_checkable
+class MetricService(Protocol):
+    """An optional addition to `Service`, for samples of its own in /metrics."""
+
+    def metrics(self) -> Iterable[Metric]:
+        """Return the current samples, without IO."""
         ...

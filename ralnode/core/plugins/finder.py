@@ -22,6 +22,8 @@ from ralnode.core.plugins.directories import SINGLE_FILES, directories, refusal,
 
 OWN_DISTRIBUTION: Final = "ralnode"
 BUILT_IN: Final = "built in"
+_BUNDLED_PACKAGES: Final = {f"ralnode_{name}" for name in ("backup", "doctor", "import", "install", "offsite", "watch")}
+"""The bundled packages whose names earlier releases left free, so that a drop-in file may have the same name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +52,11 @@ class Candidate:
     def is_standard(self) -> bool:
         """Whether it is a built-in command or service. Released values of `RALNODE_PLUGINS` have these unnamed."""
         return self.is_builtin and (self.is_command or self.name.startswith("service_"))
+
+    @property
+    def imported_as(self) -> str:
+        """The plugin's name in `sys.modules`. It differs from `module` for a drop-in file named like a bundled package."""
+        return alias if (alias := f"{self.module}_dropin") in sys.modules else self.module
 
     def is_called(self, word: str) -> bool:
         """Whether `RALNODE_PLUGINS` means this plugin: by its name, its module, or the module without `ralnode_`."""
@@ -144,6 +151,16 @@ def _stray_folders(directory: Path, modules: set[str]) -> list[Refused]:
     ]
 
 
+def _import_under_alias(path: Path) -> Any:
+    """Import a drop-in file under a module name that no bundled package has."""
+    spec = importlib.util.spec_from_file_location(f"{path.stem}_dropin", path)
+    assert spec is not None
+    assert spec.loader is not None
+    module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
 def _plugin_name(path: Path) -> str:
     return path.stem.removeprefix("ralnode_")
 
@@ -151,6 +168,8 @@ def _plugin_name(path: Path) -> str:
 def _loader(path: Path) -> Callable[[], Any]:
     def load() -> Any:
         spec = importlib.util.find_spec(path.stem)
+        if path.stem in _BUNDLED_PACKAGES:
+            return _import_under_alias(path)
         if spec is None or spec.origin is None or Path(spec.origin).resolve() != path.resolve():
             raise PluginError(f"a module named {path.stem} is there already ({spec and spec.origin}); rename the file")
         return importlib.import_module(path.stem)

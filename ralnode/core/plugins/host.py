@@ -15,6 +15,7 @@ from typing import Any, Final
 import pluggy
 
 from ralnode.api import NodeCommand, PluginError, Provider, hooks
+from ralnode.api.problems import ProblemKind
 from ralnode.cliapi import CommandPlugin
 from ralnode.compat.api import rarest
 from ralnode.core.config.parsing import suggest
@@ -143,6 +144,12 @@ class PluginSet:
             return
         self.offers += offers
         self.plugins.append(candidate)
+        for kind in (kind for offer in offers for kind in offer.provider.problem_kinds):
+            kind.register()
+
+    def data_files(self) -> list[str]:
+        """Return the glob patterns for the names that the loaded providers create in the data folder."""
+        return [pattern for offer in self.offers for pattern in offer.provider.data_files]
 
     def _add_cli_command(self, candidate: Candidate, command: object) -> None:
         if not isinstance(command, CommandPlugin):
@@ -194,7 +201,7 @@ class PluginSet:
                     provider = _call(implementation, {})
                     if provider is not None:
                         _check_provider(hook, provider)
-                        module = "" if candidate.is_builtin else candidate.module
+                        module = "" if candidate.is_builtin else candidate.imported_as
                         yield Offer(role, provider, candidate.name, candidate.origin, module)
 
     def _check_new(self, offers: list[Offer]) -> None:
@@ -273,6 +280,10 @@ def _check_provider(hook: str, provider: Any) -> None:
         raise _RefusedError(f"{hook}() gave the name {provider.name!r}; use small letters, digits, - and _")
     if not callable(provider.build):
         raise _RefusedError(f"{hook}() gave a build that cannot be called: {provider.build!r}")
+    for field, kind in (("data_files", str), ("problem_kinds", ProblemKind)):
+        values = getattr(provider, field)
+        if not isinstance(values, (tuple, list)) or not all(isinstance(each, kind) for each in values):
+            raise _RefusedError(f"{hook}() gave {field} that are no tuple of {kind.__name__}: {values!r}")
     options: Any = provider.options
     if not isinstance(options, type) or not dataclasses.is_dataclass(options):
         raise _RefusedError(f"{hook}() gave options that are no dataclass: {options!r}")

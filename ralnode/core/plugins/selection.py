@@ -43,7 +43,13 @@ def choose(plugins: PluginSet, config: Config) -> Chosen:
         raise PluginError(
             f"RALNODE_PLUGINS names plugins that were not loaded: {'; '.join(reasons or plugins.missing)}"
         )
-    return Chosen({role: _of_role(role, plugins, config) for role in ROLES})
+    return Chosen({role: _with_always_on(role, _of_role(role, plugins, config), plugins) for role in ROLES})
+
+
+def _with_always_on(role: str, chosen: tuple[Offer, ...], plugins: PluginSet) -> tuple[Offer, ...]:
+    """Append the providers that run without being chosen. An exclusive role has none."""
+    others = () if role in EXCLUSIVE else plugins.of_role(role)
+    return (*chosen, *(each for each in others if each.provider.always_on and each not in chosen))
 
 
 def effective(config: Config, chosen: Chosen | None) -> list[tuple[str, Any, str]]:

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from ralnode.api import Discovery, Gateway, Hint, RalnodeError, Service, Ui, UnavailableError
+from ralnode.api import Discovery, Gateway, Hint, Metric, RalnodeError, Service, Ui, UnavailableError
+from ralnode.api.problems import Problem
+from ralnode.api.roles.service import MetricService, ProblemService
 from ralnode.core.limits import SERVICES_START_SECONDS, SERVICES_STOP_SECONDS
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.plugins.construction import Named
-from ralnode.core.supervision.background import BackgroundService
+from ralnode.core.supervision.background import BackgroundService, plugin_errors
 from ralnode.core.supervision.supervisor import ServiceState, Supervised, bounded, guarded_start
 
 
@@ -72,6 +74,26 @@ class OptionalServices:
             except RalnodeError as error:
                 lines.append(f"the {each.name} cannot report its state: {error}")
         return "; ".join(filter(None, lines))
+
+    def problems(self) -> Iterator[Problem]:
+        """Yield the problems of the running services that report any."""
+        return self._collect(ProblemService, "problems", Problem)
+
+    def metrics(self) -> Iterator[Metric]:
+        """Yield the samples of the running services that have any."""
+        return self._collect(MetricService, "metrics", Metric)
+
+    def _collect(self, protocol: type, method: str, kind: type) -> Iterator[Any]:
+        """Call an optional method of each service. Skip failures and other types: an older service may use the name otherwise."""
+        for each in self._background:
+            if isinstance(service := each.service.current, protocol) and not self._outage(each.name):
+                try:
+                    with plugin_errors():
+                        found = [item for item in getattr(service, method)() if isinstance(item, kind)]
+                except RalnodeError as error:
+                    self._log.debug("the %s cannot report its %s: %s", each.name, method, error)
+                else:
+                    yield from found
 
     def _outage(self, name: str) -> str:
         down = (each for each in self.states if each.name == name and not each.is_running)

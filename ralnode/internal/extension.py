@@ -1,0 +1,134 @@
+"""The hooks through which a bundled plugin takes part in a running node, and the parts of the node that it may use.
+
+A bundled plugin names a subclass of `NodeExtension` in the entry point group `ralnode.extensions`; node/extensions.py
+loads and calls it. The group is separate from `ralnode.plugins`, so extensions run whatever `RALNODE_PLUGINS` and
+`[use]` say, and take no name away from third parties.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
+
+if TYPE_CHECKING:
+    from starlette.routing import Route
+
+    from ralnode.api import BlockKey, ClusterStatus, Document, Gateway, Metric, NodeApi, NodeCommand, Storage
+    from ralnode.api.problems import Problem
+    from ralnode.blocks.dag_index import DagIndex
+    from ralnode.core.config.effective import Config
+    from ralnode.core.plugins.construction import Named
+    from ralnode.engine.engine import Engine
+    from ralnode.files.ingest.file_index import FileIndex
+    from ralnode.files.ingest.ingest import Ingest
+    from ralnode.files.ingest.model import Added, AddOptions, Report
+    from ralnode.files.tree.access import NamespaceAccess
+    from ralnode.files.write.transaction import WritePath
+    from ralnode.identity.data_dir import DataDir
+    from ralnode.identity.identity import NodeIdentity
+    from ralnode.namespace.service.database import NamespaceDb
+    from ralnode.namespace.service.folder_dags import Folders
+    from ralnode.namespace.write.add_rules import Outcome
+
+
+class NodeAccess(Protocol):
+    """The parts of an open node that an extension may use, from the event loop."""
+
+    api: NodeApi
+    config: Config
+    data: DataDir
+    identity: NodeIdentity
+    storage: Storage
+    """The block store, wrapped so that its operations are counted for the metrics."""
+    store: Storage
+    """The storage plugin's own object, for testing which optional protocols it implements."""
+    dag: DagIndex
+    engine: Engine
+    keeper: NamespaceDb
+    namespace: NamespaceAccess
+    folders: Folders
+    writes: WritePath
+    ingest: Ingest
+    file_index: FileIndex
+    gateways: Sequence[Named[Gateway]]
+
+    def say(self, level: str, text: str) -> None:
+        """Write a line to the log and the event log. `level` is info, warning or error."""
+
+    def check_clock(self) -> None:
+        """Raise RefusedError while this machine's clock is wrong."""
+
+    def note_unlinked(self, keys: Sequence[BlockKey]) -> None:
+        """Tell the engine of blocks whose links the store has dropped on purpose."""
+
+    async def publish_all(self, adds: Sequence[Added]) -> list[Outcome]:
+        """Commit the adds of one write transaction, all or none."""
+
+
+class NodeExtension:
+    """The base class of a bundled plugin's part of the node. Every hook does nothing unless it is overridden.
+
+    The node builds one instance each time it opens. Unlike a service, an extension is not supervised: an exception from
+    `start` or `run` ends the node.
+    """
+
+    def __init__(self, node: NodeAccess) -> None:
+        self.node = node
+
+    async def start(self, sources: Sequence[Path], *, no_sources: bool) -> None:
+        """Start after the gateways and services, and before the control socket. Only `ralnode run` calls this hook.
+
+        The arguments are its options `--sources` and `--no-sources`.
+        """
+
+    async def close(self) -> None:
+        """Undo `start`, after the control socket has closed. This hook is also called when `start` has failed."""
+
+    async def run(self) -> None:
+        """Work in the background. The task starts last, and is cancelled first when the node stops."""
+
+    def routes(self) -> Iterable[Route]:
+        """Return routes for the control socket. control/streams.py streams; control/peer_user.py identifies the caller."""
+        return ()
+
+    def commands(self) -> Iterable[NodeCommand]:
+        """Return control commands, which take precedence over those of other plugins. Their target is the `NodeApi`."""
+        return ()
+
+    def problems(self) -> Iterable[Problem]:
+        """Return problems for this node's record. The node asks every second and for every status, so do no IO."""
+        return ()
+
+    def metrics(self) -> Iterable[Metric]:
+        """Return samples for /metrics, without IO."""
+        return ()
+
+    def amend_status(self, status: ClusterStatus) -> ClusterStatus:
+        """Return the status as this node shows it. Peers do not learn of the changes."""
+        return status
+
+    def watched_paths(self) -> Iterable[Path]:
+        """Return the local folders that the extension watches, for the greeting of `ralnode run`."""
+        return ()
+
+
+@runtime_checkable
+class Importer(Protocol):
+    """An extension that fetches from outside the pool. `NodeApi.pull` and `NodeApi.download` delegate to it."""
+
+    async def pull(
+        self,
+        root: bytes,
+        places: Sequence[str],
+        options: AddOptions,
+        report: Report,
+        *,
+        insecure: bool = False,
+        dialled: str = "",
+        size_bytes: int | None = None,
+    ) -> Added:
+        """Fetch the DAG below `root` into a write transaction, which the caller publishes."""
+
+    async def download(self, url: str, headers: Mapping[str, str], bytes_max: int) -> Document | None:
+        """GET a small document. Return None for 304 Not Modified."""

@@ -1,0 +1,101 @@
+"""Loads the extensions of the bundled plugins for one node, and reports those that are broken or missing.
+
+ralnode/internal/extension.py defines their hooks. The node calls the hooks in the order of the extensions' names.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib.metadata
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import cache
+from typing import Final
+
+from ralnode.api import RalnodeError, UnavailableError
+from ralnode.api.problems import WATCH_FAILED, Problem
+from ralnode.core.plugins.finder import OWN_DISTRIBUTION
+from ralnode.core.supervision.background import plugin_errors
+from ralnode.internal.extension import Importer, NodeAccess, NodeExtension
+
+RESERVED_COMMANDS: Final = ("left_out", "offsite")
+"""The control commands that no third party may provide, even while the extension that has them is missing."""
+_POLL_SECONDS: Final = 3.0
+"""The interval at which a node without the off-site extension checks whether the pool expects an off-site copy."""
+
+
+@cache
+def entry_points() -> list[importlib.metadata.EntryPoint]:
+    """Return the extensions of ralnode's own distribution, sorted by name. Other distributions cannot add any."""
+    points = importlib.metadata.entry_points(group="ralnode.extensions")
+    return sorted(
+        (each for each in points if each.dist and each.dist.name == OWN_DISTRIBUTION), key=lambda each: each.name
+    )
+
+
+class Extensions:
+    """The extensions of one node. The collection is empty until `load` is called."""
+
+    def __init__(self) -> None:
+        self.loaded: dict[str, NodeExtension] = {}
+        self._refusals: dict[str, str] = {}
+        self._missing: dict[str, Problem] = {}
+
+    def __iter__(self) -> Iterator[NodeExtension]:
+        return iter(self.loaded.values())
+
+    def load(self, node: NodeAccess) -> None:
+        """Import and build every extension. An extension that fails is left out, and `warning` names it."""
+        for point in entry_points():
+            try:
+                with plugin_errors():
+                    self.loaded[point.name] = point.load()(node)
+            except RalnodeError as error:
+                self._refusals[point.name] = f"the plugin {point.name} was refused: {error}"
+                node.say("warning", self._refusals[point.name])
+
+    def warning(self) -> str:
+        """Name the extensions that could not be loaded, for the status."""
+        return "; ".join(self._refusals.values())
+
+    def importer(self) -> Importer:
+        """Return the extension that fetches from outside the pool. Raise UnavailableError if it is not loaded."""
+        if not isinstance(found := self.loaded.get("import"), Importer):
+            raise UnavailableError(f"{self._absence('import')}. Nothing was fetched")
+        return found
+
+    def problems(self) -> Iterator[Problem]:
+        """Yield the extensions' problems, and one for each configured feature whose extension is not loaded."""
+        for extension in self:
+            yield from extension.problems()
+        yield from self._missing.values()
+
+    async def check_watch(self, node: NodeAccess, *, has_sources: bool) -> None:
+        """Report a problem if folders should be watched but the extension is not loaded. `has_sources` is `--sources`."""
+        if "watch" not in self.loaded and (has_sources or await asyncio.to_thread(_has_watched_folders, node)):
+            self._missing["watch"] = Problem(WATCH_FAILED, text=self._absence("watch"))
+
+    async def check_offsite(self, node: NodeAccess) -> None:
+        """Report a problem for as long as the pool expects an off-site copy but the extension is not loaded."""
+        while "offsite" not in self.loaded:
+            with suppress(RalnodeError):
+                allowed_age = (await node.api.pool_settings("offsite")).get("expect", "0").partition(" ")[0]
+                self._missing.pop("offsite", None)
+                if allowed_age != "0":
+                    text = f"an off-site copy is expected, but {self._absence('offsite')}"
+                    self._missing["offsite"] = Problem("plugin missing", text=text)
+            await asyncio.sleep(_POLL_SECONDS)
+
+    def _absence(self, name: str) -> str:
+        return self._refusals.get(name, f"the plugin {name} is missing")
+
+
+def _has_watched_folders(node: NodeAccess) -> bool:
+    """Tell whether a folder is configured or saved for watching. A list that cannot be read counts as one that has some."""
+    if node.config.node.sources_dir or node.data.sources():
+        return True
+    try:
+        return bool(json.loads((node.data.path / "watched.json").read_bytes())["folders"])
+    except (OSError, ValueError, TypeError, KeyError) as error:
+        return not isinstance(error, FileNotFoundError)

@@ -1,0 +1,73 @@
+"""The optional fields of `Provider` and the optional methods of a service, each through a drop-in plugin."""
+
+import logging
+import sys
+
+import pytest
+
+from ralnode.api.problems import DISK_GONE, Problem
+from ralnode.core.loop.tasks import Tasks
+from ralnode.core.plugins.construction import Named
+from ralnode.core.plugins.finder import Where
+from ralnode.core.plugins.host import load
+from ralnode.core.plugins.selection import _with_always_on
+from ralnode.core.supervision.background import BackgroundService
+from ralnode.core.supervision.services import OptionalServices
+
+PLUGIN = """
+from ralnode.api import Metric, Provider, hookimpl
+from ralnode.api.problems import Problem, ProblemKind
+
+class Tapes:
+    def problems(self): return [Problem("tape full", 2), "not a problem"]
+    def metrics(self): return [Metric("tapes", "gauge", "Tapes", 2.0, {})]
+
+@hookimpl
+def provide_service():
+    kinds = (ProblemKind("tape full", "tape is full", "tapes are full", "insert another"), ProblemKind("disk gone", "a", "b", "c"))
+    return Provider("watch", lambda context, options: Tapes(), always_on=True, data_files=FILES, problem_kinds=kinds)
+"""
+
+
+@pytest.fixture
+def drop_in(tmp_path, monkeypatch):
+    """Load the plugin from a file that has the name of a bundled package."""
+    monkeypatch.setattr(sys, "path", list(sys.path))
+
+    def load_with(data_files='("tapes.db*",)'):
+        (tmp_path / "ralnode_watch.py").write_text(PLUGIN.replace("FILES", data_files))
+        return load(Where({}, (tmp_path,)), builtin=False)
+
+    yield load_with
+    sys.modules.pop("ralnode_watch_dropin", None)
+
+
+def test_a_drop_in_named_like_a_bundled_plugin_loads_and_declares_its_files(drop_in):
+    plugins = drop_in()
+    assert (plugins.refused, plugins.data_files()) == ([], ["tapes.db*"])
+
+
+def test_data_files_as_one_string_are_refused(drop_in):
+    assert "data_files" in drop_in('"tapes.db"').refused[0].reason
+
+
+def test_an_always_on_service_is_chosen_exactly_once(drop_in):
+    plugins = drop_in()
+    offers = tuple(plugins.offers)
+    assert _with_always_on("service", (), plugins) == _with_always_on("service", offers, plugins) == offers
+
+
+def test_a_plugin_words_its_own_problems_only(drop_in):
+    drop_in()
+    assert Problem("tape full", 2).summary == "2 tapes are full"
+    assert Problem(DISK_GONE).summary == "1 disk has gone"
+
+
+def test_a_service_reports_problems_and_metrics_and_a_failure_is_skipped(drop_in):
+    worker = BackgroundService(object)
+    worker.current = drop_in().offers[0].provider.build(None, None)
+    services = OptionalServices((), (), (), [Named("service watch", worker)], Tasks(print), logging.getLogger("test"))
+    assert list(services.problems()) == [Problem("tape full", 2)]
+    assert [each.name for each in services.metrics()] == ["tapes"]
+    worker.current.problems = sys.exit
+    assert list(services.problems()) == []
