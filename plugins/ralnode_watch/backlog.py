@@ -11,7 +11,7 @@ from ralnode.api.limits import MIB
 from ralnode.files.ingest.file_index import split_local
 from ralnode.files.ingest.model import DIRECTORY
 from ralnode_watch.model import Candidate, LeftOut, Reason
-from ralnode_watch.scanner import Findings, is_within_any
+from ralnode_watch.scanner import ScanResult, is_within_any
 
 SETTLE_SECONDS: Final = 2.0
 """A file is read once it has been still for this long, which also outlasts FAT's coarse dates."""
@@ -53,7 +53,7 @@ class Backlog:
             path = parent
         return bool(path)
 
-    def update(self, found: Findings, now: float, wall_ns: int) -> None:
+    def update(self, found: ScanResult, now: float, wall_ns: int) -> None:
         """Take in a scan."""
         stale = [path for path in found.examined if path in self._waiting]
         if found.dropped:

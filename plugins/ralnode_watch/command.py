@@ -192,7 +192,7 @@ def _watch(ctx: typer.Context, params: WatchParams) -> None:
     line = _watch_as_service(ctx, service, known, params) if service else _send(ctx, "add", params)
     if old and not params.moved_from:
         line = _wait_for_scan(ctx, line)
-    without = f", without {_leaves_out(line)}" if _leaves_out(line) else ""
+    without = f", without {_format_exclusions(line)}" if _format_exclusions(line) else ""
     sentences = [f"watching {line.path}; its files go to /{line.to}{without}"]
     if old and not params.moved_from:
         sentences += _describe_removed(line, old.removed_count)
@@ -227,7 +227,7 @@ def _watch_as_service(ctx: typer.Context, service: Service, known: FoldersAnswer
     """Grant the folder to the reader, and then have the node watch it."""
     folder, moved_from = Path(params.path), Path(params.moved_from) if params.moved_from else None
     old = next((each for each in known.folders if each.path == (params.moved_from or params.path)), None)
-    if obstacle := _why_no_reader(known, old, folder):
+    if obstacle := _reader_obstacle(known, old, folder):
         if params.private_keys is not None or params.other_users is not None:
             raise RefusedError(f"{obstacle}, so what it may read cannot be changed. Nothing was changed")
         _warn([f"{obstacle}, so what it may read stays as it is"])
@@ -260,7 +260,7 @@ def _changes_flags(params: WatchParams, old: FolderLine) -> bool:
     return changes_keys or params.other_users not in (None, old.includes_other_users)
 
 
-def _why_no_reader(known: FoldersAnswer, old: FolderLine | None, folder: Path) -> str:
+def _reader_obstacle(known: FoldersAnswer, old: FolderLine | None, folder: Path) -> str:
     """Say why a folder cannot be granted to the reader now; empty if it can."""
     if not known.has_reader:
         return "the service's unit file is from an older release"
@@ -341,7 +341,7 @@ def _warn(notes: Iterable[str]) -> None:
         typer.echo(f"! {clean(note)}", err=True)
 
 
-def _leaves_out(line: FolderLine) -> str:
+def _format_exclusions(line: FolderLine) -> str:
     kinds = {
         "hidden files": line.includes_hidden,
         "private keys": line.includes_private_keys,
@@ -357,7 +357,7 @@ def _format(answer: FoldersAnswer) -> RenderableType:
     table = grid("FOLDER", "TO", "STATE", *numbers, "WITHOUT", right=numbers)
     for line in answer.folders:
         counts = (f"{each:,}" for each in (line.waiting_count, line.left_out_count, line.excluded_count))
-        table.add_row(*map(plain, (line.path, f"/{line.to}", line.state, *counts, _leaves_out(line))))
+        table.add_row(*map(plain, (line.path, f"/{line.to}", line.state, *counts, _format_exclusions(line))))
     notes = [f"! {line.problem}" for line in answer.folders if line.problem]
     if any(line.state == "missing" for line in answer.folders):
         notes.append("If you have moved a folder: ralnode watch move OLD NEW")

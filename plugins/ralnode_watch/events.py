@@ -1,4 +1,4 @@
-"""`ChangeFeed`: the paths that inotify reports, and whether a name was free for a moment or for longer.
+"""`InotifyMonitor`: the paths that inotify reports, and whether a name was free for a moment or for longer.
 
 Each directory is watched as the scanner reaches it, so excluded and unreadable ones cost nothing and spoil nothing.
 """
@@ -32,7 +32,7 @@ _ADD_WATCH: Final = ctypes.CDLL(None, use_errno=True).inotify_add_watch
 _LIMITS: Final = {errno.ENOSPC: "max_user_watches", errno.EMFILE: "max_user_instances"}
 
 
-class ChangeFeed:
+class InotifyMonitor:
     """For the event loop; `watch` and `unwatch` are for any thread. Paths are relative to the watched folder."""
 
     def __init__(self, now: Callable[[], float], wake: Callable[[], None]) -> None:

@@ -23,7 +23,7 @@ from ralnode_watch.model import WatchedFolder
 from ralnode_watch.privacy import Privacy, check_not_data_folder
 
 
-class Disk(NamedTuple):
+class DiskIdentity(NamedTuple):
     """What is at the folder's path. When any of it changes, watching starts over."""
 
     device: int
@@ -49,7 +49,7 @@ class FolderFiles(Protocol):
     can_link: bool
     """The store can open the files by their paths, so it may refer to them instead of copying them."""
 
-    def disk(self) -> Disk:
+    def disk(self) -> DiskIdentity:
         """Identify what is at the folder's path now. Raises MissingError and other RalnodeErrors."""
 
     def watch(self, directory: bytes, inotify: int) -> int:
@@ -93,7 +93,7 @@ class DirectFiles:
         self._prefix = folder.local(b"") + b"/"
         self._owner = os.geteuid()
 
-    def disk(self) -> Disk:
+    def disk(self) -> DiskIdentity:
         folder = self._folder
         try:
             status, top = os.stat(folder.local(b".")), folder.path.resolve()
@@ -109,7 +109,7 @@ class DirectFiles:
         self._check_links()
         self._owner = status.st_uid
         below = [point for point, _ in mounts() if point.is_relative_to(top)]
-        return Disk(status.st_dev, [status.st_ino, birth_ns(folder.local(b""))], below)
+        return DiskIdentity(status.st_dev, [status.st_ino, birth_ns(folder.local(b""))], below)
 
     def _check_links(self) -> None:
         path = self._folder.path

@@ -15,13 +15,13 @@ from ralnode.compat.format1.seeds import Untouched, load_seeds, renamed_tops
 from ralnode.core.process.logs import logger
 from ralnode.files.ingest.model import FILE
 from ralnode_watch.backlog import RETRY_SECONDS
-from ralnode_watch.files import DirectFiles, Disk, FolderFiles, MissingError
+from ralnode_watch.files import DirectFiles, DiskIdentity, FolderFiles, MissingError
 from ralnode_watch.model import FolderState, LeftOut, Reason, SavedState, WatchedFolder
-from ralnode_watch.originals import Originals
-from ralnode_watch.publisher import Host, Publisher
+from ralnode_watch.originals import ReplicationChecker
+from ralnode_watch.publisher import NodeParts, Publisher
 from ralnode_watch.reader.client import ReaderAddress, ReaderFiles
 from ralnode_watch.reader.grants import Grant, read_grants
-from ralnode_watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, Session
+from ralnode_watch.session import GATHER_SECONDS, MOUNT_SECONDS, Clock, WatchSession
 
 _HUNG_SECONDS: Final = 60.0
 _PAGE_ENTRIES: Final = 2048
@@ -38,7 +38,7 @@ class FolderWatcher:
     def __init__(
         self,
         folder: WatchedFolder,
-        node: Host,
+        node: NodeParts,
         *,
         is_new: bool = False,
         restores: bool = False,
@@ -57,15 +57,17 @@ class FolderWatcher:
         self._clock = clock or Clock()
         self._thread = Workers("watch")
         self._woken = asyncio.Event()
-        self._session: Session | None = None
+        self._session: WatchSession | None = None
         self._failure = FolderState()
-        self._asked_at: float | None = None
-        self._told: set[str] = set()
+        self._disk_check_began: float | None = None
+        self._logged: set[str] = set()
 
     def state(self) -> FolderState:
         """Return the counts as of the last step. Cheap."""
         state = self._session.state if self._session else self._failure
-        since = self._session.scanning_since if self._session and self._asked_at is None else self._asked_at
+        since = (
+            self._session.scanning_since if self._session and self._disk_check_began is None else self._disk_check_began
+        )
         if since is not None and self._clock.seconds() - since > _HUNG_SECONDS:
             return replace(state, problem=f"the disk of the watched folder {self.folder.path} does not answer")
         return state
@@ -87,7 +89,7 @@ class FolderWatcher:
             state = asdict(SavedState(is_adopting=False))
             await asyncio.to_thread(self._node.file_index.update, self.folder.index_key, state=state)
 
-    async def look_for_keys(self) -> None:
+    async def rescan_for_private_keys(self) -> None:
         """Have the stored files read again that are small enough to be private keys, which only their content shows."""
         index, key, after = self._node.file_index, self.folder.index_key, b""
         while page := await asyncio.to_thread(index.page, key, after, _PAGE_ENTRIES):
@@ -100,7 +102,7 @@ class FolderWatcher:
         """Count the stored files that the pool can read only in this folder."""
         thread = Workers("watch")  # the watcher's own may hang on its disk
         try:
-            return await Originals(self.folder, self._node, thread).count_uncopied()
+            return await ReplicationChecker(self.folder, self._node, thread).count_uncopied()
         finally:
             thread.stop()
 
@@ -138,22 +140,22 @@ class FolderWatcher:
             seconds = MOUNT_SECONDS if self._failure.is_missing else RETRY_SECONDS
         if self.grant is not None:
             await self._thread.run(self.files.release)
-        self._log_news()
+        self._log_new_warnings()
         return seconds
 
     async def _step(self) -> float:
         if self._session is not None:
             await self._session.record_gone()
-        self._asked_at = self._clock.seconds()
+        self._disk_check_began = self._clock.seconds()
         try:
             disk = await self._thread.run(self._find_disk)
         finally:
-            self._asked_at = None
+            self._disk_check_began = None
         session = self._session
         if session is None or (session.files, session.disk) != (self.files, disk) or session.feed.has_gap:
             publisher = await self._load(disk)
             self._end_session()
-            session = self._session = Session(publisher, disk, self._clock, self._woken.set)
+            session = self._session = WatchSession(publisher, disk, self._clock, self._woken.set)
         seconds = await session.step()
         if not self._knows_removed and await session.find_removed():
             if self.restored_count is None:
@@ -161,7 +163,7 @@ class FolderWatcher:
             self._knows_removed = True
         return seconds
 
-    def _find_disk(self) -> Disk:
+    def _find_disk(self) -> DiskIdentity:
         self.choose_files()
         return self.files.disk()
 
@@ -175,7 +177,7 @@ class FolderWatcher:
                 ReaderFiles(self.reader, self.folder.path, grant) if self.reader and grant else DirectFiles(self.folder)
             )
 
-    async def _load(self, disk: Disk) -> Publisher:
+    async def _load(self, disk: DiskIdentity) -> Publisher:
         """Read what is known of the folder. Raises MissingError for an empty mount point."""
         folder, index, run = self.folder, self._node.file_index, self._thread.run
         saved = SavedState(**(await run(partial(index.state, folder.index_key)) or {"is_adopting": not self._is_new}))
@@ -205,7 +207,7 @@ class FolderWatcher:
             self._session.feed.close()
         self._session, self._failure, self._knows_removed = None, FolderState(), False
 
-    def _log_news(self) -> None:
+    def _log_new_warnings(self) -> None:
         """Warn once of each kind of trouble, and again only after it has ended."""
         state = self.state()
         polling = (
@@ -216,10 +218,10 @@ class FolderWatcher:
             *filter(None, (state.problem, polling)),
             *(reason for reason in state.left_out if reason.is_problem),
         }
-        for trouble in sorted(troubles - self._told):
+        for trouble in sorted(troubles - self._logged):
             if isinstance(trouble, Reason):
                 first = next(each for each in self.left_out() if each.reason is trouble)
                 more = f" and {state.left_out[trouble] - 1:,} more" if state.left_out[trouble] > 1 else ""
                 trouble = f"left out of {self.folder.path}: {escape_path(first.path)}{more} ({first.detail})"
             self._node.say("warning", trouble)
-        self._told = self._told | troubles if state.is_scanning else troubles
+        self._logged = self._logged | troubles if state.is_scanning else troubles

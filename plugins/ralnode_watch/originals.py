@@ -1,4 +1,4 @@
-"""`Originals`: until its copies are made, a watched file is the only home of its blocks.
+"""`ReplicationChecker`: until its copies are made, a watched file is the only home of its blocks.
 
 This finds the files that left the disk too early, and those on the disk that can give the pool back what it has lost.
 """
@@ -23,15 +23,15 @@ from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.files.ingest.file_index import IndexEntry, Presence
 from ralnode.files.ingest.model import FILE
 from ralnode_watch.model import DISPLACED, LeftOut, Reason, WatchedFolder
-from ralnode_watch.publisher import Host, live_paths
+from ralnode_watch.publisher import NodeParts, live_paths
 
 _PAGE_ENTRIES: Final = 4096
 
 
 @dataclass(frozen=True, slots=True)
-class Originals:
+class ReplicationChecker:
     folder: WatchedFolder
-    node: Host
+    node: NodeParts
     disk: Workers
     _dropped: set[Root] = field(default_factory=set)
     """Contents whose references have just gone, which the engine may not know yet."""
@@ -99,7 +99,7 @@ class Originals:
         return True
 
 
-async def count_linked_only(node: Host) -> int | None:
+async def count_linked_only(node: NodeParts) -> int | None:
     """Count the contents, old versions included, that have linked blocks here and are not whole without them.
 
     This covers `add --link` as well as watched folders. Return None while the node does not know all its blocks.
@@ -116,7 +116,7 @@ async def count_linked_only(node: Host) -> int | None:
 
 
 async def unlink_if_copied(
-    node: Host, store: Storage, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]
+    node: NodeParts, store: Storage, folder: Path, on_unlinked: Callable[[Sequence[BlockKey]], None]
 ) -> int | None:
     """Drop the store's links into a folder if no content needs a link. Return what `count_linked_only` has found."""
     count = await count_linked_only(node)

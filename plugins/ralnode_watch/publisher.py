@@ -45,7 +45,7 @@ COPIED_BYTES_MAX: Final = 256 * KIB
 _SPARE_BYTES: Final = 8 * MIB
 
 
-class Host(Protocol):
+class NodeParts(Protocol):
     """The parts of a node that watching uses. `say` writes into the event log."""
 
     storage: Storage
@@ -67,7 +67,7 @@ class Publisher:
     files: FolderFiles
     saved: SavedState
     untouched: Untouched
-    node: Host
+    node: NodeParts
     disk: Workers
 
     async def publish(self, batch: Sequence[Candidate]) -> list[LeftOut]:
@@ -76,7 +76,7 @@ class Publisher:
         return [
             each
             for (path, is_small), group in groups.items()
-            for each in await self._fit(path, group, is_small=is_small)
+            for each in await self._store_what_fits(path, group, is_small=is_small)
         ]
 
     def _group(self, batch: Sequence[Candidate], names: ReadTransaction) -> dict[tuple[str, bool], list[Candidate]]:
@@ -90,7 +90,7 @@ class Publisher:
             groups.setdefault((nearest, each.item.stamp.size_bytes <= COPIED_BYTES_MAX), []).append(each)
         return dict(sorted(groups.items(), key=lambda group: not group[0][1]))
 
-    async def _fit(self, path: str, group: Sequence[Candidate], *, is_small: bool) -> list[LeftOut]:
+    async def _store_what_fits(self, path: str, group: Sequence[Candidate], *, is_small: bool) -> list[LeftOut]:
         """Publish a group or, if it does not fit, as many of its smallest files as do."""
         try:
             return await self._store(path, group, is_small=is_small)
@@ -100,11 +100,11 @@ class Publisher:
         if isinstance(refusal, StorageFullError) and len(group) > 1:
             ordered = sorted(group, key=lambda each: each.item.stamp.size_bytes)
             failures, group = (
-                await self._fit(path, ordered[: len(group) // 2], is_small=is_small),
+                await self._store_what_fits(path, ordered[: len(group) // 2], is_small=is_small),
                 ordered[len(group) // 2 :],
             )
             if all(each.reason is not Reason.REFUSED for each in failures):
-                return failures + await self._fit(path, group, is_small=is_small)
+                return failures + await self._store_what_fits(path, group, is_small=is_small)
         return failures + [LeftOut(each.path, Reason.REFUSED, str(refusal)) for each in group]
 
     async def _store(self, path: str, group: Sequence[Candidate], *, is_small: bool) -> list[LeftOut]:
@@ -121,7 +121,7 @@ class Publisher:
         assert added.transaction is not None
         async with added.transaction as transaction:
             files = await self.disk.run(partial(self._describe, group, stored, failures))
-            files = await self.node.namespace.look(partial(self._name_tops, files))
+            files = await self.node.namespace.look(partial(self._assign_top_names, files))
             entries = [each.now for each in files if self.untouched.has(each.now)]
             files = await self._expand_folders([each for each in files if not self.untouched.has(each.now)], failures)
         dags = [(made.built.cid, made.dag) for made in added.files if made.built and made.dag]
@@ -139,7 +139,7 @@ class Publisher:
         )
         if unnamed := [dag for root, dag in dags if self.node.engine.files.get(root) is None]:
             await self.node.writes.committer.discard(all_keys(unnamed).short_keys())
-        await self._mention_links([each.item for each in group if each.item.kind == SYMLINK])
+        await self._warn_of_outside_links([each.item for each in group if each.item.kind == SYMLINK])
         return failures
 
     async def _find_stored(self, items: Sequence[Item]) -> dict[Item, Content]:
@@ -213,7 +213,7 @@ class Publisher:
             return not isinstance(error, FileNotFoundError | NotADirectoryError)
         return True
 
-    def _name_tops(self, files: list[LocalFile], names: ReadTransaction) -> list[LocalFile]:
+    def _assign_top_names(self, files: list[LocalFile], names: ReadTransaction) -> list[LocalFile]:
         """Keep a directory apart from another machine's folder of its name, unless they have a file in common."""
         new: dict[str, list[LocalFile]] = {}
         for each in () if self.folder.to else files:
@@ -245,7 +245,7 @@ class Publisher:
                 files = [each for each in files if each.now.path not in inner]
         return files
 
-    async def _mention_links(self, links: Sequence[Item]) -> None:
+    async def _warn_of_outside_links(self, links: Sequence[Item]) -> None:
         if links and (found := await self.disk.run(lambda: list(filter(self.files.leads_out, links)))):
             more = f"; likewise {len(found) - 1:,} more" if len(found) > 1 else ""
             self.node.say(

@@ -91,7 +91,7 @@ class FolderRegistry:
             self._node.watchers.append(watcher)
             try:
                 if old and old.folder.includes_private_keys and not folder.includes_private_keys:
-                    await watcher.look_for_keys()
+                    await watcher.rescan_for_private_keys()
             finally:
                 self._run_watchers()
             return watcher

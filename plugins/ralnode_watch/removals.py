@@ -1,4 +1,4 @@
-"""`Removals`: finds the files that are in a watched folder, were stored, and have since been removed from the pool.
+"""`RemovalDetector`: finds the files that are in a watched folder, were stored, and have since been removed from the pool.
 
 The scanner cannot notice them, because they still match the index. They are not stored again unasked, or `ralnode rm`
 would undo itself. Instead they are reported until the user stores them again, excludes them or deletes them.
@@ -25,7 +25,7 @@ _PAGE_ENTRIES: Final = 2048
 _WITH_ROOT: Final = "r.root = :root AND r.root != x''"
 
 
-class Removals:
+class RemovalDetector:
     """Compares the index of one folder with the pool's names."""
 
     def __init__(self, publisher: Publisher) -> None:

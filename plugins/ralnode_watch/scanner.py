@@ -17,7 +17,7 @@ from ralnode.files.ingest.model import DIRECTORY, FILE, Item
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes, is_litter
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.walk import stamp_of
-from ralnode_watch.events import ChangeFeed
+from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import FolderFiles
 from ralnode_watch.model import Candidate, LeftOut, Reason, SavedState, WatchedFolder
 from ralnode_watch.privacy import WithheldError
@@ -27,7 +27,7 @@ _CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
 
 
 @dataclass(slots=True)
-class Findings:
+class ScanResult:
     """What a scan has found. It replaces whatever was known of the `examined` paths and in the `listed` directories."""
 
     examined: list[bytes] = field(default_factory=list)
@@ -59,7 +59,7 @@ class Scanner:
         files: FolderFiles,
         saved: SavedState,
         index: FileIndex,
-        feed: ChangeFeed,
+        feed: InotifyMonitor,
         excludes: Excludes,
     ) -> None:
         self.queue: dict[bytes, None] = {b"": None}
@@ -76,9 +76,9 @@ class Scanner:
         self._types: dict[int, str] = {}
         """The file system of each device."""
 
-    def scan(self, paths: Iterable[bytes], gone: Collection[bytes], entries_max: int) -> Findings:
+    def scan(self, paths: Iterable[bytes], gone: Collection[bytes], entries_max: int) -> ScanResult:
         """Examine these paths, then queued directories until so many entries were seen. Raises LocalError."""
-        found = Findings()
+        found = ScanResult()
         self._forget(gone, found)
         self._examine_paths(paths, found)
         if found.linked:
@@ -90,7 +90,7 @@ class Scanner:
         self.is_first &= bool(self.queue)
         return found
 
-    def _examine_paths(self, paths: Iterable[bytes], found: Findings) -> None:
+    def _examine_paths(self, paths: Iterable[bytes], found: ScanResult) -> None:
         for path in paths:
             parent, name = split_local(path)
             found.examined.append(path)
@@ -99,13 +99,13 @@ class Scanner:
             if name == IGNORE_FILE:
                 self.queue[parent] = None
 
-    def _forget(self, paths: Collection[bytes], found: Findings) -> None:
+    def _forget(self, paths: Collection[bytes], found: ScanResult) -> None:
         tops = {path for path in paths if path in self._known}
         if tops:
             found.dropped |= tops
             self._known = {path: each for path, each in self._known.items() if not is_within_any(path, tops)}
 
-    def _list(self, directory: bytes, found: Findings) -> int:
+    def _list(self, directory: bytes, found: ScanResult) -> int:
         """Examine a directory and its entries, and return how many those are."""
         parent = self._known.get(split_local(directory)[0]) if directory else None
         if directory and parent is None:
@@ -127,7 +127,7 @@ class Scanner:
         found.missing += [path for path, entry in entries.items() if entry.presence is Presence.HERE]
         return len(names)
 
-    def _enter(self, directory: bytes, parent: _Directory | None, found: Findings) -> list[bytes]:
+    def _enter(self, directory: bytes, parent: _Directory | None, found: ScanResult) -> list[bytes]:
         self._feed.watch(directory, self._files.watch)  # before the listing, so that nothing falls between the two
         status, names = self._files.enter(directory)
         if parent is not None:
@@ -158,7 +158,7 @@ class Scanner:
                 )
             mounts.remove(name)
 
-    def _examine(self, path: bytes, entry: IndexEntry | None, found: Findings, *, recurses: bool) -> None:
+    def _examine(self, path: bytes, entry: IndexEntry | None, found: ScanResult, *, recurses: bool) -> None:
         try:
             status = self._stat(path)
             if not stat.S_ISDIR(status.st_mode):
@@ -200,7 +200,7 @@ class Scanner:
         if is_excluded is None and not self._folder.includes_hidden and name.startswith(b"."):
             raise WithheldError(Reason.HIDDEN, "its name begins with a dot")
 
-    def _compare(self, path: bytes, status: os.stat_result, entry: IndexEntry | None, found: Findings) -> None:
+    def _compare(self, path: bytes, status: os.stat_result, entry: IndexEntry | None, found: ScanResult) -> None:
         if entry is not None and entry.presence is not Presence.HERE:
             entry = None
         if entry and entry.kind == FILE and entry.stamp == stamp_of(status) and not self._may_be_swapped(path, status):

@@ -1,4 +1,4 @@
-"""`Session`: orders the scanning, publishing and checking of a watched folder while its disk stays the same."""
+"""`WatchSession`: orders the scanning, publishing and checking of a watched folder while its disk stays the same."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from ralnode.api import LocalError
 from ralnode.api.filenames import escape_path
 from ralnode.localfs.excludes import Excludes
 from ralnode_watch.backlog import BATCH_FILES, RETRY_SECONDS, SETTLE_SECONDS, Backlog
-from ralnode_watch.events import ChangeFeed
-from ralnode_watch.files import Disk
+from ralnode_watch.events import InotifyMonitor
+from ralnode_watch.files import DiskIdentity
 from ralnode_watch.model import FolderState, LeftOut, Reason
-from ralnode_watch.originals import Originals
+from ralnode_watch.originals import ReplicationChecker
 from ralnode_watch.publisher import Publisher
-from ralnode_watch.removals import Removals
+from ralnode_watch.removals import RemovalDetector
 from ralnode_watch.scanner import Scanner
 
 RESCAN_SECONDS: Final = 300.0
@@ -41,10 +41,10 @@ class Clock:
     wall_ns: Callable[[], int] = time.time_ns
 
 
-class Session:
+class WatchSession:
     """A stretch of watching without a gap, on one disk."""
 
-    def __init__(self, publisher: Publisher, disk: Disk, clock: Clock, wake: Callable[[], None]) -> None:
+    def __init__(self, publisher: Publisher, disk: DiskIdentity, clock: Clock, wake: Callable[[], None]) -> None:
         self.files = publisher.files
         self.disk = disk
         self.state = FolderState()
@@ -59,10 +59,10 @@ class Session:
         self._run = publisher.disk.run
         self._clock = clock
         excludes = Excludes.of(self._folder.excludes)
-        self.feed = ChangeFeed(clock.seconds, wake)
+        self.feed = InotifyMonitor(clock.seconds, wake)
         self._scanner = Scanner(self._folder, self.files, self._saved, self._index, self.feed, excludes)
-        self._originals = Originals(self._folder, publisher.node, publisher.disk)
-        self._removals = Removals(publisher)
+        self._originals = ReplicationChecker(self._folder, publisher.node, publisher.disk)
+        self._removals = RemovalDetector(publisher)
         self._compare_at = clock.seconds()
         self._gone: set[bytes] = set()
         self._scan_seconds = 0.0
@@ -82,7 +82,7 @@ class Session:
         await self.record_gone()
         await self._publish()
         if not self._scanner.queue and self.backlog.next_due() > self._clock.seconds():
-            await self._tend()
+            await self._run_idle_checks()
         if self._scanner.queue and self.state.waiting_count < _WAITING_MAX:
             return 0
         longest = GATHER_SECONDS if self.feed.dirty or self.feed.vanished else MOUNT_SECONDS
@@ -165,7 +165,7 @@ class Session:
                     self.feed.arrived.pop(path, None)
         self._count()
 
-    async def _tend(self) -> None:
+    async def _run_idle_checks(self) -> None:
         """Do what has to wait until the files that have settled, and so all moves, are published."""
         now = self._clock.seconds()
         if self._saved.is_adopting and not self.state.waiting_count and Reason.REFUSED not in self.state.left_out:

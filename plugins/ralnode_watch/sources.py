@@ -10,10 +10,12 @@ from pathlib import Path
 
 from ralnode.compat.format1.seeds import load_seeds
 from ralnode_watch.model import WatchedFolder
-from ralnode_watch.publisher import Host
+from ralnode_watch.publisher import NodeParts
 
 
-async def identify_sources(node: Host, path: Path, known: WatchedFolder | None, *, is_inherited: bool) -> WatchedFolder:
+async def identify_sources(
+    node: NodeParts, path: Path, known: WatchedFolder | None, *, is_inherited: bool
+) -> WatchedFolder:
     """Return the folder's settings, under the id of `known` if it is that folder.
 
     `is_inherited`: the setting is older than the node's list of folders.

@@ -19,7 +19,7 @@ from typing import Final
 from ralnode.api import LocalError, UsageError
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
-from ralnode_watch.files import Disk, MissingError
+from ralnode_watch.files import DiskIdentity, MissingError
 from ralnode_watch.model import Reason
 from ralnode_watch.privacy import WithheldError
 from ralnode_watch.reader import protocol
@@ -188,12 +188,12 @@ class ReaderFiles:
         self._examined: dict[bytes, Entry] = {}
         """The entries that `describe` may be called for next."""
 
-    def disk(self) -> Disk:
+    def disk(self) -> DiskIdentity:
         self._listed, greeting = {}, self._reader.reconnect()
         top = Entry(*greeting["entry"])
         self._types = {to_bytes(point): kind for point, kind in greeting["types"].items()}
         below = [self._folder / os.fsdecode(point) for point in self._types if point]
-        return Disk(top.device, [top.inode, top.birth_ns], below)
+        return DiskIdentity(top.device, [top.inode, top.birth_ns], below)
 
     def watch(self, directory: bytes, inotify: int) -> int:
         return int(self._reader.ask("watch", directory, inotify)[0]["handle"])
