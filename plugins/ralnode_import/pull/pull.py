@@ -42,7 +42,7 @@ from ralnode.files.write.transaction import WritePath, WriteTransaction
 from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Tally
 from ralnode_import.pull.carstream import CarStream
 
-LOOK_KEYS: Final = 16_384
+LOOKUP_KEYS_MAX: Final = 16_384
 """Leaves looked up in the index at once: more than may be on their way into the store."""
 NODES_READ: Final = 16
 """Nodes read from the store at once: 32 MiB at most."""
@@ -78,7 +78,7 @@ class Pull:
         self._root = b""
         self._size_bytes: int | None = None
         self._top: FsNode | None = None
-        self._came_count = 0
+        self._received_count = 0
         self._done_bytes = 0
         self._total_bytes = 0
         self._is_short_of_room = False
@@ -101,20 +101,20 @@ class Pull:
                 ) from error
             for keys in (dag.interior, dag.leaves.keys):
                 if not (await self._transaction.has(keys)).all():
-                    raise _gone(root)
+                    raise _evicted_error(root)
         return replace(added_by_root(root, dag, options, self._top), transaction=self._transaction)
 
     async def _fetch(self, root: bytes) -> Dag:
         try:
-            await self._nodes(self._root)
+            await self._fetch_interior(self._root)
             await self._transaction.flush()
             dag = await self._walk(root)
             self._check_content(dag.content_bytes)
-            self._at(dag.interior_bytes, dag.interior_bytes + dag.leaves.total_bytes)
+            self._set_progress(dag.interior_bytes, dag.interior_bytes + dag.leaves.total_bytes)
             if self._is_short_of_room:
                 size = WriteSize(dag.content_bytes, dag.leaves.total_bytes, partial(self._measure, dag))
                 await self._transaction.admit(size)
-            await self._leaves(dag.leaves)
+            await self._fetch_leaves(dag.leaves)
         finally:
             await self._transaction.flush(waits=False)  # what came stays as cache, whatever has failed
         await self._transaction.flush()
@@ -124,57 +124,57 @@ class Pull:
         try:
             return await self._transaction.walk_untrusted(root)
         except (MissingBlockError, NotFoundError) as error:
-            raise _gone(root) from error
+            raise _evicted_error(root) from error
 
     # --- nodes ------------------------------------------------------------------------------------------------------
 
-    async def _nodes(self, root: BlockKey) -> None:
+    async def _fetch_interior(self, root: BlockKey) -> None:
         """All dag-pb blocks into the store, the root whatever it is."""
-        waiting, gone_into = [_Node(root, 0)], set[BlockKey]()
-        under_way = set[asyncio.Task[tuple[_Node, list[_Node]]]]()
+        waiting, visited = [_Node(root, 0)], set[BlockKey]()
+        in_flight = set[asyncio.Task[tuple[_Node, list[_Node]]]]()
         count_max = self._writes.untrusted_bounds().interior_count
         try:
-            while waiting or under_way:
+            while waiting or in_flight:
                 at_once = self._client.at_once if len(waiting) < NODES_WAITING_MAX // 10 else 1
                 found: list[tuple[_Node, list[_Node]]] = []
-                if waiting and len(under_way) < at_once:
-                    next_ones = [waiting.pop() for _ in range(min(len(waiting), at_once - len(under_way), NODES_READ))]
-                    nodes = [node for node in dict.fromkeys(next_ones) if node.key not in gone_into]
-                    gone_into.update(node.key for node in nodes)
-                    for node, block in zip(nodes, await self._here(nodes), strict=True):
+                if waiting and len(in_flight) < at_once:
+                    next_ones = [waiting.pop() for _ in range(min(len(waiting), at_once - len(in_flight), NODES_READ))]
+                    nodes = [node for node in dict.fromkeys(next_ones) if node.key not in visited]
+                    visited.update(node.key for node in nodes)
+                    for node, block in zip(nodes, await self._read_stored(nodes), strict=True):
                         if block is None:
-                            under_way.add(asyncio.create_task(self._node(node)))
+                            in_flight.add(asyncio.create_task(self._fetch_node(node)))
                         else:
-                            await self._expect(node.key, block)
-                            found.append((node, await _below(node, block)))
+                            await self._admit_root(node.key, block)
+                            found.append((node, await _child_nodes(node, block)))
                 else:
-                    found = await self._next(under_way)
+                    found = await self._wait_for_any(in_flight)
                 for node, below in found:
                     waiting += below
                     if not below:
-                        gone_into.discard(node.key)  # a large file may have millions of such leaves
-                if len(waiting) > NODES_WAITING_MAX or len(gone_into) > count_max:
+                        visited.discard(node.key)  # a large file may have millions of such leaves
+                if len(waiting) > NODES_WAITING_MAX or len(visited) > count_max:
                     raise DagError("it has too many nodes")
         finally:
-            await _cancel(under_way)
+            await _cancel(in_flight)
 
-    async def _here(self, nodes: Sequence[_Node]) -> Sequence[bytes | None]:
+    async def _read_stored(self, nodes: Sequence[_Node]) -> Sequence[bytes | None]:
         inline = [cids.identity_data(node.key) for node in nodes]
         stored = iter(
             await self._transaction.get_many([n.key for n, data in zip(nodes, inline, strict=True) if data is None])
         )
         return [next(stored) if data is None else data for data in inline]
 
-    async def _node(self, node: _Node) -> tuple[_Node, list[_Node]]:
+    async def _fetch_node(self, node: _Node) -> tuple[_Node, list[_Node]]:
         """Into the store, with as much of what is below it as a CAR brings."""
-        block = await self._by_car(node.key)
+        block = await self._fetch_car(node.key)
         if block is None:
             block = await self._client.block(node.key)
-            await self._expect(node.key, block)
+            await self._admit_root(node.key, block)
             await self._store([Block(node.key, block)])
-        return node, await _below(node, block)
+        return node, await _child_nodes(node, block)
 
-    async def _by_car(self, root: BlockKey) -> bytes | None:
+    async def _fetch_car(self, root: BlockKey) -> bytes | None:
         """The root's block. What is wrong with the rest shows when it is asked for by itself."""
         pieces = self._client.car(root) if self._cars_left > 0 and cids.codec_of(root) == cids.DAG_PB else None
         if pieces is None:
@@ -186,7 +186,7 @@ class Pull:
                     blocks = await asyncio.to_thread(stream.feed, piece)
                     block = stream.root_block  # of a piece that raised nothing
                     if block is not None:
-                        await self._expect(root, block)
+                        await self._admit_root(root, block)
                         if self._is_short_of_room:
                             await self._store([Block(root, block)])
                             break
@@ -199,13 +199,13 @@ class Pull:
             await self._transaction.flush()  # or what is below would be asked for again
         return block
 
-    async def _expect(self, key: BlockKey, block: bytes) -> None:
+    async def _admit_root(self, key: BlockKey, block: bytes) -> None:
         """How much there is to come, by the word of the root. Raises QuotaError if a quota cannot take it."""
         if key == self._root and not self._total_bytes:
             node = self._top = open_node(key, block)
             if node.is_file:
                 self._check_content(node.size_bytes)
-            self._at(self._done_bytes, node.size_bytes or sum(link.tsize for link in node.links()))
+            self._set_progress(self._done_bytes, node.size_bytes or sum(link.tsize for link in node.links()))
             size = WriteSize(self._total_bytes, self._total_bytes)
             if not await self._writes.fits_unmeasured(self._transaction.destination, size):
                 self._is_short_of_room, self._cars_left = True, 0
@@ -228,24 +228,24 @@ class Pull:
 
     # --- leaves -----------------------------------------------------------------------------------------------------
 
-    async def _leaves(self, leaves: LeafKeys) -> None:
+    async def _fetch_leaves(self, leaves: LeafKeys) -> None:
         """Those that are not here, in their order."""
-        under_way = set[asyncio.Task[None]]()
+        in_flight = set[asyncio.Task[None]]()
         try:
-            async for key, promised in self._missing(leaves):
-                under_way.add(asyncio.create_task(self._leaf(key, promised)))
-                if len(under_way) >= self._client.at_once:
-                    await self._next(under_way)
-            while under_way:
-                await self._next(under_way)
+            async for key, promised in self._missing_leaves(leaves):
+                in_flight.add(asyncio.create_task(self._fetch_leaf(key, promised)))
+                if len(in_flight) >= self._client.at_once:
+                    await self._wait_for_any(in_flight)
+            while in_flight:
+                await self._wait_for_any(in_flight)
         finally:
-            await _cancel(under_way)
+            await _cancel(in_flight)
 
-    async def _missing(self, leaves: LeafKeys) -> AsyncIterator[tuple[BlockKey, int | None]]:
+    async def _missing_leaves(self, leaves: LeafKeys) -> AsyncIterator[tuple[BlockKey, int | None]]:
         """Each once, with its size as what links to it has it."""
         asked: set[BlockKey] = set()
-        for start in range(0, len(leaves), LOOK_KEYS):
-            part = leaves[start : start + LOOK_KEYS]
+        for start in range(0, len(leaves), LOOKUP_KEYS_MAX):
+            part = leaves[start : start + LOOKUP_KEYS_MAX]
             here_bytes, wanted = 0, list[tuple[BlockKey, int | None]]()
             for at, (key, found) in enumerate(zip(part, await self._transaction.has(part), strict=True), start):
                 if not found and key not in asked:
@@ -253,12 +253,12 @@ class Pull:
                     wanted.append((key, leaves.size(at)))
                 else:
                     here_bytes += leaves.size(at) or 0
-            self._at(self._done_bytes + here_bytes, self._total_bytes)
+            self._set_progress(self._done_bytes + here_bytes, self._total_bytes)
             for each in wanted:
                 yield each
             asked = set(part)  # those of the part before may be on their way; of older ones the store knows
 
-    async def _leaf(self, key: BlockKey, promised: int | None) -> None:
+    async def _fetch_leaf(self, key: BlockKey, promised: int | None) -> None:
         """`promised`: 0 is what some tools write for the size of a file in a folder."""
         block = await self._client.block(key)
         if promised and cids.codec_of(key) == cids.RAW and len(block) != promised:
@@ -267,22 +267,22 @@ class Pull:
 
     # --- both -------------------------------------------------------------------------------------------------------
 
-    async def _next(self, under_way: set[asyncio.Task[T]]) -> list[T]:
+    async def _wait_for_any(self, in_flight: set[asyncio.Task[T]]) -> list[T]:
         """Waits for one at least, and takes out what is done. Raises what it raised."""
         done = set[asyncio.Task[T]]()
         while not done:
-            count = self._came_count
-            done, _ = await asyncio.wait(under_way, timeout=self._silent_seconds, return_when=asyncio.FIRST_COMPLETED)
-            if not done and count == self._came_count:
-                raise UnavailableError(self._nobody())
-        under_way -= done
+            count = self._received_count
+            done, _ = await asyncio.wait(in_flight, timeout=self._silent_seconds, return_when=asyncio.FIRST_COMPLETED)
+            if not done and count == self._received_count:
+                raise UnavailableError(self._timeout_message())
+        in_flight -= done
         for failure in [task.exception() for task in done]:
             if failure is not None:
                 raise failure
         return [task.result() for task in done]
 
-    def _nobody(self) -> str:
-        if self._came_count:
+    def _timeout_message(self) -> str:
+        if self._received_count:
             return (
                 f"nobody has sent any more of it for {self._silent_seconds:.0f} s. What came stays: run the same command again when "
                 "the machines that have it are online"
@@ -293,14 +293,14 @@ class Pull:
         )
 
     async def _store(self, blocks: Sequence[Block]) -> None:
-        self._came_count += len(blocks)
+        self._received_count += len(blocks)
         async with self._writing:
             await self._transaction.put(blocks, partial(self._stored, sum(len(block.data) for block in blocks)))
 
     def _stored(self, size_bytes: int) -> None:
-        self._at(self._done_bytes + size_bytes, self._total_bytes)
+        self._set_progress(self._done_bytes + size_bytes, self._total_bytes)
 
-    def _at(self, done_bytes: int, total_bytes: int) -> None:
+    def _set_progress(self, done_bytes: int, total_bytes: int) -> None:
         self._done_bytes, self._total_bytes = done_bytes, total_bytes
         self._report(Progress(done_bytes, max(done_bytes, total_bytes) if total_bytes else 0))
 
@@ -310,16 +310,16 @@ class _Node(NamedTuple):
     depth: int
 
 
-async def _below(node: _Node, block: bytes) -> list[_Node]:
+async def _child_nodes(node: _Node, block: bytes) -> list[_Node]:
     """The dag-pb blocks that it links to, the last first. Raises DagError."""
     if node.depth > DAG_DEPTH_MAX:
         raise DagError(f"it has nodes more than {DAG_DEPTH_MAX} deep")
-    work = partial(_linked, node.key, block)
+    work = partial(_child_keys, node.key, block)
     keys = work() if len(block) <= _INLINE_BYTES else await asyncio.to_thread(work)
     return [_Node(key, node.depth + 1) for key in reversed(keys)]
 
 
-def _linked(key: BlockKey, block: bytes) -> list[BlockKey]:
+def _child_keys(key: BlockKey, block: bytes) -> list[BlockKey]:
     links = open_node(key, block).links()
     return list(dict.fromkeys(cids.to_key(link.cid) for link in links if cids.codec_of(link.cid) == cids.DAG_PB))
 
@@ -330,5 +330,5 @@ async def _cancel(tasks: set[asyncio.Task[T]]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _gone(root: bytes) -> UnavailableError:
+def _evicted_error(root: bytes) -> UnavailableError:
     return UnavailableError(f"blocks of {cids.to_text(root)} have gone while it was fetched. Try again")
