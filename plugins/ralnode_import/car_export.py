@@ -1,5 +1,6 @@
-"""Files, folders or any DAG of the cluster, as the bytes of a CARv1: depth first, every block of a DAG once (of one with more than a
-million blocks as often as it is linked to), bounded memory."""
+"""This module streams DAGs of the pool as a CARv1 file, in bounded memory, for `ralnode export`. Blocks come depth
+first, and once for each DAG. In a DAG of more than a million blocks, a block is repeated for every link to it.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +16,9 @@ from ralnode.dag.trustless import Format, GatewayRequest
 
 
 async def car_of(control: NodeApi, roots: Sequence[bytes]) -> AsyncIterator[bytes]:
-    """Pieces of the file, one root after the other. Raises UnavailableError when no live node has a block of it."""
+    """Yield the bytes of a CAR file with these roots, one DAG after the other. Raises UnavailableError if no live node
+    has some block.
+    """
     yield encode_header(roots)
     for root in roots:
         source = control.find(root)

@@ -1,4 +1,6 @@
-"""The blocks of a CAR file into the store, each verified, and a file or folder for every root of it."""
+"""This module is the node's side of `ralnode import`. It verifies and stores the blocks of an uploaded CAR file, and
+checks that each root's DAG is complete. The caller then publishes each root as a file or folder.
+"""
 
 from __future__ import annotations
 
@@ -20,16 +22,16 @@ from ralnode.files.write.sizes import Measurement, WriteSize, given
 from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
 
 READ_BYTES: Final = 4 * MIB
-"""Hashed at once in a thread: 3 ms, which is worth the hop."""
+"""The bytes that one job of a worker thread hashes. That takes about 3 ms, which is worth the switch of threads."""
 
 BLOCK_OVERHEAD_BYTES: Final = 256
 """Reserved beside the file's own bytes, for each block's row in the index."""
 
 MEAN_BLOCK_BYTES: Final = 16 * 1024
-"""Smaller than what any tool cuts; only to reckon how many rows there may be."""
+"""A low estimate of the block size, used only to bound the number of index rows."""
 
 ROOTS_MAX: Final = 1000
-"""Each gets a name."""
+"""The most roots in one CAR file. Each root becomes a name in the pool."""
 
 
 class CarImport:
@@ -107,7 +109,7 @@ async def _checked(transaction: WriteTransaction, root: bytes, options: AddOptio
 
 
 async def _gathered(body: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """In pieces of at least READ_BYTES, but for the last."""
+    """Regroup a stream into pieces of at least READ_BYTES. The last piece may be smaller."""
     gathered = bytearray()
     async for piece in body:
         gathered += piece

@@ -1,4 +1,6 @@
-"""`ralnode import`."""
+"""This module implements `ralnode import`. It checks a CAR file locally and uploads it to the node's `/v1/import` route
+(car_import.py). With `--from-kubo` it hands over to the plugin that provides that option.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +86,9 @@ def command(
 
 
 def _checked(ctx: typer.Context, file: Path, stream: IO[bytes]) -> int:
-    """The size of the file. Raises UsageError for one that no node would take: nothing needs to be stored to find out."""
+    """Verify a CAR file, rewind it and return its size. Raises UsageError for a malformed file, before anything is
+    sent.
+    """
     reader, size_bytes = CarReader(), file.stat().st_size
     with Meter(ctx, f"checking {file.name}", size_bytes) as meter:
         try:

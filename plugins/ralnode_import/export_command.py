@@ -1,4 +1,6 @@
-"""`ralnode export`."""
+"""This module implements `ralnode export`. It writes the CAR stream of the node's `/v1/export` route (car_export.py) to
+a file or to standard output.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,9 @@ from ralnode.control.protocol.frames import Tag
 from ralnode.control.protocol.jsonable import from_jsonable
 
 _TORN_SECTION: Final = b"\x7f\x01"
-"""Announces 127 bytes and has one. CAR has no end mark, so a file that stops between two sections is a valid one."""
+"""A section that announces 127 bytes and has one, written to spoil a failed export. CAR has no end mark, so a file that
+stops between two sections would be valid.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +37,7 @@ class Exported:
     path: str
     root: str
     size_bytes: int
-    """Of the CAR file."""
+    """The size of the CAR file."""
 
 
 def command(

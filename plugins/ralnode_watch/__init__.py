@@ -1,9 +1,12 @@
-"""Watched folders: every file that settles on the disk reaches the pool, or is listed as left out.
+"""This package keeps local folders stored in the pool. Every file that stops changing is stored, or is listed as left
+out with a reason.
 
     events.py  →  scanner.py  →  backlog.py  →  publisher.py  →  reconcile.py
-    what moved    what differs   when it's due  its blocks       its name
+    inotify       compares with  waits until    stores the       writes the
+    events        file index     files settle   blocks           namespace rows
 
-`session.py` runs these in turn, and `folder.py` starts a new session after each gap.
-All of them reach the folder through `files.py`; under the service that leads to `reader/`.
-Nothing here writes to a watched folder or deletes a file from the pool.
+`session.py` runs these stages in turn, and `folder.py` starts a new session whenever events were lost or the disk has
+changed. `registry.py` owns the list of folders. All stages read a folder through `files.py`, which uses `reader/` for a
+folder that root has granted to the system service. Nothing here writes to a watched folder, and deleting a local file
+does not delete it from the pool.
 """

@@ -1,4 +1,6 @@
-"""`Backlog`: the entries of a watched folder that are not in the pool, when each is due, and why not. Pure."""
+"""This module holds the queue of a watched folder's entries that are not in the pool yet. The watch session feeds it
+scan results and takes from it the batches to publish. It does no IO.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ from ralnode_watch.scanner import ScanResult, is_within_any
 SETTLE_SECONDS: Final = 2.0
 """A file is read once it has been still for this long, which also outlasts FAT's coarse dates."""
 BUSY_SECONDS: Final = 10.0
-"""A file that keeps changing for this long is listed."""
+"""A file that keeps changing for this long is listed as left out."""
 RETRY_SECONDS: Final = 10.0
 RETRY_SECONDS_MAX: Final = 300.0
 _RETRY_BYTES_PER_SECOND: Final = 10 * MIB
@@ -27,6 +29,8 @@ _BATCH_BYTES: Final = 256 * MIB
 
 @dataclass(slots=True)
 class _Waiting:
+    """A queued entry, with the time when it began to wait, the time of its next attempt, and its last failure."""
+
     candidate: Candidate
     since: float
     due: float
@@ -34,12 +38,12 @@ class _Waiting:
 
 
 class Backlog:
-    """Times are monotonic seconds."""
+    """The entries that wait to be stored, and the entries that the scanner has skipped. Times are monotonic seconds."""
 
     def __init__(self) -> None:
         self._waiting: dict[bytes, _Waiting] = {}
         self._skipped: dict[bytes, dict[bytes, LeftOut]] = {}
-        """What the scanner leaves out, by directory and path."""
+        """The entries that the scanner has left out, by directory and then by path."""
         self._skipped_counts = Counter[Reason]()
 
     def __contains__(self, path: bytes) -> bool:
@@ -54,7 +58,7 @@ class Backlog:
         return bool(path)
 
     def update(self, found: ScanResult, now: float, wall_ns: int) -> None:
-        """Take in a scan."""
+        """Apply a scan's result, which replaces all that was known about the scanned paths."""
         stale = [path for path in found.examined if path in self._waiting]
         if found.dropped:
             stale += [path for path in self._waiting if is_within_any(path, found.dropped)]
@@ -124,6 +128,9 @@ class Backlog:
 
 
 def _schedule(candidate: Candidate, old: _Waiting | None, now: float, wall_ns: int) -> _Waiting:
+    """Decide when a candidate is due. A change restarts its settling time, and `old` is its earlier place in the
+    queue.
+    """
     stamp = candidate.item.stamp
     if old is None:
         age_seconds = (wall_ns - max(stamp.mtime_ns, stamp.ctime_ns)) / 1e9

@@ -1,4 +1,6 @@
-"""`ralnode watch`."""
+"""This module implements `ralnode watch` and its subcommands, which call the node's `/v1/folders` routes (routes.py).
+When root runs them for the system service, they also grant the folder to the reader (granting.py).
+"""
 
 from __future__ import annotations
 
@@ -261,7 +263,7 @@ def _changes_flags(params: WatchParams, old: FolderLine) -> bool:
 
 
 def _reader_obstacle(known: FoldersAnswer, old: FolderLine | None, folder: Path) -> str:
-    """Say why a folder cannot be granted to the reader now; empty if it can."""
+    """Return why a folder cannot be granted to the reader now, or an empty string if it can."""
     if not known.has_reader:
         return "the service's unit file is from an older release"
     if not folder.is_dir():
@@ -298,7 +300,9 @@ def _absolute(text: str) -> str:
 
 
 def _as_listed(known: FoldersAnswer, path: str) -> str:
-    """Resolve a path here, since a service may not see its links, unless the node lists it as it is."""
+    """Return the path unchanged if the node lists it. Otherwise resolve its symbolic links here, since a service may
+    not see them.
+    """
     return path if any(each.path == path for each in known.folders) else os.path.realpath(path)
 
 
@@ -316,7 +320,9 @@ def _folders(ctx: typer.Context) -> FoldersAnswer:
 
 
 def _folders_to_change(ctx: typer.Context) -> FoldersAnswer:
-    """List the folders. Raises RefusedError, with the command that works, if this user may not change them."""
+    """List the watched folders before a change. Raise RefusedError, naming the sudo command, if this user may not
+    change them.
+    """
     if global_options(ctx).node:
         raise RefusedError("watched folders are changed on their own machine; leave --node out")
     with suppress(RefusedError):

@@ -1,6 +1,8 @@
-"""`InotifyMonitor`: the paths that inotify reports, and whether a name was free for a moment or for longer.
+"""This module collects the inotify events of one watched folder for its watch session. It records which paths have
+changed, and tells an editor's save, which frees a name for a moment, from a deletion.
 
-Each directory is watched as the scanner reaches it, so excluded and unreadable ones cost nothing and spoil nothing.
+The scanner adds each directory to inotify when it reaches it, so excluded and unreadable directories use no watches and
+cause no errors.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ MOMENT_SECONDS: Final = 1.0
 _FROZEN_SECONDS: Final = 2 * MOMENT_SECONDS
 """Events carry no time. After this long without a pulse, as under heavy swapping, their distances are unknown."""
 _PAUSE_SECONDS: Final = 0.05
-"""Between two reads, so that the kernel merges the events of a busy file."""
+"""The pause between two reads of inotify, in which the kernel merges the events of a busy file."""
 _LEFT: Final = int(flags.DELETE | flags.MOVED_FROM)
 _ARRIVED: Final = int(flags.CREATE | flags.MOVED_TO)
 _WRITTEN: Final = int(flags.MODIFY | flags.CLOSE_WRITE | flags.ATTRIB)
@@ -33,13 +35,15 @@ _LIMITS: Final = {errno.ENOSPC: "max_user_watches", errno.EMFILE: "max_user_inst
 
 
 class InotifyMonitor:
-    """For the event loop; `watch` and `unwatch` are for any thread. Paths are relative to the watched folder."""
+    """One inotify instance and the changes that it has reported. Paths are relative to the watched folder. Any thread
+    may call `watch` and `unwatch`; all else belongs to the event loop.
+    """
 
     def __init__(self, now: Callable[[], float], wake: Callable[[], None]) -> None:
         self.failure = ""
         """Why some directories are not watched."""
         self.has_gap = False
-        """Events were lost, or a disk was unmounted: this feed must be replaced."""
+        """Events were lost, the folder was deleted or a disk was unmounted, so this monitor must be replaced."""
         self.dirty: set[bytes] = set()
         self.vanished: dict[bytes, float] = {}
         """Names that have been free for no more than a moment, and since when."""
@@ -161,7 +165,9 @@ class InotifyMonitor:
 
 
 def add_watch(inotify: int, place: bytes) -> int:
-    """Add a directory to an inotify instance, which may be another process's. The caller's rights count. Raises OSError."""
+    """Add a directory to an inotify instance, which may belong to another process, and return the watch descriptor. The
+    caller's permissions apply. Raises OSError.
+    """
     if (handle := int(_ADD_WATCH(inotify, place, int(_MASK)))) < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return handle

@@ -24,7 +24,9 @@ from ralnode_watch.privacy import Privacy, check_not_data_folder
 
 
 class DiskIdentity(NamedTuple):
-    """What is at the folder's path. When any of it changes, watching starts over."""
+    """The device, the inode and birth time (`identity`) and the nested mount points of a watched folder. When any of
+    them changes, a new watch session starts.
+    """
 
     device: int
     identity: list[int]
@@ -40,9 +42,11 @@ class MissingError(LocalError):
 
 
 class FolderFiles(Protocol):
-    """Paths are relative to the folder, and all methods but `close` block.
+    """Read-only access to one watched folder, for the scanner and the publisher. Paths are relative to the folder, and
+    all methods but `close` block.
 
-    An OSError or a WithheldError is always about the entry. Any other LocalError means that nothing could be found out.
+    An OSError or a WithheldError always concerns the entry that was asked for. Any other LocalError says nothing about
+    that entry.
     """
 
     privacy: Privacy

@@ -1,4 +1,7 @@
-"""`FolderWatcher`: the loop of one watched folder. Nothing that a folder can hold, and no fault of its disk, ends it."""
+"""This module holds the task that watches one folder. `FolderRegistry` starts one `FolderWatcher` for each folder. The
+watcher runs one `WatchSession` after another, and turns every error into a reported problem and a retry, so no file and
+no disk fault ends it.
+"""
 
 from __future__ import annotations
 
@@ -29,10 +32,11 @@ _KEY_BYTES_MAX: Final = 256 * 1024
 
 
 class FolderWatcher:
-    """`run` until it is cancelled. `is_new`: the user has only just asked for this folder, so all of it is wanted.
+    """The watcher of one folder. Its `run` method works until it is cancelled.
 
-    With `restores`, the files that were removed from the pool are stored again, once, after the first scan.
-    It asks the `reader` for a folder that root has granted, and reads any other itself.
+    `is_new` means that the user has only just added the folder, so its files are stored even if the pool once had and
+    removed them. With `restores`, files that were removed from the pool are stored again, once, after the first scan.
+    The watcher opens files through `reader` if root has granted the folder, and with the node's own rights otherwise.
     """
 
     def __init__(
@@ -63,7 +67,7 @@ class FolderWatcher:
         self._logged: set[str] = set()
 
     def state(self) -> FolderState:
-        """Return the counts as of the last step. Cheap."""
+        """Return the counts as of the last step, with a problem if the disk seems to hang. This does no IO."""
         state = self._session.state if self._session else self._failure
         since = (
             self._session.scanning_since if self._session and self._disk_check_began is None else self._disk_check_began
@@ -90,7 +94,9 @@ class FolderWatcher:
             await asyncio.to_thread(self._node.file_index.update, self.folder.index_key, state=state)
 
     async def rescan_for_private_keys(self) -> None:
-        """Have the stored files read again that are small enough to be private keys, which only their content shows."""
+        """Mark stored files for rereading if they are small enough to be private keys, since only the content shows a
+        key.
+        """
         index, key, after = self._node.file_index, self.folder.index_key, b""
         while page := await asyncio.to_thread(index.page, key, after, _PAGE_ENTRIES):
             small = [each for each in page if each.kind == FILE and each.stamp.size_bytes <= _KEY_BYTES_MAX]
@@ -168,7 +174,9 @@ class FolderWatcher:
         return self.files.disk()
 
     def choose_files(self) -> None:
-        """Decide who reads the folder; root may change its grant at any time. Blocking. Raises ConfigError."""
+        """Choose between direct access and the reader, since root may change the grant at any time. This blocks, and
+        raises ConfigError if the grants are unreadable.
+        """
         grant = read_grants(self.reader.grants).get(self.folder.path) if self.reader else None
         if grant != self.grant:
             self.files.close()
@@ -178,7 +186,9 @@ class FolderWatcher:
             )
 
     async def _load(self, disk: DiskIdentity) -> Publisher:
-        """Read what is known of the folder. Raises MissingError for an empty mount point."""
+        """Load the folder's saved state, and return a publisher for a new session. Raises MissingError for an empty
+        mount point.
+        """
         folder, index, run = self.folder, self._node.file_index, self._thread.run
         saved = SavedState(**(await run(partial(index.state, folder.index_key)) or {"is_adopting": not self._is_new}))
         seeds = await load_seeds(self._node.storage) if folder.has_seeds and saved.is_adopting else {}

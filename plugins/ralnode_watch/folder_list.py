@@ -1,4 +1,6 @@
-"""The list of watched folders: its file in the data folder, and which folders may be on it together."""
+"""This module reads and writes `watched.json`, the list of watched folders in the data folder, and checks that two
+watched folders do not overlap. `FolderRegistry` is its main user.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,9 @@ _PRIVACY_FIELDS: Final = ("includes_private_keys", "includes_other_users")
 
 
 def read_folders(data_dir: Path) -> list[WatchedFolder] | None:
-    """Read the list; None if there is none yet. Raises ConfigError or LocalError: a node without it would seem healthy."""
+    """Return the saved folders, or None if there is no list yet. An unreadable list raises ConfigError or LocalError,
+    because a node that ignored it would seem healthy.
+    """
     try:
         document = json.loads((data_dir / FILE).read_bytes())
         return [_decode(each | document.get("privacy", {}).get(each["id"], {})) for each in document["folders"]]
@@ -92,5 +96,6 @@ def check_apart(folder: WatchedFolder, others: Iterable[WatchedFolder]) -> None:
 
 
 def _fills(folder: WatchedFolder, pool_path: str) -> bool:
+    """Tell whether a watched folder's target is this pool path, or the folder has a local entry that maps to it."""
     below = unescape_path(pool_path.removeprefix(folder.to).lstrip("/"))
     return is_within(pool_path, folder.to) and (not below or os.path.lexists(folder.local(below)))

@@ -1,4 +1,7 @@
-"""Opens the folders of `ralnode watch add` to a service, by granting them to the reader. No permission changes. For root."""
+"""This module lets the system service read a user's folder without changing any file permission. It records a grant,
+which is root's consent that the reader may open that folder as its owner. `ralnode watch` and the installer call it, as
+root.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +27,8 @@ _NO_GROUP: Final = 65534
 
 @dataclass(frozen=True, slots=True)
 class Service:
+    """An installed ralnode system service, identified by its configuration file, and its grants."""
+
     layout: Layout
     config: Path
 

@@ -1,4 +1,6 @@
-"""`ralnode watch left-out`."""
+"""This module implements `ralnode watch left-out`. It pages through each node's `left_out` command
+(left_out_handler.py) and prints the watched files that are not in the pool, with the reasons.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +24,8 @@ _PAGES_MAX: Final = 2000
 
 @dataclass(slots=True)
 class Machine:
+    """One node's watched folders and left-out files, as they are printed."""
+
     name: str
     id: str
     folders: tuple[FolderSummary, ...] = ()

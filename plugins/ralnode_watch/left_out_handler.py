@@ -1,4 +1,6 @@
-"""The command `left_out`: lists, in pages, what this node's watched folders hold and the pool does not."""
+"""This module answers the node's `left_out` command, which lists in pages the files of its watched folders that are not
+in the pool. `ralnode watch left-out` and the web page call it.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ class LeftOutParams:
     all: bool = False
     """Also list what is excluded or hidden."""
     start: str = ""
-    """What the page before said in `next`."""
+    """The `next` value of the previous page, or empty for the first page."""
     limit: int = _PAGE_FILES_MAX
 
     def __post_init__(self) -> None:

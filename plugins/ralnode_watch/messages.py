@@ -1,4 +1,6 @@
-"""The requests and answers of `ralnode watch`, shared by the command line and the node."""
+"""This module defines the JSON requests and answers of the `/v1/folders` routes, which `ralnode watch` (command.py)
+sends to the node (routes.py).
+"""
 
 from __future__ import annotations
 
@@ -7,7 +9,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class WatchParams:
-    """Adds a folder, or changes one that is watched. None keeps a setting, or takes its default."""
+    """A request to watch a folder, or to change or move a watched one. None keeps a setting, or takes its default."""
 
     path: str
     to: str | None = None
@@ -37,6 +39,8 @@ class UnlinkParams:
 
 @dataclass(frozen=True, slots=True)
 class FolderLine:
+    """The settings and the state of one watched folder, as `ralnode watch list` shows them."""
+
     id: str
     path: str
     to: str
@@ -68,7 +72,7 @@ class FoldersAnswer:
     may_change: bool
     """Whether the user who asks may change the list."""
     pid: int
-    """Of the node, by which its systemd unit is found."""
+    """The node's process ID, by which the command finds its systemd unit."""
     has_reader: bool = False
     """Whether the node's unit gives it a reader."""
 

@@ -1,4 +1,6 @@
-"""The values of watching: a folder's settings, what was found in it, and what it reports."""
+"""This module defines the values that the stages of watching share: a folder's settings and saved state, the entries
+that a scan finds, and the reasons why an entry is not in the pool.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +16,15 @@ from ralnode.files.ingest.model import Item
 from ralnode.namespace.model.rows import joined
 
 DISPLACED: Final = b"\0"
-"""Follows the path in the index of a file whose name was reused before its copies were confirmed. No real name has it."""
+"""A separator that no real name contains. When a file's name is reused before its replicas are confirmed, its index
+entry moves to its path plus this separator and its digest.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class WatchedFolder:
+    """The settings of one watched folder, as they are saved in `watched.json`."""
+
     id: str
     """Stays the same when the folder moves to another disk."""
     path: Path
@@ -26,10 +32,12 @@ class WatchedFolder:
     """The folder in the pool that gets its contents; empty is the top."""
     excludes: tuple[str, ...] = ()
     includes_hidden: bool = True
-    """Store hidden files, and skip litter. False is what earlier releases did: the reverse of both."""
+    """If true, hidden files are stored and system litter is skipped. If false, as in earlier releases, names that begin
+    with a dot are skipped and other litter is stored.
+    """
     follows_top_links: bool = False
     has_seeds: bool = False
-    """An earlier release watched it: see `upgrade/seeds.py`."""
+    """An earlier release watched this folder, and may have left records (seeds) of what it published."""
     includes_private_keys: bool = True
     includes_other_users: bool = True
     """These two flags apply only while the node reads the folder itself. The reader obeys those of its grant."""
@@ -45,7 +53,7 @@ class WatchedFolder:
 
 @dataclass(slots=True)
 class SavedState:
-    """What the index keeps about a watched folder as a whole."""
+    """The state of a watched folder as a whole, which is saved in the file index."""
 
     is_adopting: bool = True
     """Its files were published before there was an index, so any kept version counts as published."""

@@ -1,6 +1,8 @@
-"""`ReplicationChecker`: until its copies are made, a watched file is the only home of its blocks.
+"""This module checks that watched files really are replicated. A large file may at first be only linked, so the user's
+original is the only home of its blocks until replicas are made.
 
-This finds the files that left the disk too early, and those on the disk that can give the pool back what it has lost.
+The watch session uses it to find files that left the disk too early, and files on the disk that can restore blocks
+which the pool has lost.
 """
 
 from __future__ import annotations
@@ -30,6 +32,10 @@ _PAGE_ENTRIES: Final = 4096
 
 @dataclass(frozen=True, slots=True)
 class ReplicationChecker:
+    """Compares one folder's file index with the blocks that the pool holds. `disk` is the thread for calls that may
+    hang.
+    """
+
     folder: WatchedFolder
     node: NodeParts
     disk: Workers
@@ -85,7 +91,9 @@ class ReplicationChecker:
         return found | _having(table, roots, state)
 
     async def _incomplete(self, roots: set[Root]) -> dict[Root, str]:
-        """Return the contents that a file of the pool has and that lack a block, each with the path of such a file."""
+        """Return the contents that a live file refers to and that lack a replica of some block, each with the path of
+        such a file.
+        """
         lacking = roots - await self.node.namespace.copies.whole(roots)
         return await self.node.namespace.look(partial(live_paths, lacking)) if lacking else {}
 

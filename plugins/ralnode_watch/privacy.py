@@ -1,4 +1,7 @@
-"""Which entries of a watched folder are withheld unless the user asks for them: private keys and other users' files."""
+"""This module decides which entries of a watched folder are withheld unless the user asks for them: private keys and
+other users' files. A node's data folder is always withheld. Both direct access (files.py) and the reader apply these
+checks.
+"""
 
 from __future__ import annotations
 

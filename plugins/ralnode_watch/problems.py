@@ -1,4 +1,6 @@
-"""`WatchProblems`: turns the state of the watched folders into problems for the status."""
+"""This module turns the state of the watched folders into the problems that the node reports in its record and
+status.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,9 @@ _KINDS: Final = {
 
 
 class WatchProblems:
-    """A source of problems. It looks for examples only when a watcher has counted again."""
+    """A callable that yields the problems of all watchers. It caches each watcher's problems until its state changes,
+    since finding an example file is costly.
+    """
 
     def __init__(self, watchers: Callable[[], Iterable[FolderWatcher]]) -> None:
         self._watchers = watchers

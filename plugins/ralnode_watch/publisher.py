@@ -1,6 +1,8 @@
-"""`Publisher`: reads a batch of a watched folder's files, commits them, and then records them in the index.
+"""This module stores a batch of a watched folder's files for the watch session. It ingests their blocks, commits their
+rows as `Reconciler` decides, and then records them in the file index.
 
-A kill between the commit and the record is harmless: the file is read again, and the pool has its content.
+A crash between the commit and the index update is harmless: the file is read again, and the pool already has its
+content.
 """
 
 from __future__ import annotations
@@ -61,7 +63,9 @@ class NodeParts(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Publisher:
-    """One per watched folder. `disk` is the thread for calls that may hang with that folder's disk."""
+    """The writer of one watched folder's files. `disk` is the thread for calls that may hang with that folder's disk.
+    `untouched` knows the files that an earlier release published and that have not changed since.
+    """
 
     folder: WatchedFolder
     files: FolderFiles

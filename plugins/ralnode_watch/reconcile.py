@@ -1,6 +1,7 @@
-"""What a file that was read from a watched folder does to the pool. The table of cases is in docs/watching.md.
+"""This module decides how a file from a watched folder changes the namespace: it becomes a new file, a new version or a
+move, or it is kept beside a different file of the same name. docs/watching.md has the table of cases.
 
-It runs inside the transaction of the names, so nothing can change between the decision and the write.
+The publisher runs it inside the namespace transaction, so nothing can change between the decision and the write.
 """
 
 from __future__ import annotations
@@ -42,7 +43,10 @@ class LocalFile(NamedTuple):
 
 
 class Reconciler:
-    """Applies one batch. `is_adopting`: see `SavedState`. `origin` begins that of each new top-level name."""
+    """Applies one batch of local files to the namespace. `to` is the target folder in the pool. `origin` identifies
+    this machine and folder, and is recorded for each new top-level name. With `is_adopting`, any kept version of a file
+    counts as already published.
+    """
 
     def __init__(self, batch: WriteBatch, machine: str, origin: str, to: str, *, is_adopting: bool) -> None:
         self._batch = batch
@@ -54,7 +58,7 @@ class Reconciler:
         self._parents: set[str] = set()
         self._vacated: set[str] = set()
         self._notes: dict[str, str] = {}
-        """By the path that each tells of."""
+        """Messages about files that got another name, by that name."""
         self._set_aside: dict[Id, str] = {}
         """Where this batch has put a version that was in the way. In a chain of renames, it moves on from there."""
 

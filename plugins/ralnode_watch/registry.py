@@ -1,4 +1,7 @@
-"""`FolderRegistry`: keeps the saved list of watched folders and `node.watchers` in step. It checks nobody's rights."""
+"""This module adds, changes and removes a node's watched folders. It keeps the saved list (folder_list.py) and the
+running watchers in step. The node starts it, and the control routes call it after they have checked the caller's
+rights.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,9 @@ _FLAG_PREFIX: Final = "sources-"
 
 
 class FolderRegistry:
-    """Call `start` on an open node, and `close` before that closes. Every change is durable on return."""
+    """The owner of a node's watchers. Call `start` on an open node, and `close` before the node closes. Every change is
+    durable on return.
+    """
 
     def __init__(self, node: Node) -> None:
         self.reader = ReaderAddress.from_environment(os.environ)

@@ -1,7 +1,8 @@
-"""`POST /v1/folders/{list,add,remove,unlink}`: the watched folders. These are no commands, so no peer, page or key reaches them.
+"""This module serves `POST /v1/folders/{list,add,remove,unlink}` on the control socket, for `ralnode watch`. They are
+routes rather than node commands, so that no peer, web page or access key can reach them.
 
-Only root and the node's own user change the list. A lent descriptor, as for `add --link`, would prove nothing about the
-files below a folder, or about those that come later.
+Only root and the node's own user may change the list. Passing a file descriptor, as `add --link` does, would not prove
+that the caller may read the files below a folder, or those that come later.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""`Scanner`: compares directories with the index. It reads no content and writes nothing. Blocking."""
+"""This module compares a watched folder's directories with the file index, and reports new, changed, missing and
+skipped entries. The watch session calls it in a worker thread, since it blocks. It reads no content except ignore
+files, and writes nothing to disk.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ class ScanResult:
     examined: list[bytes] = field(default_factory=list)
     listed: set[bytes] = field(default_factory=set)
     dropped: set[bytes] = field(default_factory=set)
-    """Directories below which nothing is looked at any more."""
+    """Directories whose subtrees are no longer scanned."""
     candidates: list[Candidate] = field(default_factory=list)
     replaced: list[bytes] = field(default_factory=list)
     """Candidates that are not the indexed file, by inode and birth time."""
@@ -51,7 +54,9 @@ class _Directory(NamedTuple):
 
 
 class Scanner:
-    """Lives as long as its feed."""
+    """An incremental scan of one folder. It adds each directory to the inotify monitor, and must be replaced together
+    with that monitor.
+    """
 
     def __init__(
         self,
@@ -65,7 +70,7 @@ class Scanner:
         self.queue: dict[bytes, None] = {b"": None}
         """Directories to list, with all below them."""
         self.is_first = True
-        """Until the queue has been empty once."""
+        """True until the first full scan has ended."""
         self._folder = folder
         self._files = files
         self._saved = saved

@@ -1,4 +1,6 @@
-"""`WatchSession`: orders the scanning, publishing and checking of a watched folder while its disk stays the same."""
+"""This module schedules the work on one watched folder: scanning, publishing settled files, and checking for removed or
+unreplicated files when idle. `FolderWatcher` calls `WatchSession.step` in a loop.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +24,13 @@ from ralnode_watch.removals import RemovalDetector
 from ralnode_watch.scanner import Scanner
 
 RESCAN_SECONDS: Final = 300.0
-"""Between two scans of everything: network mounts and hard links report no changes."""
+"""The interval between full scans, which are needed because network mounts and hard links report no changes."""
 _POLL_SECONDS: Final = 10.0
-"""Likewise when inotify fails."""
+"""The interval between full scans when inotify fails."""
 _SCAN_SHARE: Final = 0.05
-"""Of all time, at most this much goes into such scans."""
+"""The largest fraction of time that full scans, and each periodic check, may take."""
 MOUNT_SECONDS: Final = 2.0
-"""Between two looks at whether a disk has come or gone."""
+"""The interval between checks of whether a disk was mounted or unmounted."""
 GATHER_SECONDS: Final = 0.2
 """Events that follow each other within this time make one round."""
 _WAITING_MAX: Final = 4 * BATCH_FILES
@@ -42,7 +44,7 @@ class Clock:
 
 
 class WatchSession:
-    """A stretch of watching without a gap, on one disk."""
+    """One period of watching, which lasts while no inotify event is lost and the folder stays on the same disk."""
 
     def __init__(self, publisher: Publisher, disk: DiskIdentity, clock: Clock, wake: Callable[[], None]) -> None:
         self.files = publisher.files

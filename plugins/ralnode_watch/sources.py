@@ -1,4 +1,7 @@
-"""The folder of `sources_dir` or a single `--sources`: tells whether it is new, has moved, or is an earlier release's."""
+"""This module identifies the folder that the setting `sources_dir`, or a single `--sources`, names. At start,
+`FolderRegistry` asks it whether that folder is new, is a known folder that has moved, or was watched by an earlier
+release.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,9 @@ async def identify_sources(
 
 
 def is_sources(folder: WatchedFolder) -> bool:
-    """Tell whether this is that folder; no other follows links."""
+    """Tell whether a folder comes from `sources_dir` or a single `--sources`. Only that folder follows top-level
+    symbolic links.
+    """
     return folder.follows_top_links
 
 

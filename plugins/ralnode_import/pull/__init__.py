@@ -1,7 +1,8 @@
-"""`ralnode add --from PLACE CID`: a DAG from elsewhere into the store, verified block by block, resumable.
+"""This package pulls a DAG from outside the pool, for `ralnode add --from PLACE CID`. Every block is verified, and an
+interrupted pull can resume.
 
-puller.py chooses the client: that of a gateway plugin, or gateway.py for HTTP (client.py does the blocking
-work). pull.py is the same for all; carstream.py takes from a CAR what belongs to the DAG.
+puller.py chooses a block client: that of a gateway plugin for IPFS nodes, or gateway.py for HTTP, whose blocking work
+is in client.py. pull.py walks the DAG with either client, and carstream.py filters the CAR streams that it receives.
 """
 
 from ralnode_import.pull.puller import Puller

@@ -1,6 +1,8 @@
-"""From a CAR that a stranger sends: those blocks that belong to the DAG that was asked for, each verified. No IO.
+"""This module filters an untrusted CAR stream for pull.py, and keeps only verified blocks of the requested DAG. It does
+no IO.
 
-A block belongs to it if one before it links to it. Others are left out, and too many of them end the reading.
+A block belongs to the DAG if it is the root or an earlier block links to it. Other blocks are dropped, and too many of
+them raise DagError.
 """
 
 from __future__ import annotations
@@ -25,14 +27,16 @@ class CarStream:
     def __init__(self, root: bytes) -> None:
         self._reader = CarReader()
         self._expected: dict[bytes, int | None] = {cids.to_key(root): None}
-        """Key -> how many bytes of content its parent promises, where it does."""
+        """The keys of the blocks that are still to come, each with the content size that its parent states, if any."""
         self._foreign_count = 0
         self._foreign_bytes = 0
         self.root_block: bytes | None = None
         self.root = cids.to_key(root)
 
     def feed(self, piece: bytes) -> list[Block]:
-        """Those that are complete with it, in order. Raises DagError; nothing of the piece may be kept then."""
+        """Return the DAG's blocks that this piece completes, in order. If this raises DagError, keep nothing of the
+        piece.
+        """
         return [block for block in self._reader.feed(piece) if self._belongs(block)]
 
     def finish(self) -> None:

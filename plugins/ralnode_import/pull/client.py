@@ -1,7 +1,9 @@
-"""HTTP to a trustless gateway, or to the RPC of a Kubo: single blocks and CARs. Blocking; called in threads, one connection for each.
+"""This module is a blocking HTTP client that fetches blocks and CAR streams from a trustless IPFS gateway or Kubo's
+RPC, and small documents from any web server. gateway.py and download.py call it in threads, each request on its own
+connection.
 
-Sends no cookies and no credentials. Everything that comes is bounded: sizes, redirects, the time of a block, the pauses of a
-stream, how often it is tried again. Blocks are verified here.
+It sends no cookies, and sends credentials only to the origin that they were given for. Sizes, redirects, retries, the
+time for a block and the pace of a stream are all bounded. Single blocks are verified here, but CAR streams are not.
 """
 
 from __future__ import annotations
@@ -50,7 +52,9 @@ _NOT_THERE: Final = (404, 410, 451)
 
 
 class BlockingClient:
-    """May be used from several threads at once. `GatewayClient` in gateway.py is for the event loop."""
+    """A thread-safe client of one server, which reuses idle connections. `GatewayClient` wraps it for the event
+    loop.
+    """
 
     def __init__(
         self,
@@ -78,7 +82,7 @@ class BlockingClient:
         self._sleep = sleep or self._closed.wait
 
     def close(self) -> None:
-        """A reader that still waits gets an error at once."""
+        """Close all connections. A thread that is still reading gets an error at once."""
         self._closed.set()
         with self._lock:
             connections, self._idle = [*self._idle, *self._used], []
@@ -86,7 +90,9 @@ class BlockingClient:
             _cut(connection)
 
     def block(self, key: bytes) -> bytes:
-        """Verified. Raises NotFoundError, UnavailableError, BadBlockError, PeerError."""
+        """Fetch and verify one block, with retries. Raises NotFoundError, UnavailableError, RefusedError, BadBlockError
+        or PeerError.
+        """
         text = cids.to_text((self._uses_v0 and cids.to_v0(key)) or key)
         path = self._address.path + self._dialect.path.format(text)
         for attempt in range(TRIES_MAX):
@@ -158,7 +164,7 @@ class BlockingClient:
         return bytes(data)
 
     def _piece(self, response: http.client.HTTPResponse) -> bytes:
-        """Empty at the end."""
+        """Read the next piece of a response, or empty bytes at its end."""
         try:
             piece = response.read1(PIECE_BYTES)
         except (OSError, http.client.HTTPException, ValueError) as error:
@@ -171,7 +177,7 @@ class BlockingClient:
     def _answer(
         self, path: str, accept: str, more: Mapping[str, str] | None = None
     ) -> Iterator[http.client.HTTPResponse]:
-        """One with status 200; redirects are followed."""
+        """Send a request, follow redirects, and yield a response that the dialect accepts."""
         address, asked = self._address, path
         for _ in range(REDIRECTS_MAX + 1):
             connection = self._connection(address)
@@ -222,7 +228,7 @@ class BlockingClient:
             raise _LaterError(f"{address} does not answer: {_reason(error)}{hint}", RECONNECT_SECONDS) from None
 
     def _dial(self, address: GatewayAddress) -> socket.socket:
-        """By itself, since http.client would look the name up again."""
+        """Open the socket here, since http.client would resolve the host name again."""
         plain = socket.create_connection((self._dialled or address.host, address.port), CONNECT_SECONDS)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if address.scheme == "http":

@@ -1,4 +1,6 @@
-"""`GatewayClient`: blocks and CARs of a trustless gateway, for the event loop. The blocking work is in client.py."""
+"""This module adapts the blocking HTTP client (client.py) to the asynchronous `BlockClient` interface that a pull uses,
+by running its calls in a pool of threads.
+"""
 
 from __future__ import annotations
 
@@ -56,14 +58,16 @@ class GatewayClient:
 
 
 class _Gatherer:
-    """Small pieces into large ones. What came before a failure is handed out before it is raised."""
+    """Joins the small pieces of a stream into large ones. Data that arrived before a failure is returned before the
+    failure is raised.
+    """
 
     def __init__(self, pieces: Iterator[bytes]) -> None:
         self._pieces = pieces
         self._failure: PeerError | None = None
 
     def take(self) -> bytes:
-        """Empty at the end."""
+        """Return the next large piece, or empty bytes at the end."""
         if self._failure is not None:
             raise self._failure
         gathered = bytearray()

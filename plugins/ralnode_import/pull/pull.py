@@ -1,8 +1,9 @@
-"""`Pull`: a DAG from elsewhere into the store, and then it is a file or folder like any other.
+"""This module fetches one DAG from outside the pool into a write transaction. `Puller` runs it, and its caller
+publishes the result as an ordinary file or folder.
 
-Its nodes are fetched from the root down, several at once. One that is missing is asked for with all that is below it, as a CAR, if the
-client makes such. Then the DAG is walked in the store, and the leaves that are missing are fetched. What is here is not asked for again, so
-the same command goes on where an earlier one stopped. What a pull that failed has left is cache: it goes when room is needed.
+Interior nodes are fetched from the root down, several at once. A missing node is requested with its whole subtree as a
+CAR, if the client supports that. Then the DAG is walked in the store, and the missing leaves are fetched. Stored blocks
+are not requested again, so repeating a pull resumes it. A failed pull leaves only cached blocks.
 
 If the size that the root states does not fit, no CAR is read. The interior nodes then show which leaves are new, before
 any leaf is fetched.
@@ -129,7 +130,7 @@ class Pull:
     # --- nodes ------------------------------------------------------------------------------------------------------
 
     async def _fetch_interior(self, root: BlockKey) -> None:
-        """All dag-pb blocks into the store, the root whatever it is."""
+        """Store the root and all dag-pb blocks below it."""
         waiting, visited = [_Node(root, 0)], set[BlockKey]()
         in_flight = set[asyncio.Task[tuple[_Node, list[_Node]]]]()
         count_max = self._writes.untrusted_bounds().interior_count
@@ -166,7 +167,7 @@ class Pull:
         return [next(stored) if data is None else data for data in inline]
 
     async def _fetch_node(self, node: _Node) -> tuple[_Node, list[_Node]]:
-        """Into the store, with as much of what is below it as a CAR brings."""
+        """Store a node, and as much of its subtree as a CAR brings. Return the node and its dag-pb children."""
         block = await self._fetch_car(node.key)
         if block is None:
             block = await self._client.block(node.key)
@@ -175,7 +176,9 @@ class Pull:
         return node, await _child_nodes(node, block)
 
     async def _fetch_car(self, root: BlockKey) -> bytes | None:
-        """The root's block. What is wrong with the rest shows when it is asked for by itself."""
+        """Store a subtree from a CAR, and return its root block if that arrived. Blocks that are missing or bad are
+        requested singly later.
+        """
         pieces = self._client.car(root) if self._cars_left > 0 and cids.codec_of(root) == cids.DAG_PB else None
         if pieces is None:
             return None
@@ -200,7 +203,9 @@ class Pull:
         return block
 
     async def _admit_root(self, key: BlockKey, block: bytes) -> None:
-        """How much there is to come, by the word of the root. Raises QuotaError if a quota cannot take it."""
+        """Take the total size from the root block, and ask for admission. Raises QuotaError if a quota cannot
+        take it.
+        """
         if key == self._root and not self._total_bytes:
             node = self._top = open_node(key, block)
             if node.is_file:
@@ -229,7 +234,7 @@ class Pull:
     # --- leaves -----------------------------------------------------------------------------------------------------
 
     async def _fetch_leaves(self, leaves: LeafKeys) -> None:
-        """Those that are not here, in their order."""
+        """Fetch the leaves that the store lacks, in order."""
         in_flight = set[asyncio.Task[None]]()
         try:
             async for key, promised in self._missing_leaves(leaves):
@@ -242,7 +247,7 @@ class Pull:
             await _cancel(in_flight)
 
     async def _missing_leaves(self, leaves: LeafKeys) -> AsyncIterator[tuple[BlockKey, int | None]]:
-        """Each once, with its size as what links to it has it."""
+        """Yield each missing leaf once, with the size that its parent states."""
         asked: set[BlockKey] = set()
         for start in range(0, len(leaves), LOOKUP_KEYS_MAX):
             part = leaves[start : start + LOOKUP_KEYS_MAX]
@@ -268,7 +273,9 @@ class Pull:
     # --- both -------------------------------------------------------------------------------------------------------
 
     async def _wait_for_any(self, in_flight: set[asyncio.Task[T]]) -> list[T]:
-        """Waits for one at least, and takes out what is done. Raises what it raised."""
+        """Wait for at least one task, remove the finished tasks and return their results. Raises a task's error, or
+        UnavailableError if no block arrives in time.
+        """
         done = set[asyncio.Task[T]]()
         while not done:
             count = self._received_count
@@ -311,7 +318,7 @@ class _Node(NamedTuple):
 
 
 async def _child_nodes(node: _Node, block: bytes) -> list[_Node]:
-    """The dag-pb blocks that it links to, the last first. Raises DagError."""
+    """Return the dag-pb children of a node, the last one first. Raises DagError if the DAG is too deep."""
     if node.depth > DAG_DEPTH_MAX:
         raise DagError(f"it has nodes more than {DAG_DEPTH_MAX} deep")
     work = partial(_child_keys, node.key, block)

@@ -1,4 +1,6 @@
-"""`Puller`: who brings the blocks of a pull: a gateway over HTTP, or the gateway plugin that speaks with IPFS nodes."""
+"""This module is the entry to pulling, for the `/v1/add-from` route and `NodeApi.pull`. It chooses a client for the
+places that the user has named, either HTTP or the gateway plugin that speaks to IPFS nodes, and runs a `Pull` with it.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +54,7 @@ class Puller:
     def _client(
         self, root: bytes, places: Sequence[str], *, insecure: bool, dialled: str
     ) -> tuple[BlockClient, float | None]:
-        """With how long it may be silent, if it does not see to that itself."""
+        """Return a client and its idle timeout in seconds, which is None if the client has its own."""
         if not 0 < len(places) <= PLACES_MAX:
             raise UsageError(f"{len(places)} places to fetch from: name one to {PLACES_MAX}")
         if len(places) == 1 and places[0] != ANYONE and not places[0].startswith("/"):

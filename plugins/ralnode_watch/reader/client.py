@@ -1,6 +1,7 @@
-"""`ReaderFiles`: the node's side of the reader.
+"""This module is the node's client of the reader. `ReaderFiles` gives a watcher the same access to a folder as
+`DirectFiles`, through requests on the reader's socket.
 
-Trouble with the reader is always a ReaderError and never an OSError, so that it cannot be taken for a deleted file.
+A fault of the reader is always a ReaderError and never an OSError, so that it cannot be mistaken for a deleted file.
 """
 
 from __future__ import annotations

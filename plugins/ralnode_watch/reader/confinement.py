@@ -1,4 +1,6 @@
-"""Locks a process of the reader into one folder, as that folder's owner. There is no way back."""
+"""This module confines a child process of the reader to one watched folder with chroot, and makes it run as that
+folder's owner. server.py calls it once for each connection, and it cannot be undone.
+"""
 
 from __future__ import annotations
 

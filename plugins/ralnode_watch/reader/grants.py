@@ -1,4 +1,6 @@
-"""The folders that root has opened to a service, in `/etc/ralnode/UNIT.grants`. The service cannot write that file."""
+"""This module reads and writes grants, which list the folders that root allows the reader to open for a service. They
+are kept in `/etc/ralnode/UNIT.grants`, which `sudo ralnode watch add` writes and the service cannot.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The process of ralnode-reader.service. It runs as root and reads no request; each connection gets a confined child."""
+"""This module is the main program of ralnode-reader.service, which opens users' watched files for the node. The parent
+runs as root and parses no request. For each connection from the node's user it forks a child, which checks the grant,
+confines itself to the folder, and answers requests.
+"""
 
 from __future__ import annotations
 
