@@ -41,7 +41,7 @@ class InotifyMonitor:
 
     def __init__(self, now: Callable[[], float], wake: Callable[[], None]) -> None:
         self.failure = ""
-        """Why some directories are not watched."""
+        """The reason why some directories are not watched, or empty if all are."""
         self.has_gap = False
         """Events were lost, the folder was deleted or a disk was unmounted, so this monitor must be replaced."""
         self.dirty: set[bytes] = set()

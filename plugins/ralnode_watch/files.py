@@ -81,7 +81,7 @@ class FolderFiles(Protocol):
         """Tell whether a symbolic link points to something outside the folder."""
 
     def release(self) -> None:
-        """Let go of the folder until the next call, so that its disk can be unmounted."""
+        """Close any handle on the folder until the next call, so that its disk can be unmounted."""
 
     def close(self) -> None: ...
 

@@ -54,7 +54,7 @@ class FolderWatcher:
         self.grant: Grant | None = None
         self.files: FolderFiles = DirectFiles(folder)
         self.restored_count: int | None = None if restores else 0
-        """How many removed files are stored again. None while they are still to be found."""
+        """The number of removed files that are stored again, or None until the first scan has found them."""
         self._node = node
         self._is_new = is_new
         self._knows_removed = False

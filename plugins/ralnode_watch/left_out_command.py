@@ -31,7 +31,7 @@ class Machine:
     folders: tuple[FolderSummary, ...] = ()
     files: list[LeftOutFile] = field(default_factory=list)
     error: str = ""
-    """Why its list is missing or incomplete."""
+    """The reason why this node's list is missing or incomplete."""
 
 
 def command(

@@ -25,7 +25,7 @@ _PAGE_CHARACTERS_MAX: Final = 100_000
 @dataclass(frozen=True, slots=True)
 class LeftOutParams:
     all: bool = False
-    """Also list what is excluded or hidden."""
+    """If true, excluded and hidden files are listed too."""
     start: str = ""
     """The `next` value of the previous page, or empty for the first page."""
     limit: int = _PAGE_FILES_MAX

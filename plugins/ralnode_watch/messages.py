@@ -21,7 +21,9 @@ class WatchParams:
     private_keys: bool | None = None
     other_users: bool | None = None
     keeps_removed: bool | None = None
-    """Whether the flags of a grant change, so that removed files stay out. The node cannot tell, since root writes the grant first."""
+    """True if the flags of a grant change, so that removed files must not be stored again. The node cannot see this
+    itself, since root writes the grant first.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +65,7 @@ class FolderLine:
     removed_count: int | None = 0
     """The files of `left_out_count` that were removed from the pool. None until the first scan has ended."""
     restored_count: int | None = 0
-    """How many removed files the last `watch add` stores again. None while it has yet to find them."""
+    """The number of removed files that the last `watch add` stores again, or None until they are found."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,4 +82,6 @@ class FoldersAnswer:
 @dataclass(frozen=True, slots=True)
 class LinkedAnswer:
     uncopied_count: int | None
-    """How many contents would be incomplete without the files that this node has linked. None while that is unknown."""
+    """The number of contents that would be incomplete without this node's linked blocks, or None while that is
+    unknown.
+    """

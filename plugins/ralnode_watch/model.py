@@ -56,13 +56,13 @@ class SavedState:
     """The state of a watched folder as a whole, which is saved in the file index."""
 
     is_adopting: bool = True
-    """Its files were published before there was an index, so any kept version counts as published."""
+    """The folder's files may have been published before this index existed, so any kept version counts as published."""
     identity: list[int] = field(default_factory=list)
     """Inode and birth time of the folder when it last had something in it."""
     mounts: list[str] = field(default_factory=list)
     """Directories in it where a disk was mounted."""
     top_names: dict[str, str] = field(default_factory=dict)
-    """For a folder that goes to the top of the pool: the name there of each of its directories."""
+    """The pool name of each top-level directory. It is used only if the folder's target is the top of the pool."""
 
     def pool_path(self, folder: WatchedFolder, path: bytes) -> str:
         """Return where a local path belongs in the pool."""
@@ -80,7 +80,7 @@ class Candidate:
 
 
 class Reason(StrEnum):
-    """Why a file of a watched folder is not in the pool."""
+    """The reason why an entry of a watched folder is not in the pool."""
 
     BUSY = "busy"
     UNREADABLE = "unreadable"
@@ -118,16 +118,16 @@ class LeftOut:
 
 @dataclass(frozen=True, slots=True)
 class FolderState:
-    """How far the pool is behind a watched folder."""
+    """A summary of how far the pool is behind a watched folder."""
 
     is_scanning: bool = True
-    """Its first scan since the start or a mount has not ended, so the counts are lower bounds."""
+    """The first scan since the start or a mount has not ended, so the counts are lower bounds."""
     waiting_count: int = 0
     """Files that will be stored without anybody's help."""
     left_out: Mapping[Reason, int] = field(default_factory=dict)
     problem: str = ""
-    """Why nothing at all is stored from it now, as a sentence without its full stop."""
+    """The reason why nothing is stored from the folder now, as a sentence without its full stop."""
     is_missing: bool = False
     """The problem is that the folder, or its disk, is not there."""
     polling_reason: str = ""
-    """Why changes are found only by scanning."""
+    """The reason why inotify fails, so that changes are found only by scanning."""

@@ -30,7 +30,7 @@ class WithheldError(LocalError):
 
 @dataclass(frozen=True, slots=True)
 class Privacy:
-    """What the user has asked for in one folder. Each check raises WithheldError."""
+    """The privacy settings of one folder. Each check raises WithheldError for an entry that must not be stored."""
 
     includes_private_keys: bool
     includes_other_users: bool

@@ -22,7 +22,7 @@ from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """Where a file was on the disk before."""
+    """The earlier place of a file that was moved on the disk."""
 
     entry: IndexEntry
     pool_path: str
@@ -60,7 +60,9 @@ class Reconciler:
         self._notes: dict[str, str] = {}
         """Messages about files that got another name, by that name."""
         self._set_aside: dict[Id, str] = {}
-        """Where this batch has put a version that was in the way. In a chain of renames, it moves on from there."""
+        """The new path of each version that this batch has moved out of the way. In a chain of renames, the version
+        moves on from there.
+        """
 
     def apply(self, files: Sequence[LocalFile]) -> list[Id | RalnodeError]:
         """Return for each file the row that has its content, or why it was refused."""

@@ -40,7 +40,9 @@ class FolderRegistry:
         self.reader = ReaderAddress.from_environment(os.environ)
         self._node = node
         self._saved: dict[str, WatchedFolder] = {}
-        """By id. The folder of `sources_dir` stays while that is unset, so that it can resume."""
+        """The saved folders by ID. The folder of `sources_dir` stays here while that setting is unset, so that watching
+        can resume.
+        """
         self._tasks: dict[FolderWatcher, asyncio.Task[None]] = {}
         self._lock = asyncio.Lock()
         is_flag = node.config.provenance.get("node.sources_dir", "").startswith("flag ")

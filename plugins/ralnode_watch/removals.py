@@ -75,7 +75,7 @@ class _Comparison:
     folder: WatchedFolder
     saved: SavedState
     _link_dates: dict[str, int] | None = field(default=None, init=False)
-    """For each target, when the newest live link to it was written. Links have no index, so they are read once."""
+    """The time of the newest live symbolic link to each target. Links have no database index, so they are read once."""
 
     def find_absent(self, entries: Sequence[IndexEntry], names: ReadTransaction) -> list[IndexEntry]:
         live = _live_versions(names.table, entries)

@@ -31,7 +31,9 @@ _CARD_TYPES: Final = ("vfat", "msdos", "exfat", "fuseblk")
 
 @dataclass(slots=True)
 class ScanResult:
-    """What a scan has found. It replaces whatever was known of the `examined` paths and in the `listed` directories."""
+    """The result of one scan. It replaces all that was known of the `examined` paths and of the entries of the `listed`
+    directories.
+    """
 
     examined: list[bytes] = field(default_factory=list)
     listed: set[bytes] = field(default_factory=set)
@@ -70,7 +72,7 @@ class Scanner:
         self.queue: dict[bytes, None] = {b"": None}
         """Directories to list, with all below them."""
         self.is_first = True
-        """True until the first full scan has ended."""
+        """The first full scan has not ended yet."""
         self._folder = folder
         self._files = files
         self._saved = saved

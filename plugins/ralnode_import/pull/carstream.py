@@ -17,13 +17,17 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.node import open_node
 
 EXPECTED_MAX: Final = 500_000
-"""Links that wait for their blocks: 60 MB. Depth first, a tree of 1 TiB has some thousands."""
+"""The most links that may wait for their blocks, which takes 60 MB. In depth-first order a DAG of 1 TiB needs a few
+thousand.
+"""
 FOREIGN_BYTES_MAX: Final = 64 * MIB
 FOREIGN_COUNT_MAX: Final = 10_000
-"""Blocks that were not asked for: a CAR in another order has them at its beginning."""
+"""The most unexpected blocks to tolerate. A CAR in another order begins with such blocks."""
 
 
 class CarStream:
+    """A parser for one CAR stream that should hold the DAG below `root`."""
+
     def __init__(self, root: bytes) -> None:
         self._reader = CarReader()
         self._expected: dict[bytes, int | None] = {cids.to_key(root): None}
@@ -40,7 +44,7 @@ class CarStream:
         return [block for block in self._reader.feed(piece) if self._belongs(block)]
 
     def finish(self) -> None:
-        """Raises DagError when the CAR is cut off."""
+        """Check that the stream has ended between two blocks, and raise DagError if it was cut off."""
         self._reader.finish()
 
     def _belongs(self, block: Block) -> bool:

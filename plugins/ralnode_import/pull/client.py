@@ -36,11 +36,11 @@ CONNECT_SECONDS: Final = 10.0
 SILENT_SECONDS: Final = 60.0
 """A gateway that looks for a block in the wide world needs that long before it says anything."""
 BLOCK_SECONDS: Final = 120.0
-"""For one block, whatever trickles in."""
+"""The time limit for the body of one block or document, even if data keeps arriving."""
 REDIRECTS_MAX: Final = 5
 PACE_SECONDS: Final = 120.0
 PACE_BYTES_MIN: Final = 64 * KIB
-"""Of a stream within PACE_SECONDS: who trickles holds a connection for years."""
+"""The least that a stream must deliver in PACE_SECONDS. A slower server could hold a connection for years."""
 TRIES_MAX: Final = 4
 RECONNECT_SECONDS: Final = 0.2
 RETRY_SECONDS: Final = 1.0
@@ -67,8 +67,9 @@ class BlockingClient:
         uses_v0: bool = False,
         sleep: Callable[[float], object] | None = None,
     ) -> None:
-        """`dialled`: the only IP address that this client may dial; redirects to other hosts are refused then. `uses_v0`: blocks have
-        CIDv0 where they can, since the user knows them by it."""
+        """Create a client. If `dialled` is given, it is the only IP address to connect to, and redirects to other hosts
+        are refused. With `uses_v0`, blocks are requested by CIDv0 where possible, since the user knows them by it.
+        """
         self._address = address
         self._dialled = dialled
         self._insecure = insecure
@@ -115,7 +116,9 @@ class BlockingClient:
         raise AssertionError("unreachable")
 
     def document(self, headers: Mapping[str, str], bytes_max: int) -> Document | None:
-        """What is at this client's whole address; None when it has not changed, by what `headers` ask for. Raises RalnodeError."""
+        """Fetch the document at this client's address. Return None if the conditional `headers` show that it is
+        unchanged. Raises RalnodeError.
+        """
         try:
             with self._answer(self._address.path, "*/*", headers) as response:
                 if response.status == 304:
@@ -126,8 +129,9 @@ class BlockingClient:
             raise UnavailableError(str(error)) from None
 
     def car(self, root: bytes) -> Generator[bytes, None, None]:
-        """Pieces of a CAR of all below the root, unverified. Raises NoCarError if the gateway makes none; what `block`
-        raises; PeerError when it breaks off or is too slow."""
+        """Yield the unverified pieces of a CAR of the DAG below `root`. Raises NoCarError if the gateway provides none,
+        and PeerError if the stream breaks off or is too slow.
+        """
         path = f"{self._address.path}/ipfs/{cids.to_text(root)}?format=car&dag-scope=all&car-order=dfs&car-dups=n"
         for attempt in range(TRIES_MAX):
             try:
@@ -267,7 +271,7 @@ class BlockingClient:
 
 @lru_cache(2)
 def _tls(*, insecure: bool) -> ssl.SSLContext:
-    """Reads the machine's authorities, which takes a while."""
+    """Return a TLS context. It is cached, since reading the system's certificate authorities is slow."""
     context = client_context()
     if insecure:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -283,6 +287,8 @@ class _BrokeOffError(PeerError):
 
 
 class _LaterError(Exception):
+    """A temporary failure. The request may be repeated after `seconds`."""
+
     def __init__(self, text: str, seconds: float) -> None:
         super().__init__(text)
         self.seconds = seconds
@@ -300,7 +306,9 @@ def _check_status(response: http.client.HTTPResponse, address: GatewayAddress) -
 
 
 def _check_rpc(response: http.client.HTTPResponse, address: GatewayAddress) -> None:
-    """Kubo answers 500 whatever is wrong."""
+    """Raise the error that an answer of Kubo's RPC stands for. Kubo answers most faults with status 500, so the message
+    decides.
+    """
     if response.status == 200:
         return
     if response.status in DENIED:
@@ -321,15 +329,15 @@ def _check_document(response: http.client.HTTPResponse, address: GatewayAddress)
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """How a server is asked for a block."""
+    """The way to ask one kind of server for a block or document."""
 
     method: str
     path: str
-    """With the CID in place of `{}`."""
+    """The request path, with `{}` standing for the CID."""
     check: Callable[[http.client.HTTPResponse, GatewayAddress], None]
-    """Raises for every answer but a good one."""
+    """A function that raises an error unless the response is a success."""
     refused: str = ""
-    """What to say when nothing listens there."""
+    """The hint to add to the error when the connection is refused."""
 
 
 GATEWAY: Final = Dialect(

@@ -16,9 +16,9 @@ from ralnode.api.limits import MIB
 from ralnode_import.pull.client import BlockingClient, NoCarError
 
 THREADS: Final = 8
-"""Requests at one time, each for one block: 16 MiB in memory at most."""
+"""The number of concurrent requests. Each fetches one block, so they hold at most 16 MiB."""
 PIECES_BYTES: Final = 4 * MIB
-"""Of a CAR, handed out at once."""
+"""The bytes of a CAR stream that are passed to the event loop at once."""
 T = TypeVar("T")
 
 

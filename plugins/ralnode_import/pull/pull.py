@@ -44,20 +44,20 @@ from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Tally
 from ralnode_import.pull.carstream import CarStream
 
 LOOKUP_KEYS_MAX: Final = 16_384
-"""Leaves looked up in the index at once: more than may be on their way into the store."""
+"""The most leaves to look up in the store at once. It exceeds the number that can be on their way into the store."""
 NODES_READ: Final = 16
 """Nodes read from the store at once: 32 MiB at most."""
 NODES_WAITING_MAX: Final = 500_000
-"""Links to nodes that were not gone into yet: 60 MB. From a tenth of it on, depth first, one by one."""
+"""The most unvisited nodes, which take 60 MB. Above a tenth of this, nodes are visited one at a time, depth first."""
 CARS_BROKEN_MAX: Final = 3
-"""So many broke off, or were nonsense: from then on block by block."""
+"""After this many broken or invalid CAR streams, a pull fetches single blocks only."""
 _INLINE_BYTES: Final = 4096
 """Blocks that are decoded on the event loop."""
 T = TypeVar("T")
 
 
 class Pull:
-    """One pull. `client` is the caller's, who closes it."""
+    """One pull of one DAG. The caller owns `client` and closes it."""
 
     def __init__(
         self,
@@ -67,7 +67,9 @@ class Pull:
         report: Report,
         silent_seconds: float | None = SILENT_SECONDS,
     ) -> None:
-        """`silent_seconds`: the pull ends when no block has come for so long; None for a client that sees to that itself."""
+        """Prepare a pull that fails when no block arrives for `silent_seconds`. Pass None if the client has its own
+        timeout.
+        """
         self._writes = writes
         self._client = client
         self._options = options
@@ -85,9 +87,12 @@ class Pull:
         self._is_short_of_room = False
 
     async def run(self, root: bytes, size_bytes: int | None = None) -> Added:
-        """`size_bytes`: of the content; anything else is refused, before its leaves are fetched where that can be told. Raises UsageError for
-        what is no file or folder; StorageFullError; NotFoundError, UnavailableError, PeerError, RefusedError: what
-        came by then stays until room is needed, and the same pull goes on from there."""
+        """Fetch the DAG, and return the add to publish. If `size_bytes` is given, content of another size is refused,
+        before its leaves are fetched where possible.
+
+        Raises UsageError if the root is no file or folder, and StorageFullError, NotFoundError, UnavailableError,
+        PeerError or RefusedError. Blocks that have arrived by then stay cached.
+        """
         self._root, self._size_bytes = cids.to_key(root), size_bytes
         options = replace(self._options, name=self._options.name or cids.to_text(root))
         codec = cids.codec_of(root)
@@ -264,7 +269,9 @@ class Pull:
             asked = set(part)  # those of the part before may be on their way; of older ones the store knows
 
     async def _fetch_leaf(self, key: BlockKey, promised: int | None) -> None:
-        """`promised`: 0 is what some tools write for the size of a file in a folder."""
+        """Fetch and store one leaf, and check its size. A `promised` size of 0 is ignored, since some tools write that
+        for a file in a folder.
+        """
         block = await self._client.block(key)
         if promised and cids.codec_of(key) == cids.RAW and len(block) != promised:
             raise DagError(f"{cids.to_text(key)} has {len(block)} bytes, what links to it says {promised}")

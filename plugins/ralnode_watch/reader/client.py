@@ -42,7 +42,7 @@ class ReaderError(LocalError):
 
 @dataclass(frozen=True, slots=True)
 class ReaderAddress:
-    """Where a service finds the reader, and the file with its grants."""
+    """The paths of the reader's socket and of this service's grants, and the timeout for an answer."""
 
     socket: Path
     grants: Path
@@ -160,7 +160,7 @@ def unpack(answer: Message) -> Message:
 
 
 def _has_ended(connection: socket.socket) -> bool:
-    """Tell whether the reader has let go of a connection that was given up, and close it if so."""
+    """Tell whether the reader has closed a connection that timed out earlier, and close our end if so."""
     try:
         connection.setblocking(False)
         while connection.recv(protocol.REQUEST_BYTES_MAX):

@@ -29,7 +29,7 @@ _LENGTH: Final = struct.Struct("!I")
 
 
 class Entry(NamedTuple):
-    """What the reader tells of a file, link or directory."""
+    """The status of a file, link or directory, as the reader reports it."""
 
     mode: int
     inode: int
