@@ -39,7 +39,7 @@ async def add(folder: Path, unfinished: Path, data: Path, home: Path) -> None:
     async def extras(_stack: AsyncExitStack) -> None:
         added = await node.ingest.add_path(folder, AddOptions(folder.name))
         await node.publish(added)
-        await node.keeper.change(upload)
+        await node.namespace_db.change(upload)
         await node.ingest.add_path(unfinished, AddOptions(unfinished.name))
         node.request_stop()
 

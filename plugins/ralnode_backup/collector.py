@@ -16,9 +16,9 @@ from ralnode.core.plugins.host import PluginSet
 from ralnode.dag import cid
 from ralnode.engine.cluster.node_records import PREFIX, Catalogue
 from ralnode.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity
-from ralnode.namespace.integrity.repair_state import has_holes
+from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.table import FILE, MEMORY
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.merge import file_count
 from ralnode.node.offline_store import store_alone
 from ralnode_backup.archive import FILE_BYTES_MAX, FILES_MAX, NAME, About, Contents
@@ -51,11 +51,13 @@ async def collect_offline(config: Config, plugins: PluginSet, environ: Mapping[s
     async with store_alone(config, plugins, environ) as (identity, storage):
         state = await storage.load_state(PREFIX)
         place = folder / FILE
-        names = Names(place if place.exists() else MEMORY, identity.id, config.node.name, bytes(4))  # none is made here
+        names = NamespaceStore(
+            place if place.exists() else MEMORY, identity.id, config.node.name, bytes(4)
+        )  # none is made here
         try:
-            if has_holes(names.table) and names.everything().is_lost:
+            if has_gaps(names.table) and names.everything().is_lost:
                 raise incomplete_names()
-            return collect(Origin(identity, folder, config), state, names.news_for({}))
+            return collect(Origin(identity, folder, config), state, names.delta_for({}))
         finally:
             names.close()
 

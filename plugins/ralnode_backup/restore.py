@@ -25,7 +25,7 @@ from ralnode.dag import cid
 from ralnode.identity.data_dir import LOCK_FILE, DataDir
 from ralnode.identity.identity import KEY_FILE, SECRET_BYTES, SECRET_FILE
 from ralnode.identity.join_source import find_join_code
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.node.offline_store import store_alone
 from ralnode_backup.archive import Contents
 
@@ -139,7 +139,7 @@ def _write(path: Path, data: bytes) -> None:
 def _restore_names(folder: Path, me: NodeId, machine: str, contents: Contents) -> None:
     """Into a new table: it writes under a new name, since the others may know of changes that were made after the backup. This machine's
     clock may not be set yet."""
-    names = Names.in_folder(folder, me, machine, secrets.token_bytes(4))
+    names = NamespaceStore.in_folder(folder, me, machine, secrets.token_bytes(4))
     try:
         names.merge(contents.names, max(time.time_ns() // 1_000_000, contents.about.made_unix_ms))
     finally:

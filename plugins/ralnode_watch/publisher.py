@@ -30,7 +30,7 @@ from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.hashing import FileChangedError
 from ralnode.localfs.walk import ENTRY_BYTES, text_of
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.rows import NEVER, Content, Id, Kind, folders_above, split
+from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, folders_above, split
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.write.add_rules import is_other_machine, machine_mark
 from ralnode.namespace.write.batch import WriteBatch
@@ -155,7 +155,7 @@ class Publisher:
         whole = await self.node.namespace.copies.whole(live)
         return {item: content for item, content in found.items() if content.root in whole}
 
-    def _reconcile(self, files: Sequence[LocalFile], batch: WriteBatch) -> list[Id | RalnodeError]:
+    def _reconcile(self, files: Sequence[LocalFile], batch: WriteBatch) -> list[Dot | RalnodeError]:
         me = self.node.engine.me
         origin = AddOptions(origin=machine_mark(me) + text_of(str(self.folder.path))).place.origin
         return Reconciler(batch, me.name, origin, self.folder.to, is_adopting=self.saved.is_adopting).apply(files)

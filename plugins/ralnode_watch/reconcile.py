@@ -14,7 +14,7 @@ from ralnode.api import RalnodeError, with_remark
 from ralnode.api.filenames import escape_target
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, Presence
 from ralnode.namespace.model import folders
-from ralnode.namespace.model.rows import NEVER, Id, Kind, Row, decode_facts, entry_of, folders_above, split
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, decode_facts, entry_of, folders_above, split
 from ralnode.namespace.write.add_rules import NewFile
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import free_path, has_content, move_aside
@@ -59,12 +59,12 @@ class Reconciler:
         self._vacated: set[str] = set()
         self._notes: dict[str, str] = {}
         """Messages about files that got another name, by that name."""
-        self._set_aside: dict[Id, str] = {}
+        self._set_aside: dict[Dot, str] = {}
         """The new path of each version that this batch has moved out of the way. In a chain of renames, the version
         moves on from there.
         """
 
-    def apply(self, files: Sequence[LocalFile]) -> list[Id | RalnodeError]:
+    def apply(self, files: Sequence[LocalFile]) -> list[Dot | RalnodeError]:
         """Return for each file the row that has its content, or why it was refused."""
         new_tops = [top for top in {entry_of(each.file.path) for each in files} if not self._table.exists(top)]
         results = list(map(self._attempt, files))
@@ -79,13 +79,13 @@ class Reconciler:
             self._batch.touched.notes.append(next(iter(self._notes.values())) + more)
         return results
 
-    def _attempt(self, local: LocalFile) -> Id | RalnodeError:
+    def _attempt(self, local: LocalFile) -> Dot | RalnodeError:
         try:
             return self._folder(local) if local.file.content.kind is Kind.FOLDER else self._file(local)
         except RalnodeError as error:  # the batch refuses before it changes anything
             return error
 
-    def _folder(self, local: LocalFile) -> Id:
+    def _folder(self, local: LocalFile) -> Dot:
         file = local.file
         if local.move is not None:
             self._vacated.update((local.move.pool_path, *local.move.vacated))
@@ -106,7 +106,7 @@ class Reconciler:
                 self._batch.set_folder_mode(file.path, decode_facts(file.facts).mode)
         return NO_VERSION
 
-    def _file(self, local: LocalFile) -> Id:
+    def _file(self, local: LocalFile) -> Dot:
         file, before = local.file, local.before
         if local.move is not None and (moved := self._move(local, local.move)) is not None:
             return moved
@@ -138,14 +138,14 @@ class Reconciler:
                 return place, there
         return None
 
-    def _update_mode(self, own: tuple[str, Row], file: NewFile) -> Id:
+    def _update_mode(self, own: tuple[str, Row], file: NewFile) -> Dot:
         path, row = own
         old, new = decode_facts(row.facts), decode_facts(file.facts)
         if old.is_executable == new.is_executable and old.mode == new.mode:
             return row.id
         return self._batch.put(path, row.content, file.facts, keeps=True)
 
-    def _move(self, local: LocalFile, move: Move) -> Id | None:
+    def _move(self, local: LocalFile, move: Move) -> Dot | None:
         """Move the pool's file as the disk's has moved. Return None if the pool has changed or removed it."""
         source = self._published(move.entry, move.pool_path)
         if (aside := self._set_aside.pop(move.entry.version, None)) and (there := self._table.shown_at(aside)):
@@ -194,7 +194,7 @@ class Reconciler:
         self._notes[path] = f"the pool has another {file.path}; the one from {self._machine} is called {path}"
         return path
 
-    def _put(self, path: str, file: NewFile) -> Id:
+    def _put(self, path: str, file: NewFile) -> Dot:
         there = self._table.shown_at(path)
         if there is not None and has_content(there, file.content, file.facts):
             return there.id

@@ -14,7 +14,7 @@ from typing import Final
 from ralnode.api.filenames import escape_target
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, split_local
 from ralnode.files.ingest.model import DIRECTORY, SYMLINK
-from ralnode.namespace.model.rows import NEVER, Id, Kind, Row, Writer, decode_facts, folders_above
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode_watch.model import SavedState, WatchedFolder
@@ -104,7 +104,7 @@ class _Comparison:
         return self._link_dates.get(target, -1)
 
 
-def _live_versions(table: Table, entries: Sequence[IndexEntry]) -> set[Id]:
+def _live_versions(table: Table, entries: Sequence[IndexEntry]) -> set[Dot]:
     numbers: dict[Writer, list[int]] = {}
     for version in (each.version for each in entries if each.version != NO_VERSION):
         numbers.setdefault(version.writer, []).append(version.number)
@@ -113,7 +113,7 @@ def _live_versions(table: Table, entries: Sequence[IndexEntry]) -> set[Id]:
         f"WHERE w.writer = ? AND r.ended = {NEVER} AND r.number IN "
     )
     return {
-        Id(writer, number)
+        Dot(writer, number)
         for writer, asked in numbers.items()
         for (number,) in table.db.execute(f"{query}({','.join('?' * len(asked))})", (writer, *asked))
     }

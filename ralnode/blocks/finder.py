@@ -40,7 +40,7 @@ from ralnode.dag import cid as cids
 from ralnode.engine.engine import Engine
 from ralnode.engine.health.headline import listed
 from ralnode.engine.replication.have import Answer, Question, decode_answer, encode_question
-from ralnode.namespace.service.folder_dags import Folders
+from ralnode.namespace.service.folder_dags import FolderDags
 
 _ASKED_AT_ONCE_MAX: Final = 16
 """Of the live peers, when the plan does not say who has a block. In a larger cluster the others follow if these do not."""
@@ -96,7 +96,7 @@ class BlockFinder:
         storage: Storage,
         transport: Transport,
         engine: Engine,
-        folders: Folders,
+        folders: FolderDags,
         silence_seconds: float = SILENCE_SECONDS_MAX,
     ) -> None:
         self._storage = storage

@@ -56,14 +56,16 @@ class ReadAhead:
 class Reader:
     """Opens what a reference names."""
 
-    def __init__(self, finder: BlockFinder, engine: Engine, keeper: NamespaceDb, clock: Callable[[], Instant]) -> None:
+    def __init__(
+        self, finder: BlockFinder, engine: Engine, namespace_db: NamespaceDb, clock: Callable[[], Instant]
+    ) -> None:
         self._finder = finder
         self._engine = engine
-        self._keeper = keeper
+        self._namespace_db = namespace_db
         self._clock = clock
         self._recent = RecentFiles()
         self._ahead = ReadAhead()
-        self.fallbacks = Fallbacks(keeper, Copies(engine, finder))
+        self.fallbacks = Fallbacks(namespace_db, Copies(engine, finder))
 
     async def open(self, reference: str) -> Reading:
         """`NAME`, `NAME/path`, `NAME@TIME`, `CID`, `CID/path`; what exists as it is written goes first. Raises NotFoundError, UsageError,
@@ -77,7 +79,7 @@ class Reader:
     async def resolve(self, path: str, *, with_trash: bool = False) -> str:
         """Return the stored spelling of a path that somebody typed."""
         return await resolve_path(
-            self._keeper, lambda keys: self._finder.get(Wanted(None, keys)), path, with_trash=with_trash
+            self._namespace_db, lambda keys: self._finder.get(Wanted(None, keys)), path, with_trash=with_trash
         )
 
     async def resolve_new(self, path: str, *, replaces: bool) -> str:
@@ -87,11 +89,11 @@ class Reader:
 
     async def _named(self, path: str) -> Reading | None:
         """What the table has under this name, or what is in a folder that came by its CID."""
-        seen = await self._keeper.look(lambda looking: looking.stat(path))
+        seen = await self._namespace_db.look(lambda looking: looking.stat(path))
         if seen is not None:
-            return await self.opened(Present(self._keeper), seen)
+            return await self.opened(Present(self._namespace_db), seen)
         for folder in reversed(folders_above(path)):
-            above = await self._keeper.look(partial(ReadTransaction.stat, path=folder))
+            above = await self._namespace_db.look(partial(ReadTransaction.stat, path=folder))
             if above is not None:
                 if above.row is not None and above.row.content.kind is Kind.DAG:
                     return await self.dag(above.row.content.root, path[len(folder) + 1 :], path)
@@ -103,7 +105,7 @@ class Reader:
         path, _, when = reference.rpartition("@")
         path = await self.resolve(path, with_trash=True)
         time_ms = parse_time(when, self._clock().unix_ms)
-        rows = await self._keeper.look(lambda looking: looking.at(path, time_ms))
+        rows = await self._namespace_db.look(lambda looking: looking.at(path, time_ms))
         if not rows:
             raise NotFoundError(
                 f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path_argument(path)}"
@@ -126,10 +128,10 @@ class Reader:
         """Says what there is instead, as near as possible."""
         path = await self.resolve(reference.strip("/"))
         for missing in (*folders_above(path), path):
-            if await self._keeper.look(partial(ReadTransaction.stat, path=missing)) is None:
+            if await self._namespace_db.look(partial(ReadTransaction.stat, path=missing)) is None:
                 break
         folder, name = split(missing)
-        seen = await self._keeper.look(partial(ReadTransaction.page, folder=folder))
+        seen = await self._namespace_db.look(partial(ReadTransaction.page, folder=folder))
         near = suggest(name[:200], [each.name for each in seen]) if seen else ""
         return NotFoundError(f"no file or folder is called {reference[:200]!r}{near} (`ralnode ls` shows all)")
 
@@ -190,13 +192,13 @@ class Reader:
 class Present:
     """The tree as it is now."""
 
-    def __init__(self, keeper: NamespaceDb) -> None:
-        self._keeper = keeper
+    def __init__(self, namespace_db: NamespaceDb) -> None:
+        self._namespace_db = namespace_db
 
     async def list(self, folder: str) -> AsyncIterator[DirEntry]:
         start = ""
         while True:
-            page = await self._keeper.look(partial(ReadTransaction.page, folder=folder, start=start, limit=_PAGE))
+            page = await self._namespace_db.look(partial(ReadTransaction.page, folder=folder, start=start, limit=_PAGE))
             for seen in page:
                 yield seen
             if len(page) < _PAGE:

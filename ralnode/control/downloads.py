@@ -20,7 +20,7 @@ from ralnode.core.config.parsing import parse_query
 from ralnode.dag import cid
 from ralnode.engine.cluster.node_records import PREFIX
 from ralnode.files.tree.name_finder import line_of
-from ralnode.namespace.integrity.repair_state import has_holes
+from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.rows import joined
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.node.node import Node
@@ -168,10 +168,10 @@ class Downloads:
         join code it is for those who own the machine, and only on the socket."""
         parse_query(Nothing, query, "backup")
         node = self._node
-        if node.engine.files.is_lost and await node.keeper.look(lambda looking: has_holes(looking.table)):
+        if node.engine.files.is_lost and await node.namespace_db.look(lambda looking: has_gaps(looking.table)):
             raise incomplete_names()
         state = await node.storage.load_state(PREFIX)
-        names = await node.keeper.news_for({})
+        names = await node.namespace_db.delta_for({})
         contents = await asyncio.to_thread(collect, Origin(node.identity, node.data.path, node.config), state, names)
         archive = await asyncio.to_thread(pack, contents)
         node.say("info", "a backup of this node's identity and catalogue was made")

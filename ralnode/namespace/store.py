@@ -1,4 +1,4 @@
-"""`Names`: one node's table of file versions. Synchronous; one thread at a time.
+"""`NamespaceStore`: one node's table of file versions. Synchronous; one thread at a time.
 
 Every change is one transaction, durable when it returns, and says what has come of it for those who keep the blocks.
 """
@@ -21,19 +21,19 @@ from ralnode.engine.cluster.trusted_time import Gap
 from ralnode.engine.events import ContentsChanged, NamesChanged
 from ralnode.namespace.integrity import loss_wait, repair_state
 from ralnode.namespace.integrity.checksums import DamagedError, digest_of
-from ralnode.namespace.integrity.high_water_mark import Witness
+from ralnode.namespace.integrity.high_water_mark import HighWaterMarkFile
 from ralnode.namespace.integrity.verification import damage_in
 from ralnode.namespace.model import content_refs
 from ralnode.namespace.model.access_keys import KEYS, keys_in
 from ralnode.namespace.model.policy import Policies
-from ralnode.namespace.model.quota import Room, has_more_rows_than, too_many_rows
+from ralnode.namespace.model.quota import NamespaceQuota, has_more_rows_than, too_many_rows
 from ralnode.namespace.model.retention import QuotaExcessError
 from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS, NEVER, Kind, Writer, node_of
 from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.sync.delta_spool import Spool
-from ralnode.namespace.sync.merge import News, frames_for, merge, merge_whole, read_news
-from ralnode.namespace.sync.merge_overflow import Overflow
+from ralnode.namespace.sync.delta_spool import DeltaSpool
+from ralnode.namespace.sync.merge import Delta, frames_for, merge, merge_whole, read_delta
+from ralnode.namespace.sync.merge_overflow import MergeOverflow
 from ralnode.namespace.write import date_repair
 from ralnode.namespace.write.batch import DEFAULT_RULES, WriteBatch
 from ralnode.namespace.write.compaction import Compactor
@@ -42,7 +42,7 @@ from ralnode.namespace.write.row_writer import Touched
 T = TypeVar("T")
 
 
-class Names:
+class NamespaceStore:
     """See the module. `token`: four bytes that are new at every start, so that a disk which was set back to an earlier state uses no number
     twice. `lost_ms`: the time, when a table that has to be made now takes the place of one that was lost; see `NamesChanged.is_lost`."""
 
@@ -53,14 +53,14 @@ class Names:
         self.capacity_bytes: Callable[[], int] = lambda: 0
         """What the node may use of its disk; 0 is no limit."""
         self.kept_bytes: Callable[[], int] = lambda: 0
-        """See `Room`. It limits only this node's own writes."""
+        """See `NamespaceQuota`. It limits only this node's own writes."""
         self.size_bytes = 0
         """Of the table, at the last commit."""
         self.is_full = False
         """Whether the table had reached `NAME_ROWS_MAX` at the last commit."""
         self.machine = machine
         self.node = me
-        self._witness: Witness | None = None
+        self._witness: HighWaterMarkFile | None = None
         self._compactor = Compactor()
         self._renewed: Gap | None = None
         """The dates for which `renew_trash` has done its work."""
@@ -84,12 +84,12 @@ class Names:
     @classmethod
     def in_folder(
         cls, folder: Path, me: NodeId, machine: str, token: bytes, lost_ms: int = 0, *, table: Table | None = None
-    ) -> Names:
+    ) -> NamespaceStore:
         """Open a node's own table, unless it is given, and notice if it has lost changes. Raises LocalError, DamagedError."""
         table = table or Table(folder / FILE)
         try:
             names = cls(table, me, machine, token, lost_ms)
-            names._consult(Witness(folder))
+            names._consult(HighWaterMarkFile(folder))
         except BaseException:
             table.close()
             raise
@@ -98,9 +98,9 @@ class Names:
     def reopen(self, folder: Path, table: Table, token: bytes) -> None:
         """Go on, after `close`, with the table that was salvaged in this folder."""
         self._begin(table, token, 0)
-        self._consult(Witness(folder))
+        self._consult(HighWaterMarkFile(folder))
 
-    def _consult(self, witness: Witness) -> None:
+    def _consult(self, witness: HighWaterMarkFile) -> None:
         with self._transaction():
             repair_state.want(self.table, witness.read().seen)
         self._witness = witness
@@ -156,7 +156,7 @@ class Names:
             return result, self._changed(writing.touched)
 
     def _apply(self, work: Callable[[WriteBatch], T], writing: WriteBatch) -> T:
-        room = Room(self.table, self.capacity_bytes(), kept_bytes=self.kept_bytes())
+        room = NamespaceQuota(self.table, self.capacity_bytes(), kept_bytes=self.kept_bytes())
         result = work(writing)
         writing.rows.finish()
         if writing.has_added:
@@ -165,7 +165,7 @@ class Names:
             room.check_capacity()
         return result
 
-    def merge(self, data: bytes | Spool, now_ms: int, asked: Mapping[Writer, int] | None = None) -> NamesChanged:
+    def merge(self, data: bytes | DeltaSpool, now_ms: int, asked: Mapping[Writer, int] | None = None) -> NamesChanged:
         """Takes in what another node has said. Raises PeerError and NamesTooLargeError, and nothing was changed.
 
         `asked`: the counters that it was given. If they were empty, its news also mend this table.
@@ -173,8 +173,8 @@ class Names:
         ages = self.table.ages(now_ms)
         if ages.has_doubtful_rows:  # the others have let misdated trash expire, and only this node can renew it
             raise PeerError("this machine's clock may be behind, so its list of files waits until the clocks agree")
-        news = read_news(data, now_ms, self.table.value("clock"))
-        overflow = Overflow(self.table.folder)
+        news = read_delta(data, now_ms, self.table.value("clock"))
+        overflow = MergeOverflow(self.table.folder)
         try:
             changed = self._merge(news, len(data), now_ms, asked, overflow, ages.misdated)
         except BaseException:
@@ -185,11 +185,11 @@ class Names:
 
     def _merge(
         self,
-        news: News,
+        news: Delta,
         news_bytes: int,
         now_ms: int,
         asked: Mapping[Writer, int] | None,
-        overflow: Overflow,
+        overflow: MergeOverflow,
         misdated: Gap | None,
     ) -> NamesChanged:
         with self._transaction():
@@ -201,15 +201,15 @@ class Names:
                 news = replace(news, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
             writing = self._writing(now_ms)
             self._renew_trash(writing, misdated)  # first, since the news may move the date of the trash
-            room = Room(self.table, self.capacity_bytes(), news_bytes)
+            room = NamespaceQuota(self.table, self.capacity_bytes(), news_bytes)
             if self.told_max is not None:
                 writing.rows.drain = overflow.drain
             if asked is None or asked:
                 merge(writing, news, room)
             else:
-                holes = repair_state.RowSet.load(self.table, repair_state.HOLES)
+                holes = repair_state.RowSet.load(self.table, repair_state.GAPS)
                 repair_state.note_differing(writing, merge_whole(writing, news, holes, room))
-                repair_state.close_holes(writing, news.writers)
+                repair_state.close_gaps(writing, news.writers)
             repair_state.end_returned(writing)
             writing.rows.finish()
             self._look_whether_found()
@@ -287,13 +287,13 @@ class Names:
     def seen(self) -> dict[Writer, int]:
         return self.table.seen()
 
-    def counters_to_ask_with(self) -> dict[Writer, int]:
+    def version_vector_for_request(self) -> dict[Writer, int]:
         """Return `seen`, or nothing while the table has holes, which only all of a peer's rows can fill."""
-        return {} if repair_state.has_holes(self.table) else self.table.seen()
+        return {} if repair_state.has_gaps(self.table) else self.table.seen()
 
-    def agrees_with(self, data: bytes | Spool) -> bool | None:
+    def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
         """Tell whether the sender of these merged news has the same rows. None: one side has seen more than the other."""
-        news = read_news(data, NEVER)
+        news = read_delta(data, NEVER)
         if news.digest is None:
             return True
         return news.digest == digest_of(self.table.db) if news.is_level_with(self.table) else None
@@ -302,7 +302,7 @@ class Names:
         """Equal where two tables are."""
         return _mark(self.table.seen(), self.table.value("expired"))
 
-    def news_for(self, seen: Mapping[Writer, int]) -> bytes:
+    def delta_for(self, seen: Mapping[Writer, int]) -> bytes:
         """What a node lacks that has seen this much."""
         self.compare(seen)
         frames: list[bytes] = []
@@ -313,20 +313,20 @@ class Names:
         """To be done before `tell`. Returns the change if holes had to be closed, since the asker has nothing to fill them."""
         with self._transaction():
             self._look_for_lost_numbers(seen)
-            if seen or not repair_state.has_holes(self.table):
+            if seen or not repair_state.has_gaps(self.table):
                 return None
             writing = self._writing(0)
-            repair_state.close_holes(writing, ())
+            repair_state.close_gaps(writing, ())
             writing.rows.finish()
             return self._changed(writing.touched)
 
     def tell(self, seen: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
-        """Hand `news_for` to `write` bit by bit. `table`: a second connection, beside which this one goes on writing."""
+        """Hand `delta_for` to `write` bit by bit. `table`: a second connection, beside which this one goes on writing."""
         if not self.table.is_checked:
             raise PeerError("its list of files is being checked")
         table.db.execute("BEGIN")
         try:
-            if repair_state.has_holes(table):
+            if repair_state.has_gaps(table):
                 raise PeerError("its list of files is being repaired from the other machines")
             self._told = max(self._told, table.seen().get(self._me, 0))
             for frame in frames_for(table, seen):

@@ -130,10 +130,10 @@ from ralnode.namespace.model.content_refs import START
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.service.change_feed import PART_CONTENTS_MAX
 from ralnode.namespace.service.database import NamespaceDb
-from ralnode.namespace.service.folder_dags import Folders
-from ralnode.namespace.service.integrity_guard import NamesGuard
+from ralnode.namespace.service.folder_dags import FolderDags
+from ralnode.namespace.service.integrity_guard import IntegrityGuard
 from ralnode.namespace.service.peer_sync import NamespaceSync
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.add_rules import Outcome
 from ralnode.namespace.write.batch import WriteRules
 from ralnode.node.effects import LEVELS, Dispatcher
@@ -181,16 +181,16 @@ class Node:
     dag: DagIndex
     exchanges: Exchanges
     inventory: Inventory
-    keeper: NamespaceDb
+    namespace_db: NamespaceDb
     """The names of files."""
     pulling: NamespaceSync
-    names_guard: NamesGuard
+    names_guard: IntegrityGuard
 
     # What people's commands use.
     writes: WritePath
     trash: Trash
     policies: PathPolicies
-    folders: Folders
+    folders: FolderDags
     namespace: NamespaceAccess
     tree: NodeTree
     staging: Staging
@@ -336,10 +336,10 @@ class Node:
         await self._format1.load()
         repairs: list[str] = []
         names = await asyncio.to_thread(self._open_names, repairs)
-        self.keeper = NamespaceDb(
+        self.namespace_db = NamespaceDb(
             names, self.data.path, clock, lambda event: self.core_loop.turn([event]), self.data.monitor
         )
-        closing("the table of names", self.keeper.close, limits.STORE_STOP_SECONDS)
+        closing("the table of names", self.namespace_db.close, limits.STORE_STOP_SECONDS)
         if self._format1.is_due:
             me = NodeInfo(self.identity.id, self.settings.name, 0)
             await self._format1.run(names, self.identity, me, self.config.node.sources_dir)
@@ -476,7 +476,7 @@ class Node:
                 f"{format_size(capacity_bytes)} until it has more",
             )
 
-    def _open_names(self, repairs: list[str]) -> Names:
+    def _open_names(self, repairs: list[str]) -> NamespaceStore:
         """Where blocks are, there was a table. `repairs` gets the lines for the event log. Raises LocalError."""
 
         def say(level: str, text: str) -> None:
@@ -487,9 +487,9 @@ class Node:
         folder, me, name = self.data.path, self.identity.id, self.settings.name
         lost_ms = clock().unix_ms if self.storage.usage().block_count and not self._format1.is_due else 0
         table = open_table(folder, me + secrets.token_bytes(4), name, say, may_defer=not self._format1.is_due)
-        return Names.in_folder(folder, me, name, secrets.token_bytes(4), lost_ms, table=table)
+        return NamespaceStore.in_folder(folder, me, name, secrets.token_bytes(4), lost_ms, table=table)
 
-    def _first_names(self, names: Names) -> tuple[NamesChanged, bool]:
+    def _first_names(self, names: NamespaceStore) -> tuple[NamesChanged, bool]:
         """Return what the engine starts with, and whether the contents are to be loaded afterwards. Blocking."""
         if names.table.is_checked and not self._lists.exists():
             sources, following = names.sources_after(START, PART_CONTENTS_MAX)
@@ -518,7 +518,7 @@ class Node:
         )  # fmt: skip
         self.saver = Saver(self.storage, self.say)
         self.pulling = NamespaceSync(
-            self.keeper, self.transport, self.inbox, self._tasks, lambda: self.engine.active_features
+            self.namespace_db, self.transport, self.inbox, self._tasks, lambda: self.engine.active_features
         )
         self.effects = Dispatcher(
             saver=self.saver,
@@ -541,23 +541,23 @@ class Node:
         self.rates = Rates(self.identity.id, self.transport.traffic, late=self.meters.loop_lag.observe)
 
     def _make_jobs(self) -> None:
-        self.folders = Folders(self.storage, self.keeper)
-        self.names_guard = NamesGuard(self.keeper, self.pulling, self.folders, self.engine, self.say)
+        self.folders = FolderDags(self.storage, self.namespace_db)
+        self.names_guard = IntegrityGuard(self.namespace_db, self.pulling, self.folders, self.engine, self.say)
         self.problems.sources.append(self.names_guard.problems)
         self.problems.sources.append(self.services.problems)
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
-        self.namespace = NamespaceAccess(self.keeper, self.engine, self.finder, clock, self.check_clock)
+        self.namespace = NamespaceAccess(self.namespace_db, self.engine, self.finder, clock, self.check_clock)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
-        self.trash = Trash(self.keeper, self.engine, clock, lambda wanted: self.writes.copies.confirmed(wanted))  # noqa: PLW0108 - made below
+        self.trash = Trash(self.namespace_db, self.engine, clock, lambda wanted: self.writes.copies.confirmed(wanted))  # noqa: PLW0108 - made below
         self.policies = PathPolicies(self.namespace, self.engine, clock, self.config.node.copies, self.require_feature)
         self.writes = WritePath(
-            storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
+            storage=self.storage, index=self.dag, engine=self.engine, names=self.namespace_db, finder=self.finder,
             guard=self.gc_guard, trash=self.trash,
-            destinations=Destinations(self.keeper, self.config.node.copies, self.policies.prepare),
+            destinations=Destinations(self.namespace_db, self.config.node.copies, self.policies.prepare),
             say=partial(self.say, "info"),
         )  # fmt: skip
         self.file_index = FileIndex(self.data.path, self.data.monitor)
-        before = partial(EarlierAdds, self.file_index, self.keeper, self.namespace.copies.whole)
+        before = partial(EarlierAdds, self.file_index, self.namespace_db, self.namespace.copies.whole)
         self.ingest = Ingest(self.writes, before)
         self.puller = Puller(self.writes, [each.service for each in self.gateways])
         self.staging = Staging(self.writes, lambda root, size_bytes: self.namespace.reader.content(root, 0, size_bytes))
@@ -572,10 +572,10 @@ class Node:
     async def _load_and_save_lists(self, *, is_loading: bool) -> None:
         """Never returns. Reads and writes are served while a large pool's contents are loaded."""
         if is_loading:
-            await self.keeper.load()
+            await self.namespace_db.load()
             await self._lists.recall(lambda event: self.core_loop.turn([event]))
-            await self.keeper.is_checked.wait()  # until then, what was loaded may be damaged
-            await self.keeper.between_changes(lambda: self.core_loop.turn([Loaded()]))
+            await self.namespace_db.is_checked.wait()  # until then, what was loaded may be damaged
+            await self.namespace_db.between_changes(lambda: self.core_loop.turn([Loaded()]))
         await self._lists.run()
 
     def _run_core(self, *, is_loading: bool) -> None:
@@ -598,7 +598,7 @@ class Node:
             "next secret": self.rotation.watch(),
             "parts of adds": self.writes.spiller.run(),
             "abandoned writes": self.writes.run(lambda size: self.inbox.put(NodeChanged(upload_bytes=size))),
-            "names": self.keeper.run(),
+            "names": self.namespace_db.run(),
             "block lists": self._load_and_save_lists(is_loading=is_loading),
             "repair of names": self.names_guard.repair_when_damaged(),
             "comparison of names": self.names_guard.compare_after_starts(),

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from ralnode.api import NodeId, Root
-from ralnode.namespace.model.rows import NEVER, Id, Kind, Row
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row
 
 
 class Written(NamedTuple):
@@ -19,14 +19,14 @@ class Written(NamedTuple):
 
 class NameRules:
     def __init__(self) -> None:
-        self._written: dict[Id, Written] = {}
+        self._written: dict[Dot, Written] = {}
         self._by_users: set[Written] = set()
-        self._until: dict[Id, int] = {}
+        self._until: dict[Dot, int] = {}
         """Until when a row is kept, by whoever ended it first."""
         self._expired = 0
         """The clock of the trash, where it is farthest."""
-        self._erased: set[Id] = set()
-        self._tables: dict[tuple[NodeId, int], dict[Id, Row]] = {}
+        self._erased: set[Dot] = set()
+        self._tables: dict[tuple[NodeId, int], dict[Dot, Row]] = {}
         """By node and life of its disk, as they were when they changed last."""
 
     def wanted(self, disks: Iterable[tuple[NodeId, int]]) -> set[Root]:
@@ -39,7 +39,7 @@ class NameRules:
         }
 
     def changed(
-        self, disk: tuple[NodeId, int], table: Mapping[Id, Row], expired: int, erased: set[Root], *, by_user: bool
+        self, disk: tuple[NodeId, int], table: Mapping[Dot, Row], expired: int, erased: set[Root], *, by_user: bool
     ) -> str:
         """What is wrong with this table, and was not before. `erased`: contents that users have deleted for good."""
         before = self._tables.get(disk, {})

@@ -10,7 +10,7 @@ from typing import TypeVar
 from ralnode.api import PeerError, RefusedError
 from ralnode.engine import events as ev
 from ralnode.namespace.model.trash_expiry import TrashExpiry
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.testing.world import Machine, Shell
 
@@ -22,7 +22,7 @@ class SimulatedNames:
 
     def __init__(self, node: Shell, token: Random) -> None:
         self._node = node
-        self.names = Names(node.disk.table, node.id, node.name, token.randbytes(4))
+        self.names = NamespaceStore(node.disk.table, node.id, node.name, token.randbytes(4))
         self._expiry = TrashExpiry()
         self.names.table.ages = lambda now_ms: node.engine.clocks.ages(node.now, now_ms)
 

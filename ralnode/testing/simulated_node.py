@@ -354,7 +354,7 @@ class SimulatedNode:
 
     def serve_names(self, seen: Mapping[bytes, int]) -> bytes:
         """What a peer lacks that has seen so much."""
-        return self.names.names.news_for(seen)
+        return self.names.names.delta_for(seen)
 
     def _lost(self, key: BlockKey) -> None:
         if not self.lost:

@@ -35,7 +35,7 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.views import View
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.peer_sync import NamespaceSync
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch
 
 SENDER, JOINER = b"s" * 32, b"j" * 32
@@ -57,7 +57,10 @@ def fill(folder: Path, count: int, _results: Connection) -> None:
             batch.rows.insert_live(f"{FOLDER}/{number // FILES_PER_FOLDER:04}/IMG_{number:07}.jpg", content, facts)
 
     now_ms = clock().unix_ms
-    names, facts = Names.in_folder(folder, SENDER, "sender", secrets.token_bytes(4)), encode_facts(Facts(now_ms))
+    names, facts = (
+        NamespaceStore.in_folder(folder, SENDER, "sender", secrets.token_bytes(4)),
+        encode_facts(Facts(now_ms)),
+    )
     names.table.db.execute("PRAGMA cache_size = -400000")
     names.change(lambda batch: batch.set_policy(FOLDER, {"priority": 1}), now_ms)
     for start in range(0, count, ROWS_AT_ONCE):
@@ -88,22 +91,22 @@ def status_mib(field: str) -> float:
 async def measured(folder: Path, me: bytes, figures: list[Figure]) -> AsyncIterator[NamespaceDb]:
     """Open a table, and note the CPU time and the extra memory of what is done with it."""
     memory.keep_buffers()
-    keeper = NamespaceDb(
-        Names.in_folder(folder, me, folder.name, secrets.token_bytes(4)), folder, clock, lambda _: None
+    namespace_db = NamespaceDb(
+        NamespaceStore.in_folder(folder, me, folder.name, secrets.token_bytes(4)), folder, clock, lambda _: None
     )
     Path("/proc/self/clear_refs").write_text("5")
     before_mib, before_seconds = status_mib("VmRSS"), time.process_time()
     try:
-        yield keeper
+        yield namespace_db
         figures.append(figure(f"{folder.name}: CPU", time.process_time() - before_seconds, "s"))
         figures.append(figure(f"{folder.name}: extra memory", status_mib("VmHWM") - before_mib, "MiB", EXTRA_MIB_MAX))
     finally:
-        await keeper.close()
+        await namespace_db.close()
 
 
 async def send(folder: Path, pipe: Connection, figures: list[Figure]) -> None:
-    async with measured(folder, SENDER, figures) as keeper:
-        sync = NamespaceSync(keeper, None, None, None)
+    async with measured(folder, SENDER, figures) as namespace_db:
+        sync = NamespaceSync(namespace_db, None, None, None)
         pipe.send_bytes(b"ready")
         while request := await asyncio.to_thread(pipe.recv_bytes):
             pipe.send_bytes(await sync.answer(JOINER, request))
@@ -113,8 +116,8 @@ async def join(folder: Path, pipe: Connection, figures: list[Figure]) -> None:
     wire = Wire(pipe)
     pipe.recv_bytes()
     try:
-        async with measured(folder, JOINER, figures) as keeper:
-            if not await NamespaceSync(keeper, wire, None, None).pull(Peer(SENDER, ())):
+        async with measured(folder, JOINER, figures) as namespace_db:
+            if not await NamespaceSync(namespace_db, wire, None, None).pull(Peer(SENDER, ())):
                 raise SystemExit("the two tables differ")
     finally:
         pipe.send_bytes(b"")

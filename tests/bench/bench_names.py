@@ -15,7 +15,7 @@ from pairs import Figure, options, report, seconds, sized
 
 from ralnode.api import Facts
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.add_rules import NewFile, Place, add
 
 NOW = 1_800_000_000_000
@@ -29,8 +29,8 @@ def new_file(number: int, path: str = "") -> NewFile:
     return NewFile(path or f"file-{number:06}.txt", Content(Kind.FILE, root, 30, 30, 1, 30), facts)
 
 
-def filled(folder: Path, name: str, file_count: int) -> Names:
-    names = Names(folder / name, name.encode()[:1] * 32, name, b"0000")
+def filled(folder: Path, name: str, file_count: int) -> NamespaceStore:
+    names = NamespaceStore(folder / name, name.encode()[:1] * 32, name, b"0000")
     names.change(lambda writing: add(writing, [new_file(each) for each in range(file_count)], Place("many")), NOW)
     return names
 
@@ -44,7 +44,7 @@ def ratio(what: str, ours: Callable[[], object], theirs: Callable[[], object], b
     return Figure(what, value, "×", bar, at_least=False, detail=f"{middle * 1000:.1f} ms {detail}")
 
 
-def writer(names: Names, numbers: count[int]) -> Callable[[], None]:
+def writer(names: NamespaceStore, numbers: count[int]) -> Callable[[], None]:
     """One file after the other, each durable before the next."""
 
     def write() -> None:
@@ -89,10 +89,10 @@ def plain_insert(folder: Path) -> Callable[[], None]:
 def measure(folder: Path) -> list[Figure]:
     few, numbers = filled(folder, "few", 100), count(MANY)
     some, many = filled(folder, "some", SOME), filled(folder, "many", MANY)
-    news, others, plain = many.news_for({}), count(), plain_insert(folder)
+    news, others, plain = many.delta_for({}), count(), plain_insert(folder)
 
     def take_in() -> None:
-        other = Names(folder / f"other-{next(others)}", b"o" * 32, "other", b"0000")
+        other = NamespaceStore(folder / f"other-{next(others)}", b"o" * 32, "other", b"0000")
         other.merge(news, NOW + 1000)
         other.close()
 

@@ -22,7 +22,7 @@ from ralnode.engine.blockmap.block_lists import BlockLists, Leaves
 from ralnode.engine.blockmap.block_rows import CACHED
 from ralnode.engine.blockmap.key_sets import key_ranges
 from ralnode.namespace.model.rows import Content, Kind
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.node.offline_store import store_alone
 
 BLOCKS_AT_ONCE = 8192
@@ -39,7 +39,7 @@ async def _fill(path: Path, folder: Path, profile: Profile) -> None:
     environ = {"HOME": str(path.parent)}
     config, by_prefix = load_config(environ, path=path), [list[Block]() for _ in range(256)]
     async with store_alone(config, load(Where(environ)), environ) as (identity, storage):
-        names = Names.in_folder(config.node.data_dir, identity.id, config.node.name, secrets.token_bytes(4))
+        names = NamespaceStore.in_folder(config.node.data_dir, identity.id, config.node.name, secrets.token_bytes(4))
         end = 0
         for each in sorted(folder.iterdir()):
             files = {

@@ -36,7 +36,7 @@ from ralnode.dag.profile import Profile
 from ralnode.engine.blockmap.content_set import Files
 from ralnode.engine.replication.have import Answer, decode_question, encode_answer
 from ralnode.namespace.model.rows import Content, Kind
-from ralnode.namespace.service.folder_dags import Folders
+from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.testing.content import build_file, build_tree, content
 from ralnode.testing.memory_storage import MemoryStorage
@@ -155,7 +155,7 @@ async def cluster(attic: Machine) -> Cluster:
     await scratch.put([Block(key, data) for key, data in blocks.items()])
     source = await describe(scratch, root, "stuff")
     content = Content(Kind.DAG, root, source.size_bytes, 0, source.leaf_count, source.leaf_bytes, source.interior_count)
-    await attic.keeper.change(lambda writing: writing.put("stuff", content))
+    await attic.namespace_db.change(lambda writing: writing.put("stuff", content))
     dag = await DagIndex(scratch).dag(source)
     await storage.put([Block(key, blocks[key]) for key in dag.interior])
     transport = FakeTransport()
@@ -165,8 +165,8 @@ async def cluster(attic: Machine) -> Cluster:
         transport.held[node][key] = blocks[key]
         planned[cids.short_key(key)] = [node]
     engine = FakeEngine(attic.files, transport, planned)
-    finder = BlockFinder(storage, transport, engine, Folders(storage, attic.keeper), silence_seconds=0.01)  # type: ignore[arg-type]
-    reader = Reader(finder, engine, attic.keeper, lambda: attic.now)  # type: ignore[arg-type]
+    finder = BlockFinder(storage, transport, engine, FolderDags(storage, attic.namespace_db), silence_seconds=0.01)  # type: ignore[arg-type]
+    reader = Reader(finder, engine, attic.namespace_db, lambda: attic.now)  # type: ignore[arg-type]
     return Cluster(storage, transport, engine, reader, source, blocks, list(dag.leaves))  # type: ignore[arg-type]
 
 
@@ -312,7 +312,7 @@ async def test_an_error_names_the_file_that_was_read_and_no_other_with_its_conte
     twin = Content(Kind.FILE, root, size_bytes, 0, -(-size_bytes // 1024), size_bytes, int(len(blocks) > 1))
     paths = ("private/diary", "backups/pack")
     for path in paths:
-        await attic.keeper.change(partial(WriteBatch.put, path=path, content=twin))
+        await attic.namespace_db.change(partial(WriteBatch.put, path=path, content=twin))
     for path in paths:
         with pytest.raises(UnavailableError, match=f"^cannot read {path}: "):
             await anext(cluster.reader.content(root, 0, size_bytes, path))

@@ -79,7 +79,7 @@ from ralnode.files.write.destination import Destinations
 from ralnode.files.write.transaction import WritePath
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Content, Kind
-from ralnode.namespace.service.folder_dags import Folders
+from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.node import Node
 from ralnode.testing.content import Blocks, build_file
@@ -335,7 +335,7 @@ class ControlNode:
         self.watchers = []
         self.wire = wire
         self.machine = make_machine(key or name)
-        self.keeper = self.machine.keeper
+        self.namespace_db = self.machine.namespace_db
         self.key = key or name
         self.identity = MemberIdentity(self.key)
         self.address = Address(f"10.0.0.{len(wire.nodes) + 1}", 10090)
@@ -353,18 +353,20 @@ class ControlNode:
         self.transport = wire.of(self.identity.id)
         self.verify_job = VerifyJob(lambda: self.storage)
         self.dag = DagIndex(self.storage)
-        self.folders = Folders(self.storage, self.keeper)
+        self.folders = FolderDags(self.storage, self.namespace_db)
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)
         self.gc_guard = GcGuard()
         self.compat = Memo()
-        self.namespace = NamespaceAccess(self.keeper, self.engine, self.finder, lambda: self.now, self.check_clock)
+        self.namespace = NamespaceAccess(
+            self.namespace_db, self.engine, self.finder, lambda: self.now, self.check_clock
+        )
         self.policies = PathPolicies(self.namespace, self.engine, lambda: self.now, 2, AsyncMock())
         browser = Browser(self.namespace, self.policies, self.engine, self.finder, self.status)
         self.program_keys = ProgramKeys(self.identity, self.engine, self.namespace)
         self.writes = WritePath(
             say=print,
-            storage=self.storage, index=self.dag, engine=self.engine, names=self.keeper, finder=self.finder,
-            guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.keeper, 2, self.policies.prepare),
+            storage=self.storage, index=self.dag, engine=self.engine, names=self.namespace_db, finder=self.finder,
+            guard=self.gc_guard, trash=NoTrash(), destinations=Destinations(self.namespace_db, 2, self.policies.prepare),
         )  # fmt: skip
         self.tree = NodeTree(
             self.namespace,
@@ -420,7 +422,7 @@ class ControlNode:
     def _pull(self, effect: ev.PullNames) -> None:
         assert effect.peer.id is not None
         other = self.wire.nodes[effect.peer.id].machine.names
-        self.machine.tell(self.machine.names.merge(other.news_for(self.machine.names.seen()), self.now.unix_ms))
+        self.machine.tell(self.machine.names.merge(other.delta_for(self.machine.names.seen()), self.now.unix_ms))
         self.tell(ev.NamesPulled(effect.peer.id))
 
     def loses(self, other: ControlNode) -> None:
@@ -490,7 +492,7 @@ class ControlNode:
     publish_all = Node.publish_all
 
     async def erase(self, path: str) -> None:
-        await self.keeper.change(lambda writing: writing.erase(path))
+        await self.namespace_db.change(lambda writing: writing.erase(path))
 
     async def accept_one_copy(self, one_copy: bool) -> None:
         self.tell(ev.NodeChanged(least_copies=1 if one_copy else 2))
@@ -509,7 +511,7 @@ class ControlNode:
         await self.storage.open(lambda keys: None)
         await self.storage.put([Block(key, data) for key, data in BLOCKS.items()])
         for source, state in ((FILM, COPY), (BOOK, LINKED)):
-            await self.keeper.change(partial(put, source=source), [listed(source.root, state)])
+            await self.namespace_db.change(partial(put, source=source), [listed(source.root, state)])
         self.settle()
 
 

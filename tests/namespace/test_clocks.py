@@ -13,7 +13,7 @@ from ralnode.namespace.model import hide_markers, shared_links
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS, KEEP_MS, NEVER, STALE_MS, Content, Kind
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write import restore
 
 POOLS = (("a",), ("a1", "a2"), ("a", "b"), ("a1", "a2", "b"), ("a", "b", "c"))
@@ -376,7 +376,7 @@ def lose_table(node):
     """Start the node again without its list of files."""
     node.names.close()
     node.table = Table(":memory:")
-    Names(node.table, node.id, node.name, b"lost", lost_ms=node.now.unix_ms)
+    NamespaceStore(node.table, node.id, node.name, b"lost", lost_ms=node.now.unix_ms)
     node.start()
     assert node.files.is_lost
 

@@ -27,8 +27,8 @@ from ralnode.namespace.integrity.verification import damage_in
 from ralnode.namespace.model.access_keys import add_key, keys_in, remove_key
 from ralnode.namespace.model.rows import DAY_MS, Row
 from ralnode.namespace.model.table import FILE, Table
-from ralnode.namespace.store import Names
-from ralnode.namespace.sync.merge import news_for, read_news
+from ralnode.namespace.store import NamespaceStore
+from ralnode.namespace.sync.merge import delta_for, read_delta
 
 CASES = int(os.environ.get("RALNODE_DAMAGE_CASES", "150"))
 FIRST = int(os.environ.get("RALNODE_DAMAGE_SEED", "0"))
@@ -43,8 +43,8 @@ class Pool:
 
     stopped: Path
     killed: Path
-    current: Names
-    away: Names
+    current: NamespaceStore
+    away: NamespaceStore
     rows: set[Row]
     view: tuple[Any, ...]
     news: dict[bool, tuple[Any, ...]] = field(default_factory=dict)
@@ -100,7 +100,7 @@ def tell_while_damaged(rng: Random, pool: Pool, folder: Path, kind: str) -> None
 
     def tell() -> tuple[Any, ...]:
         with closing(Table(folder / FILE, is_reader=True)) as reader:
-            news = read_news(news_for(reader, seen), NOW)
+            news = read_delta(delta_for(reader, seen), NOW)
         return news.expired, news.writers, news.held, news.digest, {row for row, _ in news.rows()}, set(news.entries)
 
     if bool(seen) not in pool.news:
@@ -120,7 +120,7 @@ def tell_while_damaged(rng: Random, pool: Pool, folder: Path, kind: str) -> None
     assert not unheard, "a row was left out"  # an end that is left out shows in the digests
 
 
-def state(names: Names) -> tuple[Any, ...]:
+def state(names: NamespaceStore) -> tuple[Any, ...]:
     """Return the content of a table, without the names of writers that a start has made up."""
     db = names.table.db
     writers = frozenset(db.execute("SELECT writer, machine, seen, gone FROM writers WHERE seen > 1"))
@@ -151,7 +151,7 @@ def run_case(seed: int, pool: Pool, folder: Path) -> str:
     return f"{kind}: {'warned alone' if not is_whole else 'all saved' if was_salvaged else 'harmless'}"
 
 
-def check_alone(names: Names, pool: Pool, *, is_older: bool) -> None:
+def check_alone(names: NamespaceStore, pool: Pool, *, is_older: bool) -> None:
     if not warns(names):
         assert (rows(names), view(names)) == (pool.rows, pool.view), "silently wrong"
     elif not is_older:
@@ -159,7 +159,7 @@ def check_alone(names: Names, pool: Pool, *, is_older: bool) -> None:
         assert len(pool.rows - rows(names)) <= ROWS_PER_PAGE_MAX, "more than a page was given up"
 
 
-def check_with_peers(names: Names, pool: Pool, first: str) -> None:
+def check_with_peers(names: NamespaceStore, pool: Pool, first: str) -> None:
     """Whoever comes first must lose nothing by what is lacking here, and in the end all is as it was."""
     with closing(peer("b", pool.current)) as current, closing(peer("c", pool.away)) as away, closing(peer("d")) as new:
         for other in dict.fromkeys([{"current": current, "away": away, "new": new}[first], away]):

@@ -28,7 +28,7 @@ from ralnode.namespace.model.rows import (
     Row,
     folders_above,
 )
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync import merge
 
 PATHS: Final = ("a", "a/b", "a/b/c", "plan.odt", "d/e.txt", ".rc")
@@ -57,7 +57,7 @@ def _late_news(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @dataclass
 class Node:
-    names: Names
+    names: NamespaceStore
     behind_ms: int
     clock: int = 0
     past: frozenset[int] = frozenset()
@@ -107,7 +107,7 @@ class World:
     def __post_init__(self) -> None:
         for number, hours in enumerate(self.clocks):
             name = "nsew"[number]
-            self.nodes.append(Node(Names(":memory:", name.encode() * 32, name, b"0000"), hours * HOUR_MS))
+            self.nodes.append(Node(NamespaceStore(":memory:", name.encode() * 32, name, b"0000"), hours * HOUR_MS))
 
     def close(self) -> None:
         for node in self.nodes:
@@ -193,7 +193,7 @@ class World:
         if node is peer:
             return
         before = node.tree()
-        node.names.merge(peer.names.news_for(node.names.seen()), self.now + node.behind_ms)
+        node.names.merge(peer.names.delta_for(node.names.seen()), self.now + node.behind_ms)
         node.past |= peer.past
         self.check_trash(node, before.values())
 
@@ -228,7 +228,7 @@ class World:
         )
 
 
-def dump(names: Names) -> tuple[Any, ...]:
+def dump(names: NamespaceStore) -> tuple[Any, ...]:
     found = sorted(names.table.rows("1"), key=lambda row: row.id)
     return names.seen(), names.table.value("expired"), found, sorted(names.looking.everything())
 
@@ -264,9 +264,9 @@ def check_order(world: World) -> None:
     """Everybody's news, in one order and in the other."""
     results = []
     for order in (world.nodes, world.nodes[::-1]):
-        names = Names(":memory:", b"x" * 32, "x", b"0000")
+        names = NamespaceStore(":memory:", b"x" * 32, "x", b"0000")
         for node in (*order, *order):
-            names.merge(node.names.news_for(names.seen()), 1 << 40)
+            names.merge(node.names.delta_for(names.seen()), 1 << 40)
         rows_of = {row.id: row for row in names.table.rows("r.ended = :never", never=NEVER)}
         results.append((names.seen().keys() - {b"x" * 32 + b"0000"}, rows_of, sorted(names.looking.everything())))
         names.close()

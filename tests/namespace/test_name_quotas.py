@@ -9,10 +9,10 @@ from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
 from ralnode.namespace.integrity.verification import check_all
 from ralnode.namespace.model import retention
-from ralnode.namespace.model.name_sizes import FREE_NAME_BYTES, name_bytes
+from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, name_bytes
 from ralnode.namespace.model.rows import Content, Kind
-from ralnode.namespace.write.former_names import burdened_paths, drop_former, former_bytes
-from ralnode.namespace.write.version_delete import add_deletion, withdraw
+from ralnode.namespace.write.former_names import drop_former, former_bytes, paths_worth_pruning
+from ralnode.namespace.write.version_delete import add_deletion, delete_versions
 
 QUOTA = 30_000
 EMPTY = content("empty", 0)
@@ -66,7 +66,7 @@ def test_the_table_and_python_agree_on_the_size_of_names(node):
     for number in range(30):
         node.put(f"b/\xe4{number}", EMPTY)
     rows = [row for row in node.table.rows("1") if row.path.startswith("b")]
-    expected = sum(name_bytes(row.path, row.facts) for row in rows) - FREE_NAME_BYTES
+    expected = sum(name_bytes(row.path, row.facts) for row in rows) - NAME_ALLOWANCE_BYTES
     assert retention.usage(node.table, "b") == (100 + expected, 0, expected)
 
 
@@ -88,8 +88,8 @@ def test_a_folder_that_is_over_its_quota_can_be_emptied_through_s3(node):
     flood(lambda number: node.put(f"b/{number}", EMPTY))
     node.mark_folder("b/marked", is_marked=False)
     node.change(lambda batch: add_deletion(batch, "b/d/file"))
-    node.change(lambda batch: withdraw(batch, "b/d/file", lambda step: step.is_deletion))
-    node.change(lambda batch: withdraw(batch, "b/d/file", lambda _step: True))
+    node.change(lambda batch: delete_versions(batch, "b/d/file", lambda step: step.is_deletion))
+    node.change(lambda batch: delete_versions(batch, "b/d/file", lambda _step: True))
     assert not node.table.exists("b/d/file")
 
 
@@ -99,7 +99,7 @@ def test_deletions_alone_cannot_flood_a_folder(node):
 
     def delete_and_undo(_number):
         node.change(lambda batch: add_deletion(batch, "b/d/file"))
-        node.change(lambda batch: withdraw(batch, "b/d/file", lambda step: step.is_deletion))
+        node.change(lambda batch: delete_versions(batch, "b/d/file", lambda step: step.is_deletion))
 
     flood(delete_and_undo)
     erase_and_drop(node)
@@ -113,14 +113,14 @@ def test_dropped_names_leave_every_machine_and_other_trash_stays(pool, node):
     pool.meet()
     node.erase("b")
     pool.meet()
-    assert burdened_paths(node.table, "", 10**6, 0.1) == ["b"]
+    assert paths_worth_pruning(node.table, "", 10**6, 0.1) == ["b"]
     erase_and_drop(node)
     pool.nodes[1].pull(node)
     pool.nodes[2].pull(pool.nodes[1])
     for each in pool.nodes:
         assert retention.usage(each.table, "b") == (0, 0, 0) and former_bytes(each.table, "b") == 0
         assert [row.path for row in each.rows().values()] == ["other/file"]
-        assert each.names.agrees_with(node.names.news_for({}))
+        assert each.names.agrees_with(node.names.delta_for({}))
         check_all(each.table.db)
     node.put("b/new", content(3, QUOTA))
 

@@ -6,7 +6,7 @@ import os
 import pytest
 
 from ralnode.api import LocalError
-from ralnode.namespace.integrity.high_water_mark import Witness
+from ralnode.namespace.integrity.high_water_mark import HighWaterMarkFile
 from ralnode.namespace.integrity.readability import read_or_skip
 from ralnode.namespace.integrity.salvage import open_table
 from ralnode.namespace.model.table import FILE
@@ -72,4 +72,4 @@ def test_a_witness_that_cannot_be_opened_for_now_does_not_count_as_missing(tmp_p
 
     monkeypatch.setattr(type(tmp_path), "read_bytes", refuse)
     with pytest.raises(LocalError, match="Too many open files"):
-        Witness(tmp_path).read()
+        HighWaterMarkFile(tmp_path).read()

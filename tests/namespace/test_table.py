@@ -27,8 +27,8 @@ from ralnode.namespace.model.rows import (
     encode_facts,
 )
 from ralnode.namespace.model.table import FILE, MEMORY, WAL_BYTES_KEPT, Table
-from ralnode.namespace.store import Names
-from ralnode.namespace.sync.merge import read_news
+from ralnode.namespace.store import NamespaceStore
+from ralnode.namespace.sync.merge import read_delta
 from ralnode.namespace.write.add_rules import NewFile, Outcome, Place, add
 
 NOON = 20_000 * DAY_MS + 12 * HOUR_MS
@@ -53,7 +53,7 @@ class Machine:
     def __init__(self, name: str, table: Table | None = None, token: bytes = b"0000") -> None:
         self.name = name
         self.now = NOON
-        self.names = Names(table or MEMORY, name.encode() * 32, name, token)
+        self.names = NamespaceStore(table or MEMORY, name.encode() * 32, name, token)
 
     def do(self, what: str, *args: Any, **options: Any) -> Any:
         self.now += 1000
@@ -67,7 +67,7 @@ class Machine:
 
     def hear(self, other: Machine) -> None:
         self.now = max(self.now, other.now)
-        self.names.merge(other.names.news_for(self.names.seen()), self.now)
+        self.names.merge(other.names.delta_for(self.names.seen()), self.now)
 
     def tree(self) -> dict[str, str]:
         return {path: text_of(row.content.root) for path, row in self.names.looking.everything() if not is_implied(row)}
@@ -169,7 +169,7 @@ def test_rows_that_a_wrong_clock_put_into_the_future_are_dated_again(attic: Mach
     attic.now += 300 * DAY_MS
     attic.put("plan")
     with pytest.raises(PeerError, match="dated ahead"):
-        barn.names.merge(attic.names.news_for({}), barn.now)
+        barn.names.merge(attic.names.delta_for({}), barn.now)
     assert barn.tree() == {}
     attic.now = barn.now
     changed = attic.names.redate(attic.now, 0, {attic.names.node})
@@ -581,7 +581,7 @@ def framed(*values: Any) -> bytes:
 
 def news_of(machine: Machine) -> tuple[list[Any], list[Any]]:
     """The head and the rows."""
-    data, found = machine.names.news_for({}), []
+    data, found = machine.names.delta_for({}), []
     while data:
         size = int.from_bytes(data[:4], "big")
         found.append(dagcbor.decode(data[4 : 4 + size]))
@@ -594,7 +594,7 @@ def test_malformed_and_absurd_news_are_refused_whole(attic: Machine, barn: Machi
     attic.put("one", "two")
     head, rows = news_of(attic)
     good = framed(head, rows)
-    read_news(good, NOON + HOUR_MS)
+    read_delta(good, NOON + HOUR_MS)
     ahead = NOON + HOUR_MS
     heads: list[tuple[int, Any]] = [
         (0, 99), (1, NOON + AHEAD_MS_MAX + 2 * DAY_MS), (1, -1), (2, ahead + 2 * DAY_MS), (2, 0), (3, []), (3, [[b"short", "a", 1, 0]]),

@@ -17,13 +17,13 @@ from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.model.access_keys import add_key, keys_in, remove_key
 from ralnode.namespace.model.rows import DAY_MS
 from ralnode.namespace.model.table import FILE
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 
 FILES = [f"album/{number}" for number in range(10)]
 KEY = GivenKey(*"x" * len(GivenKey._fields))
 OLD_START = "INSERT INTO writers VALUES(NULL, randomblob(36), 'a', 0, 0)"
 """What 636bb0d does before its first change."""
-Keep = Callable[[Names], Names]
+Keep = Callable[[NamespaceStore], NamespaceStore]
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def keep() -> Iterator[Keep]:
 
 
 @pytest.fixture
-def barn(tmp_path: Path, keep: Keep) -> Names:
+def barn(tmp_path: Path, keep: Keep) -> NamespaceStore:
     """Return the peer of a stopped node in `tmp_path`; both have the album and a key."""
     with closing(start(tmp_path)) as attic:
         attic.change(lambda batch: add_key(batch, "phone", KEY), NOW)
@@ -48,7 +48,7 @@ def edit(folder: Path, *statements: str) -> None:
             db.execute(statement)
 
 
-def test_636bb0d_can_write_to_the_file_and_that_is_no_damage(tmp_path: Path, barn: Names, keep: Keep) -> None:
+def test_636bb0d_can_write_to_the_file_and_that_is_no_damage(tmp_path: Path, barn: NamespaceStore, keep: Keep) -> None:
     with closing(sqlite3.connect(tmp_path / FILE)) as db:
         assert db.execute("PRAGMA user_version").fetchone() == (1,)
         assert len(db.execute("SELECT * FROM rows").fetchone()) == 19
@@ -58,7 +58,9 @@ def test_636bb0d_can_write_to_the_file_and_that_is_no_damage(tmp_path: Path, bar
     assert not warns(attic) and not any(tmp_path.glob("names-damaged-*"))
 
 
-def test_a_flipped_bit_in_the_definition_of_the_digests_costs_no_row(tmp_path: Path, barn: Names, keep: Keep) -> None:
+def test_a_flipped_bit_in_the_definition_of_the_digests_costs_no_row(
+    tmp_path: Path, barn: NamespaceStore, keep: Keep
+) -> None:
     file = tmp_path / FILE
     file.write_bytes(file.read_bytes().replace(b" digest INTEGER", b" digesu INTEGER"))
     attic = keep(start(tmp_path))
@@ -69,7 +71,7 @@ def test_a_flipped_bit_in_the_definition_of_the_digests_costs_no_row(tmp_path: P
 
 @pytest.mark.parametrize("field", ["root = x'01'", "name = 'x'", "shown = 'x'", "born = 5", "number = 77"])
 def test_a_row_that_goes_bad_under_a_node_is_not_read_copied_changed_or_told(
-    tmp_path: Path, barn: Names, keep: Keep, field: str
+    tmp_path: Path, barn: NamespaceStore, keep: Keep, field: str
 ) -> None:
     attic = keep(start(tmp_path))
     edit(tmp_path, f"UPDATE rows SET {field} WHERE name = '3'")
@@ -77,23 +79,25 @@ def test_a_row_that_goes_bad_under_a_node_is_not_read_copied_changed_or_told(
         lambda: tree(attic),
         lambda: attic.change(lambda batch: batch.move("album", "other"), NOW),
         lambda: attic.change(lambda batch: batch.table.db.execute("UPDATE rows SET beside = 1"), NOW),
-        lambda: attic.news_for({}),
+        lambda: attic.delta_for({}),
     ):
         with pytest.raises(DamagedError):
             use()
 
 
-def test_a_row_that_vanishes_under_a_node_is_not_told_as_a_removal(tmp_path: Path, barn: Names, keep: Keep) -> None:
+def test_a_row_that_vanishes_under_a_node_is_not_told_as_a_removal(
+    tmp_path: Path, barn: NamespaceStore, keep: Keep
+) -> None:
     attic = keep(start(tmp_path))
     attic.change(lambda batch: batch.delete("album/0"), NOW)
     attic.tend(NOW + 31 * DAY_MS, NOW + 31 * DAY_MS)
     edit(tmp_path, "DELETE FROM rows WHERE name = '3'")
     for seen in (barn.seen(), {}):
         with pytest.raises(DamagedError, match="rows are missing"):
-            attic.news_for(seen)
+            attic.delta_for(seen)
 
 
-def test_numbers_out_of_order_from_a_damaged_636bb0d_remove_nothing(barn: Names) -> None:
+def test_numbers_out_of_order_from_a_damaged_636bb0d_remove_nothing(barn: NamespaceStore) -> None:
     ((writer, seen),) = barn.seen().items()
     head = dagcbor.encode([1, 0, 0, [[writer, "a", seen, 1]], [], [[1, 3, 68, 1, 5, 7]]])
     with pytest.raises(PeerError, match="out of order"):
@@ -102,7 +106,7 @@ def test_numbers_out_of_order_from_a_damaged_636bb0d_remove_nothing(barn: Names)
 
 
 def test_a_row_lost_before_the_upgrade_goes_to_the_trash_with_a_warning_and_a_key_does_not(
-    tmp_path: Path, barn: Names, keep: Keep
+    tmp_path: Path, barn: NamespaceStore, keep: Keep
 ) -> None:
     edit(tmp_path, OLD_START, "DELETE FROM rows WHERE name IN ('3', 'phone')")
     attic = keep(start(tmp_path))
@@ -116,7 +120,7 @@ def test_a_row_lost_before_the_upgrade_goes_to_the_trash_with_a_warning_and_a_ke
     assert not warns(barn)
 
 
-def test_of_two_contents_under_one_number_both_are_kept(tmp_path: Path, barn: Names, keep: Keep) -> None:
+def test_of_two_contents_under_one_number_both_are_kept(tmp_path: Path, barn: NamespaceStore, keep: Keep) -> None:
     before, wrong = set(tree(barn).values()), content("wrong").root
     edit(tmp_path, OLD_START, f"UPDATE rows SET root = x'{wrong.hex()}' WHERE name = '3'")
     meet(attic := keep(start(tmp_path)), barn)
@@ -126,7 +130,7 @@ def test_of_two_contents_under_one_number_both_are_kept(tmp_path: Path, barn: Na
 
 @pytest.mark.parametrize("is_accepted", [False, True])
 def test_what_a_lone_node_lacks_is_no_removal_and_what_it_removed_stays_removed(
-    tmp_path: Path, barn: Names, keep: Keep, is_accepted: bool
+    tmp_path: Path, barn: NamespaceStore, keep: Keep, is_accepted: bool
 ) -> None:
     with closing(start(tmp_path)) as attic:
         attic.change(lambda batch: add_key(batch, "tablet", KEY), NOW)
@@ -137,7 +141,7 @@ def test_what_a_lone_node_lacks_is_no_removal_and_what_it_removed_stays_removed(
     attic = keep(start(tmp_path))
     assert warns(attic) and "album/3" not in tree(attic)
     with pytest.raises(PeerError, match="being repaired"):
-        attic.news_for(barn.seen())
+        attic.delta_for(barn.seen())
     if is_accepted:
         attic.accept_loss(NOW)
         assert not warns(attic)
@@ -150,15 +154,15 @@ def test_what_a_lone_node_lacks_is_no_removal_and_what_it_removed_stays_removed(
         assert not warns(names)
 
 
-def test_news_that_were_asked_for_before_a_repair_are_refused(tmp_path: Path, barn: Names, keep: Keep) -> None:
+def test_news_that_were_asked_for_before_a_repair_are_refused(tmp_path: Path, barn: NamespaceStore, keep: Keep) -> None:
     asked = barn.seen()
     edit(tmp_path, "DELETE FROM rows WHERE name = '3'")
     pull(attic := keep(start(tmp_path)), keep(peer("c")))
     with pytest.raises(PeerError, match="asked for again"):
-        attic.merge(barn.news_for(asked), NOW, asked)
+        attic.merge(barn.delta_for(asked), NOW, asked)
 
 
-def test_a_damaged_file_of_636bb0d_is_salvaged_and_healed(tmp_path: Path, barn: Names, keep: Keep) -> None:
+def test_a_damaged_file_of_636bb0d_is_salvaged_and_healed(tmp_path: Path, barn: NamespaceStore, keep: Keep) -> None:
     edit(tmp_path, "DROP TRIGGER writer_comes", "DROP TRIGGER writer_goes", "DROP TABLE sums", "DROP TABLE digests")
     (tmp_path / "names.witness").unlink()
     root = tree(barn)["album/3"][0].root
@@ -169,6 +173,8 @@ def test_a_damaged_file_of_636bb0d_is_salvaged_and_healed(tmp_path: Path, barn: 
     assert tree(attic) == tree(barn) == before
 
 
-def test_a_salvage_that_was_killed_before_its_last_step_is_finished(tmp_path: Path, barn: Names, keep: Keep) -> None:
+def test_a_salvage_that_was_killed_before_its_last_step_is_finished(
+    tmp_path: Path, barn: NamespaceStore, keep: Keep
+) -> None:
     (tmp_path / FILE).rename(tmp_path / f"{FILE}.new")
     assert tree(keep(start(tmp_path))) == tree(barn)

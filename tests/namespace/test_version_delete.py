@@ -13,7 +13,7 @@ from ralnode.namespace.model.rows import DAY_MS, NEVER, decode_facts, encode_fac
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import deletion, kept_names, timeline
 from ralnode.namespace.write.restore import restore_as_of
-from ralnode.namespace.write.version_delete import add_deletion, withdraw
+from ralnode.namespace.write.version_delete import add_deletion, delete_versions
 
 PATH = "b/d/k"
 
@@ -44,7 +44,7 @@ def delete(node):
 
 
 def take(node, *chosen):
-    node.change(lambda batch: withdraw(batch, PATH, lambda step: about(step) in chosen))
+    node.change(lambda batch: delete_versions(batch, PATH, lambda step: about(step) in chosen))
 
 
 def marks(node):

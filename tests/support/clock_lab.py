@@ -13,7 +13,7 @@ from ralnode.namespace.model import retention
 from ralnode.namespace.model.rows import DAY_MS, HOUR_MS
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.trash_expiry import TrashExpiry
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 
 START_MS = 1_800_000_000_000
 YEAR_MS = 365 * DAY_MS
@@ -53,7 +53,7 @@ class LabNode:
         """Start, or start again as after a power cut."""
         self._started_ms, self._start_count = self.lab.true_ms, self._start_count + 1
         self.info = NodeInfo(self.id, self.name, 1, host=self.host, started_unix_ms=self.now.unix_ms)
-        self.names, self.files = Names(self.table, self.id, self.name, self._start_count.to_bytes(4)), Files()
+        self.names, self.files = NamespaceStore(self.table, self.id, self.name, self._start_count.to_bytes(4)), Files()
         self.files.take(self.names.everything())
         self.live, self._expiry = set(), TrashExpiry()
         self.guard = new_guard(self.info, self.files, self.records, lambda: sorted(self.live))
@@ -116,7 +116,7 @@ class LabNode:
 
     def pull(self, peer):
         try:
-            self._turn(self.names.merge(peer.names.news_for(self.names.seen()), self.now.unix_ms))
+            self._turn(self.names.merge(peer.names.delta_for(self.names.seen()), self.now.unix_ms))
         except PeerError as error:
             assert any(each in str(error) for each in ("dated ahead", "clock of the trash", "may be behind"))
 

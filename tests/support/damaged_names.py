@@ -14,7 +14,7 @@ from ralnode.namespace.integrity.salvage import open_table
 from ralnode.namespace.model.access_keys import keys_in
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind, Row, encode_facts
 from ralnode.namespace.model.table import FILE, MEMORY, Table
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 
 NOW = 20_040 * DAY_MS
 ME = b"a" * 32
@@ -29,36 +29,36 @@ def content(text: str) -> Content:
     return Content(Kind.FILE, b"\x01\x55\x12\x20" + sha256(text.encode()).digest(), len(text), len(text), 1, len(text))
 
 
-def put(names: Names, *paths: str, now: int = NOW) -> None:
+def put(names: NamespaceStore, *paths: str, now: int = NOW) -> None:
     facts = encode_facts(Facts(now))
     names.change(lambda batch: [batch.put(path, content(f"{path} {now}"), facts) for path in paths], now)
 
 
-def start(folder: Path) -> Names:
+def start(folder: Path) -> NamespaceStore:
     """Open the table as a node does that has blocks."""
     lost_ms = NOW if (folder / FILE).exists() else 0
     table = open_table(folder, ME + token(), "a", lambda *_: None)
     table.db.execute("PRAGMA synchronous = OFF")
-    return Names.in_folder(folder, ME, "a", token(), lost_ms, table=table)
+    return NamespaceStore.in_folder(folder, ME, "a", token(), lost_ms, table=table)
 
 
-def peer(name: str, like: Names | None = None) -> Names:
+def peer(name: str, like: NamespaceStore | None = None) -> NamespaceStore:
     table = Table(MEMORY)
     if like is not None:
         like.table.db.backup(table.db)
-    return Names(table, name.encode() * 32, name, token())
+    return NamespaceStore(table, name.encode() * 32, name, token())
 
 
-def pull(names: Names, other: Names) -> None:
+def pull(names: NamespaceStore, other: NamespaceStore) -> None:
     """Do what a node does, with an answer that may be refused."""
     with suppress(PeerError):
-        asked = names.counters_to_ask_with()
-        names.merge(news := other.news_for(asked), NOW, asked)
+        asked = names.version_vector_for_request()
+        names.merge(news := other.delta_for(asked), NOW, asked)
         if names.agrees_with(news) is False:
-            names.merge(other.news_for({}), NOW, {})
+            names.merge(other.delta_for({}), NOW, {})
 
 
-def meet(*all_names: Names) -> None:
+def meet(*all_names: NamespaceStore) -> None:
     for _ in range(3):
         for names in all_names:
             for other in all_names:
@@ -69,21 +69,21 @@ def meet(*all_names: Names) -> None:
     raise AssertionError("they do not agree")
 
 
-def rows(names: Names) -> set[Row]:
+def rows(names: NamespaceStore) -> set[Row]:
     return set(names.table.rows("1"))
 
 
-def tree(names: Names) -> dict[str, Any]:
+def tree(names: NamespaceStore) -> dict[str, Any]:
     return {path: (row.content, row.facts) for path, row in names.looking.everything()}
 
 
-def view(names: Names) -> tuple[Any, ...]:
+def view(names: NamespaceStore) -> tuple[Any, ...]:
     """Return all that users and the engine learn from a table."""
     told = names.everything()
     entries = {name: each and (each.size_bytes, each.file_count, each.copies) for name, each in told.entries.items()}
     return tree(names), entries, keys_in(names.table), {(each.root, each.copies) for each in told.sources}
 
 
-def warns(names: Names) -> bool:
+def warns(names: NamespaceStore) -> bool:
     told = names.everything()
     return told.is_lost or told.is_incomplete or bool(told.differing_count)

@@ -6,7 +6,7 @@ import itertools
 from ralnode.dag import cid
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch, WriteRules
 
 
@@ -21,7 +21,7 @@ class Node:
 
     def __init__(self, pool, number, copies):
         self.pool = pool
-        self.names = Names(":memory:", bytes([number]) * 32, f"n{number}", bytes(4))
+        self.names = NamespaceStore(":memory:", bytes([number]) * 32, f"n{number}", bytes(4))
         self.names.rules = WriteRules(copies)
         self.table = self.names.table
         self.copies = {}
@@ -40,7 +40,7 @@ class Node:
         self.change(lambda w: w.rows.expire(until))
 
     def pull(self, other):
-        self._hear(self.names.merge(other.names.news_for(self.names.seen()), self.pool.now))
+        self._hear(self.names.merge(other.names.delta_for(self.names.seen()), self.pool.now))
 
     def _hear(self, told):
         self.told = told

@@ -16,7 +16,7 @@ from ralnode.engine.blockmap.content_set import Files
 from ralnode.engine.events import ContentsChanged, Event, NamesChanged
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.database import NamespaceDb
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 
 START = Instant(1000.0, 1_800_000_000_000)
 
@@ -24,8 +24,8 @@ START = Instant(1000.0, 1_800_000_000_000)
 @dataclass
 class Machine:
     id: NodeId
-    names: Names
-    keeper: NamespaceDb
+    names: NamespaceStore
+    namespace_db: NamespaceDb
     files: Files = field(default_factory=Files)
     """As the engine knows them."""
     told: list[NamesChanged] = field(default_factory=list)
@@ -39,10 +39,10 @@ class Machine:
         self.listener(event)
 
     async def put(self, path: str, content: str = "") -> None:
-        await self.keeper.change(lambda writing: writing.put(path, file(content or path)))
+        await self.namespace_db.change(lambda writing: writing.put(path, file(content or path)))
 
     async def paths(self) -> list[str]:
-        return await self.keeper.look(lambda looking: [path for path, _ in looking.everything()])
+        return await self.namespace_db.look(lambda looking: [path for path, _ in looking.everything()])
 
 
 MakeMachine = Callable[[str], Machine]
@@ -62,18 +62,18 @@ async def machines(folder: Path) -> AsyncIterator[MakeMachine]:
     def make(name: str) -> Machine:
         (folder / name).mkdir()
         me = hashlib.sha256(name.encode()).digest()
-        names = Names.in_folder(folder / name, me, name, bytes(4))
-        keeper = NamespaceDb(names, folder / name, lambda: machine.now, lambda event: machine.tell(event))
-        machine = Machine(me, names, keeper)
+        names = NamespaceStore.in_folder(folder / name, me, name, bytes(4))
+        namespace_db = NamespaceDb(names, folder / name, lambda: machine.now, lambda event: machine.tell(event))
+        machine = Machine(me, names, namespace_db)
         machine.tell(names.everything())
-        made.append((machine, asyncio.create_task(keeper.run())))
+        made.append((machine, asyncio.create_task(namespace_db.run())))
         return machine
 
     yield make
     for machine, task in made:
         task.cancel()
         await asyncio.wait([task])
-        await machine.keeper.close()
+        await machine.namespace_db.close()
 
 
 @pytest.fixture

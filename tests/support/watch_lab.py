@@ -76,10 +76,10 @@ class Lab:
         await self.node.publish(await self.node.ingest.add_path(self.base / "edit", AddOptions(path, replaces=True)))
 
     async def remove_in_pool(self, path):
-        await self.node.keeper.change(lambda batch: batch.delete(path))
+        await self.node.namespace_db.change(lambda batch: batch.delete(path))
 
     async def rows(self):
-        return await self.node.keeper.look(lambda names: dict(names.everything(self.folder.to)))
+        return await self.node.namespace_db.look(lambda names: dict(names.everything(self.folder.to)))
 
     async def pool(self):
         return {
@@ -89,7 +89,7 @@ class Lab:
         }
 
     async def versions(self, path):
-        return await self.node.keeper.look(lambda names: names.versions_at(path))
+        return await self.node.namespace_db.look(lambda names: names.versions_at(path))
 
     def left_out(self):
         return {each.path.decode("latin-1"): each.reason for each in self.watcher.left_out()}

@@ -13,7 +13,7 @@ from ralnode.engine.cluster.signed_records import SIGNED_PREFIX
 from ralnode.engine.encoding import dagcbor
 from ralnode.namespace.model.rows import DAY_MS, NEVER, check_path
 from ralnode.namespace.model.table import MEMORY
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.testing.fake_identity import FakeIdentity
 
 AUTHOR = FakeIdentity("attic")
@@ -51,7 +51,7 @@ def flipped(data):
 def upgrade():
     def upgraded(machine, state):
         me = NodeInfo(FakeIdentity(machine).id, machine, 0)
-        names = stack.enter_context(closing(Names(MEMORY, me.id, machine, b"test")))
+        names = stack.enter_context(closing(NamespaceStore(MEMORY, me.id, machine, b"test")))
         names.merge(as_news(read_catalogue(state, AUTHOR), me, {}, {}), NEVER)
         return names
 
@@ -61,7 +61,7 @@ def upgrade():
 
 def exchange(one, other):
     for source, target in ((one, other), (other, one)) * 2:
-        target.merge(source.news_for(target.seen()), NOW_MS)
+        target.merge(source.delta_for(target.seen()), NOW_MS)
 
 
 def files(names):

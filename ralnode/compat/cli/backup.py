@@ -9,7 +9,7 @@ import typer
 from ralnode.cli.context import global_options
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model.rows import NEVER, Kind, entry_of
-from ralnode.namespace.sync.merge import read_news
+from ralnode.namespace.sync.merge import read_delta
 from ralnode_backup.archive import Contents
 
 
@@ -19,7 +19,7 @@ def backup_keys(ctx: typer.Context, contents: Contents) -> dict[str, int]:
         return {}
     if not contents.names:
         return {"source_count": contents.about.file_count}
-    news = read_news(contents.names, max(contents.about.made_unix_ms, time.time_ns() // 1_000_000))
+    news = read_delta(contents.names, max(contents.about.made_unix_ms, time.time_ns() // 1_000_000))
     rows = [row for row, _ in news.rows() if row.ended == NEVER]
     unmigrated_count = contents.about.file_count - sum(row.content.kind is not Kind.FOLDER for row in rows)
     names = {entry_of(row.path) for row in rows}

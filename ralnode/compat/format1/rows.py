@@ -20,7 +20,7 @@ from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.cluster.hybrid_clock import unix_ms_of
 from ralnode.namespace.model.rows import NEVER, PATH_BYTES_MAX, Writer, entry_of
 from ralnode.namespace.model.table import MEMORY, Table
-from ralnode.namespace.sync.merge import news_for
+from ralnode.namespace.sync.merge import delta_for
 from ralnode.namespace.write.batch import WriteBatch
 
 UNKNOWN_ORIGIN: Final = "format1 an earlier release"
@@ -65,7 +65,7 @@ def as_news(catalogue: OldCatalogue, me: NodeInfo, origins: Mapping[Root, str], 
             "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = 1 WHERE name = ?",
             [(*_options(records, origins), own, name) for name, records in _by_entry(catalogue).items()],
         )
-        return news_for(table, seen)
+        return delta_for(table, seen)
 
 
 def _by_entry(catalogue: OldCatalogue) -> dict[str, list[SourceRecord]]:

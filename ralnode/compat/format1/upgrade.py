@@ -27,7 +27,7 @@ from ralnode.localfs.walk import text_of
 from ralnode.namespace.integrity import loss_wait
 from ralnode.namespace.model.rows import NEVER
 from ralnode.namespace.model.table import FILE
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.merge import batched
 from ralnode.namespace.write.batch import WriteBatch
 
@@ -64,7 +64,7 @@ class Format1Upgrade:
         if self.is_due:
             require_space(self._data.path / FILE, _ROW_SPACE_FACTOR * sum(map(len, self._documents.values())))
 
-    async def run(self, names: Names, identity: Identity, me: NodeInfo, watched: Path | None) -> None:
+    async def run(self, names: NamespaceStore, identity: Identity, me: NodeInfo, watched: Path | None) -> None:
         """Convert the files, the peers' addresses and the watched folder's state. Raises LocalError."""
         catalogue = await asyncio.to_thread(read_catalogue, self._documents, identity)
         seeds, entries = _convert_seeds(await self._storage.load_state(SEED_PREFIX), catalogue)

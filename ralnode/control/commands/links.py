@@ -29,7 +29,7 @@ _LOOPBACK: Final = (
 
 
 def links_of(node: Node) -> SharedLinks:
-    return SharedLinks(node.identity, node.keeper, node.namespace, clock)
+    return SharedLinks(node.identity, node.namespace_db, node.namespace, clock)
 
 
 async def add(node: Node, params: AddLinkParams) -> NewLinkAnswer:

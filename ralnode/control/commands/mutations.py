@@ -166,7 +166,7 @@ async def verify(node: Node, params: VerifyParams) -> answers.VerifyAnswer:
     elif params.action == "accept-loss":
         if not node.engine.files.is_lost and not node.engine.files.differing_count:
             raise RefusedError(f"no names are missing on {node.engine.me.name}. Nothing was changed")
-        await node.keeper.accept_loss()
+        await node.namespace_db.accept_loss()
         node.say("warning", "the owner has accepted the loss of names: blocks of no known file may now be freed")
     state = job.state
     return answers.VerifyAnswer(

@@ -25,7 +25,7 @@ from ralnode.files.ingest.model import Stamp
 from ralnode.identity.disk.monitor import FileMonitor, FolderMonitor
 from ralnode.namespace.integrity.durability import rewrite_header
 from ralnode.namespace.integrity.readability import require_readable
-from ralnode.namespace.model.rows import Id, Writer
+from ralnode.namespace.model.rows import Dot, Writer
 
 FILE: Final = "files.db"
 _TABLES: Final = """
@@ -42,7 +42,7 @@ SCHEMA: Final = Schema("the index of local files", 1, partial(run_script, script
 _FOLDER: Final = "folder = (SELECT id FROM folders WHERE key = ?)"
 _INODE_MASK: Final = (1 << 63) - 1
 _BULK_ENTRIES: Final = 4096
-NO_VERSION: Final = Id(b"", 0)
+NO_VERSION: Final = Dot(b"", 0)
 
 
 class Presence(IntEnum):
@@ -62,7 +62,7 @@ class IndexEntry(NamedTuple):
     birth_ns: int = 0
     digest: bytes = b""
     """The root of a file, or the target of a link."""
-    version: Id = NO_VERSION
+    version: Dot = NO_VERSION
     """The row that has this content in the pool."""
     presence: Presence = Presence.HERE
 
@@ -304,5 +304,5 @@ def _entry(columns: Sequence[Any]) -> IndexEntry:
     parent, name, kind, stamp, digest, writer, number, presence = columns
     *numbers, birth = map(int, stamp.split())
     return IndexEntry(
-        join_local(parent, name), kind, Stamp(*numbers), birth, digest, Id(writer, number), Presence(presence)
+        join_local(parent, name), kind, Stamp(*numbers), birth, digest, Dot(writer, number), Presence(presence)
     )

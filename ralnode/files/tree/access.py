@@ -34,32 +34,32 @@ class NamespaceAccess:
 
     def __init__(
         self,
-        keeper: NamespaceDb,
+        namespace_db: NamespaceDb,
         engine: Engine,
         finder: BlockFinder,
         now: Callable[[], Instant],
         check_clock: Callable[[], None],
     ) -> None:
-        self._keeper = keeper
+        self._namespace_db = namespace_db
         self._engine = engine
         self.check_clock = check_clock
-        self.check_write = WriteChecks(check_clock, keeper, engine).check
-        self.reader = Reader(finder, engine, keeper, now)
-        self.damaged = DamageIndex(keeper, engine, self.reader, now)
-        self.expander = DagExpander(finder, keeper)
+        self.check_write = WriteChecks(check_clock, namespace_db, engine).check
+        self.reader = Reader(finder, engine, namespace_db, now)
+        self.damaged = DamageIndex(namespace_db, engine, self.reader, now)
+        self.expander = DagExpander(finder, namespace_db)
         self.copies = Copies(engine, finder)
-        self.former_names = FormerNames(keeper, engine, finder)
-        self.replacements = ReplacementGuard(keeper, self.reader, self.copies)
+        self.former_names = FormerNames(namespace_db, engine, finder)
+        self.replacements = ReplacementGuard(namespace_db, self.reader, self.copies)
 
     # --- questions --------------------------------------------------------------------------------------------------
 
     @property
     def change_count(self) -> int:
         """See `NamespaceDb.change_count`."""
-        return self._keeper.change_count
+        return self._namespace_db.change_count
 
     async def look(self, question: Callable[[ReadTransaction], T]) -> T:
-        return await self._keeper.look(question)
+        return await self._namespace_db.look(question)
 
     async def stat(self, path: str) -> DirEntry:
         """Return the entry at a path. Raises NotFoundError that suggests similar names."""
@@ -76,11 +76,11 @@ class NamespaceAccess:
 
     async def change(self, work: Callable[[WriteBatch], T]) -> T:
         """Run a transaction that writes no blocks. Raises what `work` raises."""
-        return await self._apply(self._keeper.change, work)
+        return await self._apply(self._namespace_db.change, work)
 
     async def remove(self, work: Callable[[WriteBatch], T]) -> T:
         """Remove names, also on a full disk. Raises what `work` raises, which may run more than once."""
-        return await self._apply(self._keeper.remove, work)
+        return await self._apply(self._namespace_db.remove, work)
 
     async def _apply(
         self,

@@ -33,14 +33,14 @@ _FOLDERS: Final = (NodeKind.DIRECTORY, NodeKind.SHARD)
 
 
 class DagExpander:
-    def __init__(self, finder: BlockFinder, keeper: NamespaceDb) -> None:
+    def __init__(self, finder: BlockFinder, namespace_db: NamespaceDb) -> None:
         self._finder = finder
-        self._keeper = keeper
+        self._namespace_db = namespace_db
 
     async def above(self, path: str, *, must_exist: bool = False) -> bool:
         """Before something is written at this path: if a folder above it came by its CID, that becomes rows. `must_exist`: only if it has
         this path in it. Returns whether there was one. Raises RefusedError for names that the pool cannot have, UnavailableError; nothing was changed then."""
-        found = await self._keeper.look(partial(_dag_above, path=path))
+        found = await self._namespace_db.look(partial(_dag_above, path=path))
         if found is None or (must_exist and not await self.is_within(path)):
             return False
         folder, root = found
@@ -48,12 +48,12 @@ class DagExpander:
             files = new_files([made async for made in _entries(root, self._get)])
         except DagError as error:
             raise RefusedError(f"nothing can be changed in {folder}: {error}. Nothing was changed") from error
-        await self._keeper.change(partial(_open, folder=folder, root=root, files=files))
+        await self._namespace_db.change(partial(_open, folder=folder, root=root, files=files))
         return True
 
     async def is_within(self, path: str) -> bool:
         """Whether this is in a folder that came by its CID and is no rows yet."""
-        found = await self._keeper.look(partial(_dag_above, path=path))
+        found = await self._namespace_db.look(partial(_dag_above, path=path))
         if found is None:
             return False
         folder, root = found

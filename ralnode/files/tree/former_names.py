@@ -16,7 +16,7 @@ from ralnode.engine.engine import Engine
 from ralnode.namespace.model.name_sizes import ROW_BYTES
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
-from ralnode.namespace.write.former_names import burdened_paths, drop_former, former_bytes
+from ralnode.namespace.write.former_names import drop_former, former_bytes, paths_worth_pruning
 
 _WORTHWHILE_BYTES: Final = 1_000_000
 """Outside quotas, former names that take less room than this are left to expire."""
@@ -57,7 +57,7 @@ class FormerNames:
         return freed
 
     async def _burdened(self, path: str, pool_bytes: int, quota_share: float) -> list[str]:
-        return await self._names.look(lambda names: burdened_paths(names.table, path, pool_bytes, quota_share))
+        return await self._names.look(lambda names: paths_worth_pruning(names.table, path, pool_bytes, quota_share))
 
     async def _is_known_to_all(self) -> bool:
         """Wait until the members that are online have merged all changes so far, and tell whether every member has."""

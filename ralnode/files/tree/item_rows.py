@@ -10,7 +10,7 @@ from ralnode.api import ChangedError, Condition, Facts, Instant, Item, NotFoundE
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model.folders import given_facts, is_marked, is_vacant
 from ralnode.namespace.model.hide_markers import original_of
-from ralnode.namespace.model.rows import Id, Kind, Row, clamp_time, decode_facts, encode_facts
+from ralnode.namespace.model.rows import Dot, Kind, Row, clamp_time, decode_facts, encode_facts
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.query.timeline import visible
 from ralnode.namespace.write.batch import WriteBatch
@@ -85,5 +85,5 @@ def version_rows(looking: ReadTransaction, path: str) -> dict[str, Row]:
     return {version_of(original_of(row).id): row for row in rows}
 
 
-def version_of(row: Id) -> str:
+def version_of(row: Dot) -> str:
     return f"{base64.urlsafe_b64encode(row.writer).decode()}-{row.number}"

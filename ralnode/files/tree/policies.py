@@ -103,7 +103,7 @@ class PathPolicies:
             if not writing.table.exists(path):
                 if not (makes_folder or has_key):
                     raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")
-                with writing.with_free_names():  # or the quota of a deleted folder could not be raised
+                with writing.without_name_charge():  # or the quota of a deleted folder could not be raised
                     writing.put(path, Content(Kind.FOLDER))
             writing.set_policy(path, change)
 

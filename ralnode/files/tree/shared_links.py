@@ -35,10 +35,10 @@ class SharedLinks:
     """Secrets are hashed with the pool's secret, so `ralnode rotate` ends all links."""
 
     def __init__(
-        self, identity: Identity, keeper: NamespaceDb, namespace: NamespaceAccess, now: Callable[[], Instant]
+        self, identity: Identity, namespace_db: NamespaceDb, namespace: NamespaceAccess, now: Callable[[], Instant]
     ) -> None:
         self._identity = identity
-        self._keeper = keeper
+        self._namespace_db = namespace_db
         self._namespace = namespace
         self._now = now
 
@@ -87,7 +87,7 @@ class SharedLinks:
             opened: Reading = await reader.dag(row.content.root, found.rest, found.rest)
             opened.name = split(found.rest)[1]
         else:
-            opened = await reader.opened(_SharedRows(self._keeper, link), found.entry)
+            opened = await reader.opened(_SharedRows(self._namespace_db, link), found.entry)
         if opened.kind == "symlink":
             raise NotFoundError(_NOTHING)
         return _confined(opened)
@@ -113,8 +113,8 @@ class SharedLinks:
 class _SharedRows(Present):
     """The tree as it is now, without what a link does not open."""
 
-    def __init__(self, keeper: NamespaceDb, link: SharedLink) -> None:
-        super().__init__(keeper)
+    def __init__(self, namespace_db: NamespaceDb, link: SharedLink) -> None:
+        super().__init__(namespace_db)
         self._link = link
 
     async def list(self, folder: str) -> AsyncIterator[DirEntry]:
@@ -122,7 +122,7 @@ class _SharedRows(Present):
             if entry.row is not None and not entry.is_folder:
                 is_shared = rows.is_shared_row(self._link, entry.row)
             else:
-                is_shared = await self._keeper.look(partial(rows.is_shared, link=self._link, entry=entry))
+                is_shared = await self._namespace_db.look(partial(rows.is_shared, link=self._link, entry=entry))
             if is_shared:
                 yield entry
 

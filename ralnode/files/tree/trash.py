@@ -35,18 +35,18 @@ class Trash:
 
     def __init__(
         self,
-        keeper: NamespaceDb,
+        namespace_db: NamespaceDb,
         engine: Engine,
         clock: Callable[[], Instant],
         confirm: Callable[[Mapping[Root, int]], Awaitable[set[Root]]],
     ) -> None:
-        self._keeper = keeper
+        self._namespace_db = namespace_db
         self._engine = engine
         self._clock = clock
         self._confirm = confirm
         self._expiry = TrashExpiry()
         self._keeping_up = asyncio.Lock()
-        keeper.judge_ages_by(lambda now_ms: engine.clocks.ages(clock(), now_ms))
+        namespace_db.judge_ages_by(lambda now_ms: engine.clocks.ages(clock(), now_ms))
         self._lock = asyncio.Lock()
         self._freed_bytes = 0
         """The total that `make_room` has freed."""
@@ -70,25 +70,27 @@ class Trash:
             if (dates := self._engine.clocks.trusted_dates(now)) is None:
                 return
             for task in self._expiry.due(self._engine.files, dates, now):
-                await self._keeper.run_expiry_task(task)
+                await self._namespace_db.run_expiry_task(task)
             self._expiry.done(self._engine.files, dates)
         await self.release_holds()
-        if await self._keeper.look(lambda looking: retention.overdue(looking.table, now.unix_ms)):
-            await self._keeper.remove(lambda writing: writing.evict(retention.overdue(writing.table, now.unix_ms)))
+        if await self._namespace_db.look(lambda looking: retention.overdue(looking.table, now.unix_ms)):
+            await self._namespace_db.remove(
+                lambda writing: writing.evict(retention.overdue(writing.table, now.unix_ms))
+            )
 
     async def wait_for_release(self, path: str) -> None:
         """Look, and go on for some seconds while a version of this file is held and peers may be copying the next."""
         deadline = self._clock().seconds + _RELEASE_SECONDS
         await self.look()
         while len(self._engine.live()) > 1 and self._clock().seconds < deadline:
-            if not await self._keeper.look(lambda names: any(row.is_held for row in names.versions_at(path))):
+            if not await self._namespace_db.look(lambda names: any(row.is_held for row in names.versions_at(path))):
                 return
             await asyncio.sleep(ROOM_SECONDS)
             await self.look()
 
     async def release_holds(self) -> None:
         """Release the versions whose successors have as many copies as the members, online or not, allow."""
-        holds = await self._keeper.look(lambda looking: retention.holds(looking.table))
+        holds = await self._namespace_db.look(lambda looking: retention.holds(looking.table))
         if not holds:
             return
         engine = self._engine
@@ -102,7 +104,7 @@ class Trash:
             {root: copies for root, copies in wanted.items() if copies <= count(engine.live())}
         )
         if rows := [row for hold in holds for row in hold.released_by(confirmed)]:
-            await self._keeper.remove(lambda writing: writing.release(rows))
+            await self._namespace_db.remove(lambda writing: writing.release(rows))
 
     async def reclaimable_bytes(self, path: str = "") -> int:
         """Return the most that `make_room` could free now for a write to this path."""
@@ -130,14 +132,14 @@ class Trash:
                     writing.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
                 return len(still) == len(chosen)
 
-            if is_evicted := await self._keeper.remove(evict):
+            if is_evicted := await self._namespace_db.remove(evict):
                 self._freed_bytes += int(freed[:count].sum())
             return is_evicted
 
     async def check_quotas(self, path: str, size_bytes: int) -> None:
         """Raise QuotaError if new content of this size could not be named `path`. Nothing goes before it is named."""
         content = Content(Kind.FILE, size_bytes=size_bytes)
-        await self._keeper.change(
+        await self._namespace_db.change(
             lambda writing: retention.room_in_quotas(writing.table, writing.policies, path, content, writing.clock)
         )
 
@@ -146,7 +148,7 @@ class Trash:
         files = self._engine.files
         if files.trash_bytes and self._advised_turn != files.turn:
             turn = files.turn
-            roots = await self._keeper.look(lambda looking: retention.largest_trash(looking.table, _ADVISED_MAX))
+            roots = await self._namespace_db.look(lambda looking: retention.largest_trash(looking.table, _ADVISED_MAX))
             sizes = [source.size_bytes if (source := files.get(root)) else None for root in roots]
             if None in sizes or not self._engine.is_listed():
                 return retention.trash_advice(files.trash_bytes)
@@ -160,7 +162,7 @@ class Trash:
             return []
         if self._engine.is_freeing_paused:  # the trash would go without freeing any room
             return []
-        return await self._keeper.look(lambda looking: retention.victims(looking.table, now.unix_ms, path))
+        return await self._namespace_db.look(lambda looking: retention.victims(looking.table, now.unix_ms, path))
 
     def _freed_by(self, victims: Sequence[retention.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
         made = self._engine.made

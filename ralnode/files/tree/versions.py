@@ -54,7 +54,7 @@ class FileVersions:
 
         def work(writing: WriteBatch) -> tuple[Sequence[FileVersion], bytes, bool]:
             earlier = version_delete.successor(timeline(writing.table, path), is_chosen)
-            found = [_version(path, step) for step in version_delete.withdraw(writing, path, is_chosen)]
+            found = [_version(path, step) for step in version_delete.delete_versions(writing, path, is_chosen)]
             return found, earlier.content.root if earlier else b"", writing.policies.at(path).sync
 
         await self._namespace.prepare(path)

@@ -40,10 +40,10 @@ class _File(NamedTuple):
 class GroupCommit:
     """`run` is an essential service."""
 
-    def __init__(self, storage: Storage, guard: GcGuard, keeper: NamespaceDb) -> None:
+    def __init__(self, storage: Storage, guard: GcGuard, namespace_db: NamespaceDb) -> None:
         self._storage = storage
         self._guard = guard
-        self._keeper = keeper
+        self._namespace_db = namespace_db
         self._waiting: list[_File] = []
         self._wanted_count = 1
         self._enough = asyncio.Event()
@@ -97,7 +97,9 @@ class GroupCommit:
         ascending = np.sort(keys)
         async with self._guard.protecting(ascending):
             await self._storage.put(blocks)
-            return await self._keeper.change(partial(_name_all, [file.name for file in group]), _listed(blocks, keys))
+            return await self._namespace_db.change(
+                partial(_name_all, [file.name for file in group]), _listed(blocks, keys)
+            )
 
 
 def _name_all(names: Sequence[Callable[[WriteBatch], Any]], writing: WriteBatch) -> list[Any]:

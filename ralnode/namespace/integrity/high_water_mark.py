@@ -27,17 +27,17 @@ _DIGEST_BYTES: Final = 8
 _COUNTER: Final = struct.Struct(f">{WRITER_BYTES}sQ")
 
 
-class Testimony(NamedTuple):
+class HighWaterMark(NamedTuple):
     digest: int | None
     seen: Mapping[Writer, int]
 
 
-class Witness:
+class HighWaterMarkFile:
     def __init__(self, folder: Path) -> None:
         self._path = folder / FILE
         self._written = b""
 
-    def read(self) -> Testimony:
+    def read(self) -> HighWaterMark:
         """Return what was written last; nothing if the file is missing or damaged. Raises LocalError for a passing error."""
         try:
             data = self._path.read_bytes()
@@ -49,8 +49,10 @@ class Witness:
             length, crc = _HEAD.unpack_from(data)
             body = data[_HEAD.size :][:length]
             if body and zlib.crc32(body) == crc:
-                return Testimony(int.from_bytes(body[:_DIGEST_BYTES]), dict(_COUNTER.iter_unpack(body[_DIGEST_BYTES:])))
-        return Testimony(None, {})
+                return HighWaterMark(
+                    int.from_bytes(body[:_DIGEST_BYTES]), dict(_COUNTER.iter_unpack(body[_DIGEST_BYTES:]))
+                )
+        return HighWaterMark(None, {})
 
     def write(self, table: Table) -> None:
         """Record the table's state after a commit. That stands even if this fails, as on a full disk."""

@@ -14,11 +14,11 @@ from typing import Final
 
 from ralnode.namespace.model.conflicts import resolve
 from ralnode.namespace.model.policy import POLICIES, path_in
-from ralnode.namespace.model.rows import NEVER, Id, Row, Writer
+from ralnode.namespace.model.rows import NEVER, Dot, Row, Writer
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.write.batch import WriteBatch
 
-HOLES: Final = "holes"
+GAPS: Final = "holes"
 OPTIONS_AMONG: Final = "options among"
 """Beside holes: the numbers under which lost options may have been written."""
 ENDED: Final = "ended"
@@ -35,7 +35,7 @@ class RowSet:
     runs: Mapping[Writer, Sequence[tuple[int, int]]]
     """Ascending (first, last) for each writer that has any."""
 
-    def __contains__(self, row: Id) -> bool:
+    def __contains__(self, row: Dot) -> bool:
         runs = self.runs.get(row.writer, ())
         index = bisect_right(runs, (row.number, NEVER))
         return index > 0 and row.number <= runs[index - 1][1]
@@ -50,7 +50,7 @@ class RowSet:
         return cls({bytes.fromhex(writer): [(a, b) for a, b in runs] for writer, runs in json.loads(text).items()})
 
 
-def gaps(taken: Iterable[tuple[int, int]], first: int, last: int) -> list[tuple[int, int]]:
+def missing_runs(taken: Iterable[tuple[int, int]], first: int, last: int) -> list[tuple[int, int]]:
     """Return the runs of numbers from `first` to `last` that none of these runs has."""
     found = []
     for begin, end in sorted([*taken, (last + 1, last + 1)]):
@@ -60,17 +60,17 @@ def gaps(taken: Iterable[tuple[int, int]], first: int, last: int) -> list[tuple[
     return found
 
 
-def has_holes(table: Table) -> bool:
-    return table.db.execute("SELECT 1 FROM meta WHERE key = ? AND value != 0", (HOLES,)).fetchone() is not None
+def has_gaps(table: Table) -> bool:
+    return table.db.execute("SELECT 1 FROM meta WHERE key = ? AND value != 0", (GAPS,)).fetchone() is not None
 
 
-def close_holes(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, int]]) -> None:
+def close_gaps(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, int]]) -> None:
     """Make the counters true again, after all rows of a peer with these writers were merged.
 
     Where that peer has not seen a hole, the counter goes back to before it. Another peer then sends the rest as news.
     """
     table = batch.table
-    if (holes := RowSet.load(table, HOLES)) is None:
+    if (holes := RowSet.load(table, GAPS)) is None:
         return
     paths = _name_machines(table, filled_by)
     theirs = {writer: seen for writer, _, seen, _ in filled_by}
@@ -82,11 +82,11 @@ def close_holes(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, i
             live = _set_back(batch, writer, seen)
             paths.update(row.path for row in live)
             may_live = [*holes.runs.get(writer, ()), *((row.id.number, row.id.number) for row in live)]
-            ended[writer] = [*gaps(may_live, seen + 1, before), *ended.get(writer, ())]
+            ended[writer] = [*missing_runs(may_live, seen + 1, before), *ended.get(writer, ())]
     batch.touched.add_roots(resolve(table, paths))
     if ended:
         RowSet(ended).store(table, ENDED)
-    for key in (HOLES, OPTIONS_AMONG):
+    for key in (GAPS, OPTIONS_AMONG):
         table.set_value(key, 0)
 
 
@@ -170,7 +170,7 @@ def want_options(table: Table, names: Iterable[str], writers: Mapping[Writer, in
 
 def look_whether_found(table: Table) -> None:
     """End the wait for whatever a merge has brought back."""
-    if (wanted := _wanted(table)) and not has_holes(table) and not beyond(wanted, table.seen()):
+    if (wanted := _wanted(table)) and not has_gaps(table) and not beyond(wanted, table.seen()):
         table.set_value(WANTED, 0)
     if table.value(OPTIONS_LOST) and not _lack_options(table):
         table.set_value(OPTIONS_LOST, 0)

@@ -32,13 +32,13 @@ from ralnode.namespace.integrity.checksums import (
     checksum,
     row_checksum,
 )
-from ralnode.namespace.integrity.high_water_mark import Testimony, Witness
+from ralnode.namespace.integrity.high_water_mark import HighWaterMark, HighWaterMarkFile
 from ralnode.namespace.integrity.page_reader import Pages
 from ralnode.namespace.integrity.readability import require_readable
 from ralnode.namespace.integrity.repair_state import RowSet
-from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Id, Row, Runs, Writer, entry_of, join, joined, node_of
+from ralnode.namespace.model.rows import NEVER, WRITER_BYTES, Dot, Row, Runs, Writer, entry_of, join, joined, node_of
 from ralnode.namespace.model.table import FILE, Table
-from ralnode.namespace.sync.merge import News, is_same_version, merge, read_entry, read_row
+from ralnode.namespace.sync.merge import Delta, is_same_version, merge, read_entry, read_row
 from ralnode.namespace.write.batch import WriteBatch
 
 UNCHECKED_FILE: Final = f"{FILE}-unchecked"
@@ -129,7 +129,7 @@ def _rebuild(path: Path, writer: Writer, machine: str) -> str:
     for ending in _ENDINGS:
         Path(f"{building}{ending}").unlink(missing_ok=True)
     with path.open("rb") as file:
-        remains = _Remains(Pages(file), Witness(path.parent).read())
+        remains = _Remains(Pages(file), HighWaterMarkFile(path.parent).read())
     with closing(Table(building)) as table:
         table.db.execute("BEGIN")
         remains.write(table, writer, machine)
@@ -175,7 +175,7 @@ def _xor(sums: Iterable[Any]) -> int:
 class _Remains:
     """What can be trusted of a damaged file: a record that matches its checksum, or all of a part that match its digest."""
 
-    def __init__(self, pages: Pages, testimony: Testimony) -> None:
+    def __init__(self, pages: Pages, testimony: HighWaterMark) -> None:
         self._found: dict[tuple[bool, int], list[list[Any]]] = {each: [] for each in (_PAIR, _WRITER, _ENTRY, _DIGEST)}
         self._sums = {number: _Sums() for number in (ROWS, META.number, WRITERS.number, ENTRIES.number)}
         for has_rowid, values in pages.records({_SUM, *self._found}):
@@ -195,7 +195,7 @@ class _Remains:
         self._counted = {each[0]: each[1:] for each in self._good(WRITERS, self._found[_WRITER]) if _is_writer(each)}
         self._writers = {number: name for name, number in self._found[_PAIR] if _is_name(name) and type(number) is int}
         self._writers |= {number: each[0] for number, each in self._counted.items()}
-        self.rows: dict[Id, Row] = {}
+        self.rows: dict[Dot, Row] = {}
         self._read_rows(pages, testimony)
         self._testimony = testimony
 
@@ -207,8 +207,8 @@ class _Remains:
             return [each for each in records if sums.found.get((each[0], 0)) == checksum(*each)]
         return [each for each in records if sums.allows((each[0], 0), checksum(*each))]
 
-    def _read_rows(self, pages: Pages, testimony: Testimony) -> None:
-        sums, computed, doubtful = self._sums[ROWS], dict[Id, int](), dict[Id, Row]()
+    def _read_rows(self, pages: Pages, testimony: HighWaterMark) -> None:
+        sums, computed, doubtful = self._sums[ROWS], dict[Dot, int](), dict[Dot, Row]()
         are_sums_whole = self._is_checked and _xor(sums.found.values()) in (sums.digest, testimony.digest)
         for _, (number_of_writer, number, _entry, *values, _shown) in pages.records({_ROW}):
             writer = self._writers.get(number_of_writer)
@@ -240,14 +240,14 @@ class _Remains:
         places = {each[0]: place for place, each in enumerate(writers)}
         changed = [(len(writers), 1)]
         times = (time for row in self.rows.values() for time in (row.born, row.ended) if time != NEVER)
-        news = News(
+        news = Delta(
             expired=self._meta.get("expired", 0),
             latest=max(self._meta.get("clock", 0), max(times, default=0)),
             writers=[*writers, (me, machine, 1, 0)],
             entries=[(*each[:5], places[writer], each[6]) for each, writer in entries if writer],
             held=None,
             rows=lambda _text="": (
-                (row, changed if row.ended != NEVER or row.is_beside else []) for row in self.rows.values()
+                (row, changed if row.ended != NEVER or row.is_conflict_copy else []) for row in self.rows.values()
             ),
         )
         table.number_of(me, machine)
@@ -290,27 +290,31 @@ class _Remains:
             found[writer] = (writer, machine, max(number, 0 if self._is_checked else seen.get(writer, 0)), gone)
         return list(found.values())
 
-    def _expected_ids(self) -> Iterator[Id]:
-        return (Id(self._writers[writer], number) for writer, number in self._expected or () if writer in self._writers)
+    def _expected_ids(self) -> Iterator[Dot]:
+        return (
+            Dot(self._writers[writer], number) for writer, number in self._expected or () if writer in self._writers
+        )
 
     def _record_lack(self, table: Table, seen: Mapping[Writer, int], good_entries: set[str]) -> None:
         named = {entry_of(row.path) for row in self.rows.values() if not row.path.startswith(HIDDEN)}
         repair_state.want_options(table, named - good_entries, seen)
-        had_holes = self._meta.get(repair_state.HOLES) or self._has_forgotten(repair_state.HOLES)
+        had_holes = self._meta.get(repair_state.GAPS) or self._has_forgotten(repair_state.GAPS)
         runs: dict[Writer, list[tuple[int, int]]] = {}
         if had_holes or (not self.is_whole and self._expected is None):  # nobody can tell the lost from the expired
             taken = _runs_of(self.rows)
-            runs = {writer: repair_state.gaps(taken.get(writer, ()), 1, number) for writer, number in seen.items()}
+            runs = {
+                writer: repair_state.missing_runs(taken.get(writer, ()), 1, number) for writer, number in seen.items()
+            }
         elif not self.is_whole:
             runs = _runs_of(set(self._expected_ids()) - self.rows.keys())
         lacks_machines = not seen.keys() <= {each[0] for each in self._counted.values()}
         if had_holes or not self.is_whole or lacks_machines or table.value(repair_state.OPTIONS_LOST):
-            RowSet(runs).store(table, repair_state.HOLES)
+            RowSet(runs).store(table, repair_state.GAPS)
         if not self.is_whole:
             repair_state.want(table, {writer: each[-1][1] for writer, each in runs.items() if each}, also_if_seen=True)
 
 
-def _runs_of(rows: Iterable[Id]) -> dict[Writer, list[tuple[int, int]]]:
+def _runs_of(rows: Iterable[Dot]) -> dict[Writer, list[tuple[int, int]]]:
     return {
         writer: Runs.unpack(Runs.pack(row.number for row in group))
         for writer, group in groupby(sorted(rows), key=lambda row: row.writer)
@@ -319,7 +323,7 @@ def _runs_of(rows: Iterable[Id]) -> dict[Writer, list[tuple[int, int]]]:
 
 def _is_meta(key: Any, value: Any) -> bool:
     """Tell a pair of `meta` from most of the index of entries."""
-    if key in (repair_state.HOLES, repair_state.ENDED, repair_state.WANTED, repair_state.OPTIONS_LOST):
+    if key in (repair_state.GAPS, repair_state.ENDED, repair_state.WANTED, repair_state.OPTIONS_LOST):
         return value == 0 or type(value) is str
     return key in _NUMBERS and type(value) is int and 0 <= value < NEVER
 

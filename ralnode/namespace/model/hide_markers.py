@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from ralnode.api import Facts
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.encoding import dagcbor, fields
-from ralnode.namespace.model.rows import FACTS_BYTES_MAX, WRITER_BYTES, Id, Row, clamp_time, encode_facts, split
+from ralnode.namespace.model.rows import FACTS_BYTES_MAX, WRITER_BYTES, Dot, Row, clamp_time, encode_facts, split
 from ralnode.namespace.model.table import Table
 
 MARKS: Final = f"{HIDDEN}marks/"
@@ -36,7 +36,7 @@ _WITH_ORIGINAL: Final = b"\x88"
 class Original(NamedTuple):
     """The row by whose id and date gateways know a version."""
 
-    id: Id
+    id: Dot
     born: int
 
 
@@ -46,7 +46,7 @@ def original_of(row: Row) -> Original:
         with suppress(ValueError):
             since, writer, number, born = fields.array(fields.array(dagcbor.decode(row.facts), "facts")[7], "it", 4)[:4]
             if since == row.born:
-                row_id = Id(fields.binary(writer, "it", WRITER_BYTES, WRITER_BYTES), fields.integer(number, "it"))
+                row_id = Dot(fields.binary(writer, "it", WRITER_BYTES, WRITER_BYTES), fields.integer(number, "it"))
                 return Original(row_id, clamp_time(fields.integer(born, "it")))
     return Original(row.id, row.born)
 
@@ -58,7 +58,7 @@ def with_original(facts: bytes, original: Original, born: int) -> bytes:
     return found if len(found) <= FACTS_BYTES_MAX else facts
 
 
-def mark_path(row: Id, parts: str) -> str:
+def mark_path(row: Dot, parts: str) -> str:
     return f"{MARKS}{row.writer.hex()}/{row.number}.{parts}"
 
 

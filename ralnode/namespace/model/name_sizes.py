@@ -8,7 +8,7 @@ ROW_BYTES: Final = 400
 """A row with its checksum and its entries in the indexes, apart from its path and its facts."""
 PATH_COPIES: Final = 4
 """A row and its indexes hold its path three or four times."""
-FREE_NAME_BYTES: Final = 10_000
+NAME_ALLOWANCE_BYTES: Final = 10_000
 """A quota does not count this many bytes of names, so that a few files can fill it to the byte."""
 NAME_BYTES_SQL: Final = (
     f"({ROW_BYTES} + {PATH_COPIES} * (length(CAST(r.parent || r.name AS BLOB)) + (r.parent != '')) + length(r.facts))"

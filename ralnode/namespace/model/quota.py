@@ -20,7 +20,7 @@ _FULL_PARTS: Final = 20
 """A node with less than one part in so many free counts as full, as in the status."""
 _RECOUNT_MS: Final = 3_600_000
 """Counting blank deletions reads the whole trash, which a client must not cause with every request."""
-PEAK_PER_NEWS_BYTE: Final = 7
+PEAK_PER_DELTA_BYTE: Final = 7
 """A row that is sent as 140 bytes takes 420 in the table, and as much in the WAL until it is committed."""
 
 
@@ -36,7 +36,7 @@ class NamesTooLargeError(RefusedError):
         self.capacity_bytes = capacity_bytes
 
 
-class Room:
+class NamespaceQuota:
     """Measures one transaction, from when this is made. A capacity of 0 is none; `news_bytes` are being merged.
 
     `kept_bytes`: what the node uses now, this table included, and cannot give up to make room.
@@ -54,7 +54,7 @@ class Room:
         if self._capacity_bytes and (grown_bytes := self._table.size_bytes() - self._before_bytes) > 0:
             fixed_bytes = max(_STORE_BYTES + self._before_bytes, self._kept_bytes)
             if (needed_bytes := fixed_bytes + 2 * grown_bytes + self._news_bytes) > self._capacity_bytes:
-                expected_bytes = fixed_bytes + PEAK_PER_NEWS_BYTE * self._news_bytes
+                expected_bytes = fixed_bytes + PEAK_PER_DELTA_BYTE * self._news_bytes
                 raise NamesTooLargeError(max(needed_bytes, expected_bytes), self._capacity_bytes)
 
 

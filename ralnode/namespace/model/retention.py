@@ -21,7 +21,7 @@ from ralnode.api.paths import path_argument
 from ralnode.api.policy import QuotaError
 from ralnode.api.quantities import format_size
 from ralnode.namespace.model.hide_markers import marked_row
-from ralnode.namespace.model.name_sizes import FREE_NAME_BYTES, NAME_BYTES_SQL, name_bytes
+from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL, name_bytes
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import DAY_MS, HOLD_MS, NEVER, STALE_MS, Content, Row, split
 from ralnode.namespace.model.table import Table, within
@@ -41,7 +41,7 @@ class Victim(NamedTuple):
     rows: Sequence[Row]
 
 
-class Usage(NamedTuple):
+class QuotaUsage(NamedTuple):
     """What counts against the quota of a folder."""
 
     used_bytes: int
@@ -145,11 +145,11 @@ def victims(table: Table, now_ms: int, path: str = "", folder: str = "") -> list
     return sorted(found, key=lambda victim: max(map(rank, victim.rows)))
 
 
-def usage(table: Table, folder: str) -> Usage:
+def usage(table: Table, folder: str) -> QuotaUsage:
     """Return what counts against a folder's quota. Equal contents count once."""
     content_bytes, trash_bytes, all_name_bytes = _totals(table, folder)
-    charged_bytes = max(0, all_name_bytes - FREE_NAME_BYTES)
-    return Usage(content_bytes + charged_bytes, trash_bytes, charged_bytes)
+    charged_bytes = max(0, all_name_bytes - NAME_ALLOWANCE_BYTES)
+    return QuotaUsage(content_bytes + charged_bytes, trash_bytes, charged_bytes)
 
 
 def _totals(table: Table, folder: str) -> tuple[int, int, int]:
@@ -204,9 +204,11 @@ def _room_in_quota(
 ) -> list[Row]:
     """Return the trash that must go from one folder, preferring the contents that are `going` for another quota."""
     content_bytes, trash_bytes, all_name_bytes = _totals(table, folder)
-    charged_name_bytes = max(0, all_name_bytes - FREE_NAME_BYTES)
+    charged_name_bytes = max(0, all_name_bytes - NAME_ALLOWANCE_BYTES)
     used_bytes = table.usage_bounds[folder] = content_bytes + charged_name_bytes
-    added_bytes = charge.size_bytes + max(0, all_name_bytes + charge.name_bytes - FREE_NAME_BYTES) - charged_name_bytes
+    added_bytes = (
+        charge.size_bytes + max(0, all_name_bytes + charge.name_bytes - NAME_ALLOWANCE_BYTES) - charged_name_bytes
+    )
     lacking_bytes, found = used_bytes + added_bytes - quota_bytes if added_bytes else 0, list[Row]()
     candidates = victims(table, now_ms, charge.path, folder) if lacking_bytes > 0 else []
     for victim in sorted(candidates, key=lambda victim: victim.root not in going):
@@ -214,7 +216,7 @@ def _room_in_quota(
             found += victim.rows
             lacking_bytes -= victim.size_bytes
     if lacking_bytes > 0:
-        used = Usage(used_bytes, trash_bytes, charged_name_bytes)
+        used = QuotaUsage(used_bytes, trash_bytes, charged_name_bytes)
         cause = QuotaExcessError(charge.path, added_bytes, folder, quota_bytes, used)
         raise QuotaError(str(cause)) from cause
     return found
@@ -226,7 +228,7 @@ class QuotaExcessError(QuotaError):
     It is only the cause of a plain `QuotaError`, because programs see the name of an error's class.
     """
 
-    def __init__(self, path: str, added_bytes: int, folder: str, quota_bytes: int, used: Usage) -> None:
+    def __init__(self, path: str, added_bytes: int, folder: str, quota_bytes: int, used: QuotaUsage) -> None:
         self._path, self._added_bytes, self._folder, self._quota_bytes = path, added_bytes, folder, quota_bytes
         self._used_bytes = used.used_bytes
         super().__init__(self._message(used))
@@ -235,7 +237,7 @@ class QuotaExcessError(QuotaError):
         """Return this refusal with the usage that the folder has without the change."""
         return QuotaError(self._message(usage(table, self._folder)))
 
-    def _message(self, used: Usage) -> str:
+    def _message(self, used: QuotaUsage) -> str:
         folder, earlier_bytes = self._folder, self._used_bytes - used.used_bytes
         earlier = f", after {format_size(earlier_bytes)} of other files" if earlier_bytes > 0 else ""
         return (

@@ -54,7 +54,7 @@ class Kind(IntEnum):
 KINDS: Final = {int(kind): kind for kind in Kind}
 
 
-class Id(NamedTuple):
+class Dot(NamedTuple):
     writer: Writer
     number: int
 
@@ -129,7 +129,7 @@ def _plain(value: Any, what: str) -> str:
 class Row:
     """One version of one file."""
 
-    id: Id
+    id: Dot
     path: str
     content: Content
     facts: bytes
@@ -138,7 +138,7 @@ class Row:
     ended: int = NEVER
     until: int = NEVER
     """Until when it is kept after its end, by the clock of the trash; written by whoever ends it."""
-    is_beside: bool = False
+    is_conflict_copy: bool = False
     """It stood beside another file of this name when that was deleted: it never takes the plain name again. On a
     blank row: it went to make room, so its blocks become cache instead of being deleted."""
 
@@ -176,7 +176,7 @@ def join(one: Row, other: Row) -> Row:
         min(one.born, other.born),
         min(one.ended, other.ended),
         min(one.until, other.until),
-        one.is_beside or other.is_beside,
+        one.is_conflict_copy or other.is_conflict_copy,
     )
 
 
@@ -233,14 +233,14 @@ def shown(
     this path."""
     groups: dict[tuple[object, bool], list[Row]] = {}
     for row in sorted(rows, key=lambda row: (row.born, row.id), reverse=True):
-        groups.setdefault((row.sameness, row.is_beside), []).append(row)
+        groups.setdefault((row.sameness, row.is_conflict_copy), []).append(row)
     found: dict[str, list[Row]] = {}
     others: list[list[Row]] = []
     is_folder |= any(each[0].content.kind is Kind.FOLDER for each in groups.values())
     for each in groups.values():
         name = split(each[0].path)[1]
         is_made_folder = each[0].content.kind is Kind.FOLDER
-        if each[0].is_beside or name in found or (is_folder and not is_made_folder):
+        if each[0].is_conflict_copy or name in found or (is_folder and not is_made_folder):
             others.append(each)
         else:
             found[name] = each

@@ -22,7 +22,7 @@ from ralnode.namespace.integrity.verification import (
     check_version,
     damage_in,
 )
-from ralnode.namespace.model.rows import KINDS, NEVER, Content, Id, Kind, Row, Writer, joined, split
+from ralnode.namespace.model.rows import KINDS, NEVER, Content, Dot, Kind, Row, Writer, joined, split
 from ralnode.namespace.model.schema import SCHEMA as SCHEMA
 
 FILE: Final = "names.db"
@@ -216,7 +216,7 @@ class Table:
     def row(self, found: Sequence[Any]) -> Row:
         """From COLUMNS. Raises DamagedError."""
         self.check_row(found)
-        row_id, content = Id(self.writer_of(found[0]), found[1]), Content(KINDS[found[4]], *found[5:12])
+        row_id, content = Dot(self.writer_of(found[0]), found[1]), Content(KINDS[found[4]], *found[5:12])
         return Row(row_id, joined(found[2], found[3]), content, *found[12:16], bool(found[16]))  # type: ignore[call-arg]
 
     def check_row(self, found: Sequence[Any]) -> None:
@@ -229,7 +229,7 @@ class Table:
         for found in self.db.execute(f"SELECT {COLUMNS} FROM rows r WHERE {where}", values):
             yield self.row(found)
 
-    def by_id(self, row: Id) -> Row | None:
+    def by_id(self, row: Dot) -> Row | None:
         return next(
             self.rows(
                 "r.writer = :writer AND r.number = :number", writer=self.number_of(row.writer), number=row.number
@@ -275,7 +275,11 @@ class Table:
         parent, name = split(row.path)
         query = f"SELECT r.shown, {COLUMNS} FROM rows r WHERE r.parent = ? AND r.name = ? AND r.shown IS NOT NULL"
         shown = [(each, self.row(columns)) for each, *columns in self.db.execute(query, (parent, name))]
-        twins = (each for each, other in shown if (other.sameness, other.is_beside) == (row.sameness, row.is_beside))
+        twins = (
+            each
+            for each, other in shown
+            if (other.sameness, other.is_conflict_copy) == (row.sameness, row.is_conflict_copy)
+        )
         return joined(parent, next(twins, name))
 
     def kind_at(self, path: str) -> Kind | None:

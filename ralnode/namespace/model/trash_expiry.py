@@ -19,9 +19,9 @@ from ralnode.engine.cluster.peer_clocks import EARLIEST_MS
 from ralnode.engine.cluster.trusted_time import Gap
 from ralnode.engine.events import NamesChanged
 from ralnode.namespace.model.rows import AHEAD_MS_MAX, DAY_MS
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 
-ExpiryTask: TypeAlias = Callable[[Names], NamesChanged]
+ExpiryTask: TypeAlias = Callable[[NamespaceStore], NamesChanged]
 _AGEING_SECONDS: Final = 3600.0
 
 
@@ -40,25 +40,32 @@ class TrashExpiry:
     def due(self, files: Files, dates: TrustedDates, now: Instant) -> list[ExpiryTask]:
         tasks: list[ExpiryTask] = []
         if dates.misdated != self._renewed:
-            tasks.append(partial(Names.renew_trash, now_ms=now.unix_ms))
+            tasks.append(partial(NamespaceStore.renew_trash, now_ms=now.unix_ms))
         is_ahead = files.latest_ms > max(now.unix_ms + CLOCK_AHEAD_MS_MAX, dates.shared_until_ms)
         is_ahead |= files.expired_ms > now.unix_ms + AHEAD_MS_MAX + DAY_MS
         self._is_redating = dates.is_confirmed and is_ahead and self._redated != (files.latest_ms, files.expired_ms)
         if self._is_redating:
             tasks.append(
-                partial(Names.redate, now_ms=now.unix_ms, shared_until_ms=dates.shared_until_ms, nodes=dates.own_nodes)
+                partial(
+                    NamespaceStore.redate,
+                    now_ms=now.unix_ms,
+                    shared_until_ms=dates.shared_until_ms,
+                    nodes=dates.own_nodes,
+                )
             )
         today = dates.certain_date_ms // DAY_MS * DAY_MS
         if today > max(files.expired_ms, EARLIEST_MS):
-            tasks.append(partial(Names.tend, until=today, now_ms=now.unix_ms))
+            tasks.append(partial(NamespaceStore.tend, until=today, now_ms=now.unix_ms))
         if dates.ages_alone and files.latest_ms and now.seconds >= self._age_at:
             self._age_at = now.seconds + _AGEING_SECONDS
-            tasks.append(partial(Names.age_trash, now_ms=now.unix_ms))
+            tasks.append(partial(NamespaceStore.age_trash, now_ms=now.unix_ms))
         if not files.is_all_lost or self._waiting_since is None:
             self._waiting_since = now.seconds if files.is_all_lost else None
         elif (seconds := now.seconds - self._waiting_since) >= _AGEING_SECONDS:
             self._waiting_since = now.seconds
-            tasks.append(partial(Names.count_down_loss_wait, running_ms=int(seconds * 1000), now_ms=now.unix_ms))
+            tasks.append(
+                partial(NamespaceStore.count_down_loss_wait, running_ms=int(seconds * 1000), now_ms=now.unix_ms)
+            )
         return tasks
 
     def done(self, files: Files, dates: TrustedDates) -> None:

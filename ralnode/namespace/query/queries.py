@@ -160,7 +160,7 @@ class ReadTransaction:
         return sorted(kept, key=lambda row: row.path)
 
     def _was_beside(self, row: Row, time_ms: int) -> bool:
-        """Tell whether a row already had `is_beside` at a time: no row of its path was deleted later."""
+        """Tell whether a row already had `is_conflict_copy` at a time: no row of its path was deleted later."""
         parent, name = split(row.path)
         where = "r.parent = :parent AND r.name = :name AND r.ended > :time AND r.ended < :ended LIMIT 1"
         return not list(self.table.rows(where, parent=parent, name=name, time=time_ms, ended=row.ended))
@@ -170,12 +170,12 @@ class ReadTransaction:
     ) -> list[Row]:
         """Give the rows that one path had at a time the paths under which they were shown; `exact` was asked for by name."""
         rows = [
-            replace(row, is_beside=False)
-            if row.is_beside and (row.path == exact or not self._was_beside(row, time_ms))
+            replace(row, is_conflict_copy=False)
+            if row.is_conflict_copy and (row.path == exact or not self._was_beside(row, time_ms))
             else row
             for row in rows
         ]
-        if len(rows) == 1 and not (is_folder or rows[0].is_beside):
+        if len(rows) == 1 and not (is_folder or rows[0].is_conflict_copy):
             return rows
         parent = split(rows[0].path)[0]
         names = shown(

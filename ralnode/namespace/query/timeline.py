@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model.hide_markers import DELETION, END, VERSION, hidden_parts, is_hidden_sql, original_of
-from ralnode.namespace.model.rows import NEVER, Id, Kind, Row, joined, split
+from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, joined, split
 from ralnode.namespace.model.table import Table
 
 _KEPT: Final = (
@@ -33,7 +33,7 @@ class Step(NamedTuple):
         return self.row.ended if self.is_deletion else original_of(self.row).born
 
     @property
-    def id(self) -> Id:
+    def id(self) -> Dot:
         return self.row.id if self.is_deletion else original_of(self.row).id
 
 
@@ -72,7 +72,7 @@ def deletion(table: Table, path: str) -> Step | None:
 
 def visible(table: Table, rows: Iterable[Row]) -> list[Row]:
     """Return one row for each version that has content and is not hidden. A live row is never hidden."""
-    found: dict[Id, Row] = {}
+    found: dict[Dot, Row] = {}
     for row in sorted(rows, key=lambda row: (row.ended, row.born, row.id)):
         if row.content.root and (row.ended == NEVER or VERSION not in hidden_parts(table, row)):
             found[original_of(row).id] = row
@@ -81,7 +81,11 @@ def visible(table: Table, rows: Iterable[Row]) -> list[Row]:
 
 def _is_twin(row: Row, shown: Row) -> bool:
     """Tell whether another machine has written the same at the same time."""
-    return row.ended == NEVER and row != shown and (row.sameness, row.is_beside) == (shown.sameness, shown.is_beside)
+    return (
+        row.ended == NEVER
+        and row != shown
+        and (row.sameness, row.is_conflict_copy) == (shown.sameness, shown.is_conflict_copy)
+    )
 
 
 def _deleted(rows: Sequence[Row]) -> Iterator[Row]:

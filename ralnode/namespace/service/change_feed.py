@@ -11,19 +11,19 @@ from typing import Any, Final
 from ralnode.api import RalnodeError, Root
 from ralnode.engine.events import ContentsChanged, Event, Listed, NamesChanged
 from ralnode.namespace.model.content_refs import Position
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 
 PART_CONTENTS_MAX: Final = 1000
 """The engine takes 20 ms for so many on a slow core."""
 _PART_LEAVES_MAX: Final = 50_000
 
 
-class Teller:
+class ChangeFeed:
     """Its methods are called while no other change is made. `in_writer` runs a function in the thread of the table."""
 
     def __init__(
         self,
-        names: Names,
+        names: NamespaceStore,
         in_writer: Callable[[Callable[[], Any]], Awaitable[Any]],
         tell: Callable[[Event], None],
         on_failure: Callable[[], None],

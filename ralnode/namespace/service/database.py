@@ -33,9 +33,9 @@ from ralnode.namespace.model.quota import too_many_rows
 from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.model.trash_expiry import ExpiryTask
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.service.change_feed import Teller
-from ralnode.namespace.store import Names
-from ralnode.namespace.sync.delta_spool import Spool
+from ralnode.namespace.service.change_feed import ChangeFeed
+from ralnode.namespace.store import NamespaceStore
+from ralnode.namespace.sync.delta_spool import DeltaSpool
 from ralnode.namespace.write.batch import WriteBatch
 
 T = TypeVar("T")
@@ -58,7 +58,7 @@ class NamespaceDb:
 
     def __init__(
         self,
-        names: Names,
+        names: NamespaceStore,
         folder: Path,
         clock: Callable[[], Instant],
         tell: Callable[[Event], None],
@@ -84,7 +84,7 @@ class NamespaceDb:
         self._is_readable.set()
         self._ballast = Ballast(folder)
         self._clock = clock
-        self._contents = Teller(names, lambda work: self._in(self._writer, work), tell, self.is_damaged.set)
+        self._contents = ChangeFeed(names, lambda work: self._in(self._writer, work), tell, self.is_damaged.set)
         self._writer = Workers("names")
         self._reader = Workers(_READER)
         self._teller = Workers("names told")
@@ -94,7 +94,7 @@ class NamespaceDb:
         self._waiting: list[_Work] = []
         self._news = asyncio.Event()
         self._is_closed = False
-        self._spools = WeakSet[Spool]()
+        self._spools = WeakSet[DeltaSpool]()
 
     def _open_readers(self) -> None:
         with ExitStack() as on_failure:
@@ -167,8 +167,8 @@ class NamespaceDb:
         """Make a change that removes files, also on a full disk. `work` may run more than once."""
         return await self._ballast.retry_when_full(partial(self.change, work))
 
-    async def merge(self, data: bytes | Spool, asked: Mapping[bytes, int] | None = None) -> NamesChanged:
-        """What another node has said; see `Names.merge`. Raises PeerError, nothing changed."""
+    async def merge(self, data: bytes | DeltaSpool, asked: Mapping[bytes, int] | None = None) -> NamesChanged:
+        """What another node has said; see `NamespaceStore.merge`. Raises PeerError, nothing changed."""
         merge = partial(self._carry, partial(self._names.merge, data, self._clock().unix_ms, asked))
         # The news may be a removal that frees this disk. Other news must not use up all of the ballast.
         return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
@@ -203,7 +203,7 @@ class NamespaceDb:
         await self._carry(partial(task, self._names))
 
     async def compact(self) -> None:
-        """See `Names.compact`. Changes wait meanwhile."""
+        """See `NamespaceStore.compact`. Changes wait meanwhile."""
 
         async def run() -> None:
             async with self._lock:
@@ -213,7 +213,7 @@ class NamespaceDb:
         await self._shielded(run())
 
     async def accept_loss(self) -> None:
-        """See `Names.accept_loss`."""
+        """See `NamespaceStore.accept_loss`."""
         await self._carry(partial(self._names.accept_loss, self._clock().unix_ms))
 
     def limit_to(self, capacity_bytes: Callable[[], int], kept_bytes: Callable[[], int]) -> None:
@@ -331,18 +331,18 @@ class NamespaceDb:
         if not task.cancelled():
             task.exception()  # whoever waits has it
 
-    def new_spool(self) -> Spool:
+    def new_spool(self) -> DeltaSpool:
         """Return an empty spool on the disk of the table. The caller closes it, unless `close` comes first."""
-        self._spools.add(spool := Spool(self._folder))
+        self._spools.add(spool := DeltaSpool(self._folder))
         return spool
 
-    async def news_for(self, seen: Mapping[bytes, int]) -> bytes:
-        """Return all of `write_news` in one piece."""
+    async def delta_for(self, seen: Mapping[bytes, int]) -> bytes:
+        """Return all of `write_delta` in one piece."""
         frames: list[bytes] = []
-        await self.write_news(seen, frames.append)
+        await self.write_delta(seen, frames.append)
         return await asyncio.to_thread(b"".join, frames)
 
-    async def write_news(self, seen: Mapping[bytes, int], write: Callable[[bytes], None]) -> None:
+    async def write_delta(self, seen: Mapping[bytes, int], write: Callable[[bytes], None]) -> None:
         """Hand what a node lacks that has seen this much to `write`, in a thread. Changes go on meanwhile.
 
         Raises PeerError during a repair, and what `write` raises.
@@ -360,15 +360,15 @@ class NamespaceDb:
         await self._shielded(compare())
         await self._reading(self._teller, lambda: self._names.tell(seen, self._telling, write))
 
-    async def agrees_with(self, data: bytes | Spool) -> bool | None:
-        """See `Names.agrees_with`."""
+    async def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
+        """See `NamespaceStore.agrees_with`."""
         async with self._lock:
             return await self._in(self._writer, partial(self._names.agrees_with, data))
 
     async def seen(self) -> Mapping[bytes, int]:
         """Return the counters to ask a peer with."""
         async with self._lock:
-            return await self._in(self._writer, self._names.counters_to_ask_with)
+            return await self._in(self._writer, self._names.version_vector_for_request)
 
     async def look(self, question: Callable[[ReadTransaction], T]) -> T:
         """Beside changes that are under way, and with all that were answered."""

@@ -52,35 +52,35 @@ _COLUMNS: Final = "r.kind, r.root, r.dag, r.size, r.facts"
 _NONE: Final = np.empty(0, np.uint64)
 
 
-class Folders:
+class FolderDags:
     """`load` first."""
 
-    def __init__(self, storage: Storage, keeper: NamespaceDb) -> None:
+    def __init__(self, storage: Storage, namespace_db: NamespaceDb) -> None:
         self._storage = storage
-        self._keeper = keeper
+        self._namespace_db = namespace_db
         self._made: Keys = _NONE
         """Blocks that can be made again, ascending."""
         self._lock = asyncio.Lock()
 
     async def load(self) -> None:
-        self._made = await self._keeper.look(_remembered)
+        self._made = await self._namespace_db.look(_remembered)
 
     async def cid_of(self, path: str, *, stores: bool = True) -> Root:
         """Of a folder that people see; empty: of everything. 100,000 files take two seconds of a thread.
 
         Without `stores` its blocks take no room until somebody reads them."""
-        time_ms, entries = await self._keeper.look(partial(_now, path=path))
+        time_ms, entries = await self._namespace_db.look(partial(_now, path=path))
         root, blocks = await asyncio.to_thread(_build, path, entries)
         if stores:
             await self._store(blocks)
         keys = distinct(cids.short_keys(block.key for block in blocks))
-        await self._keeper.change(partial(_remember, path=path, time_ms=time_ms, root=root, keys=keys))
+        await self._namespace_db.change(partial(_remember, path=path, time_ms=time_ms, root=root, keys=keys))
         self._made = union(self._made, keys)
         return root
 
     async def roots(self) -> Sequence[Root]:
         """Of the folders that were made here and can be made again."""
-        return await self._keeper.look(
+        return await self._namespace_db.look(
             lambda looking: [r for (r,) in looking.table.db.execute("SELECT DISTINCT root FROM folders")]
         )
 
@@ -104,11 +104,11 @@ class Folders:
             return False
         async with self._lock:
             lacking = await self._lacking(keys)
-            for path, time_ms in await self._keeper.look(partial(_places_of, keys=lacking)):
+            for path, time_ms in await self._namespace_db.look(partial(_places_of, keys=lacking)):
                 await self._make_again(path, time_ms, lacking)
             lost = await self._lacking(lacking)
             if len(lost):  # something of that time was deleted for good
-                await self._keeper.change(partial(_forget, keys=lost))
+                await self._namespace_db.change(partial(_forget, keys=lost))
                 self._made = self._made[~within(self._made, lost)]
         return True
 
@@ -119,7 +119,7 @@ class Folders:
     async def _make_again(self, path: str, time_ms: int, lacking: Keys) -> None:
         """As it was then; or as it is now, if names clashed then: which ones people saw is known of the present alone."""
         for look in (partial(_then, time_ms=time_ms), _now):
-            _, entries = await self._keeper.look(partial(look, path=path))
+            _, entries = await self._namespace_db.look(partial(look, path=path))
             _, blocks = await asyncio.to_thread(_build, path, entries)
             if within(lacking, distinct(cids.short_keys(block.key for block in blocks))).any():
                 await self._store(blocks)

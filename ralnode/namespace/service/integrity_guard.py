@@ -1,4 +1,4 @@
-"""`NamesGuard`: repairs the table of names when damage shows, compares it with the peers', and reports what is missing."""
+"""`IntegrityGuard`: repairs the table of names when damage shows, compares it with the peers', and reports what is missing."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ralnode.api.quantities import format_size
 from ralnode.engine.engine import Engine
 from ralnode.namespace.model.quota import capacity_needed
 from ralnode.namespace.service.database import NamespaceDb
-from ralnode.namespace.service.folder_dags import Folders
+from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.service.peer_sync import NamespaceSync
 
 _LOOK_SECONDS: Final = 5.0
@@ -23,18 +23,18 @@ _RETRY_SECONDS: Final = 60.0
 """Before a comparison is tried again, or damage that is found again is repaired."""
 
 
-class NamesGuard:
+class IntegrityGuard:
     """`repair_when_damaged` and `compare_after_starts` are essential services. `say` takes a level and a line."""
 
     def __init__(
         self,
-        keeper: NamespaceDb,
+        namespace_db: NamespaceDb,
         sync: NamespaceSync,
-        folders: Folders,
+        folders: FolderDags,
         engine: Engine,
         say: Callable[[str, str], None],
     ) -> None:
-        self._keeper = keeper
+        self._namespace_db = namespace_db
         self._sync = sync
         self._folders = folders
         self._engine = engine
@@ -42,7 +42,7 @@ class NamesGuard:
         self._repairing = asyncio.Lock()
         self._fitting_bytes = 0
         """The capacity when the node was last seen to be within it."""
-        keeper.limit_to(lambda: engine.usage.capacity_bytes, self._kept_bytes)
+        namespace_db.limit_to(lambda: engine.usage.capacity_bytes, self._kept_bytes)
 
     def _kept_bytes(self) -> int:
         """Return what a lone node cannot give up for names. In a pool they come first, and copies move away."""
@@ -52,7 +52,7 @@ class NamesGuard:
 
     def _needed_bytes(self) -> int:
         """Return the capacity that the names call for, if that is more than the node has; else 0."""
-        usage, table_bytes = self._engine.usage, self._keeper.size_bytes
+        usage, table_bytes = self._engine.usage, self._namespace_db.size_bytes
         if refusal := self._sync.too_large():
             return refusal.needed_bytes if refusal.needed_bytes > usage.capacity_bytes else 0
         if usage.used_bytes - usage.cache_bytes <= usage.capacity_bytes:
@@ -63,11 +63,11 @@ class NamesGuard:
 
     def problems(self) -> Iterator[Problem]:
         files = self._engine.files
-        if self._keeper.is_damaged.is_set():
+        if self._namespace_db.is_damaged.is_set():
             yield Problem(NAMES_DAMAGED, is_transient=True)
         if needed_bytes := self._needed_bytes():
             yield Problem(NAMES_TOO_LARGE, text=f"it needs about {format_size(needed_bytes)}")
-        if files.is_lost and self._keeper.is_checked.is_set():
+        if files.is_lost and self._namespace_db.is_checked.is_set():
             yield Problem(NAMES_MISSING, text="names.db was damaged, lost or set back; no block is freed meanwhile")
         if files.differing_count:
             yield Problem(NAMES_DIFFERED, files.differing_count)
@@ -77,10 +77,10 @@ class NamesGuard:
 
         Returns "good", "repaired", or "incomplete" if names are still missing.
         """
-        await self._keeper.check()
-        was_damaged, differing_count = self._keeper.is_damaged.is_set(), self._engine.files.differing_count
+        await self._namespace_db.check()
+        was_damaged, differing_count = self._namespace_db.is_damaged.is_set(), self._engine.files.differing_count
         await self._repair()
-        await self._keeper.is_checked.wait()
+        await self._namespace_db.is_checked.wait()
         for node in self._engine.live():
             if node != self._engine.me.id:
                 await self._compare(node)
@@ -90,9 +90,9 @@ class NamesGuard:
 
     async def repair_when_damaged(self) -> None:
         """Finish the check that the start has put off, and then repair whatever damage shows, until cancelled."""
-        await self._persist(self._keeper.finish_check)
+        await self._persist(self._namespace_db.finish_check)
         while True:
-            await self._keeper.is_damaged.wait()
+            await self._namespace_db.is_damaged.wait()
             await self._persist(self._repair)
             await asyncio.sleep(_RETRY_SECONDS)
 
@@ -111,8 +111,8 @@ class NamesGuard:
 
     async def _repair(self) -> None:
         async with self._repairing:
-            if self._keeper.is_damaged.is_set():
-                await self._keeper.repair(self._engine.files, self._say)
+            if self._namespace_db.is_damaged.is_set():
+                await self._namespace_db.repair(self._engine.files, self._say)
                 await self._folders.load()
 
     async def compare_after_starts(self) -> None:

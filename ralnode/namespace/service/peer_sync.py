@@ -22,10 +22,10 @@ from ralnode.core.loop.tasks import Tasks
 from ralnode.engine.cluster.features import TURNED_AWAY
 from ralnode.engine.encoding import dagcbor, fields
 from ralnode.engine.events import NamesPulled, PullNames
-from ralnode.namespace.model.quota import PEAK_PER_NEWS_BYTE, NamesTooLargeError
+from ralnode.namespace.model.quota import PEAK_PER_DELTA_BYTE, NamesTooLargeError
 from ralnode.namespace.model.rows import WRITER_BYTES
 from ralnode.namespace.service.database import NamespaceDb
-from ralnode.namespace.sync.delta_spool import Spool
+from ralnode.namespace.sync.delta_spool import DeltaSpool
 
 VERSION: Final = 1
 """Each active feature raises it by one in requests, so that a node without the feature neither asks nor answers."""
@@ -73,7 +73,7 @@ class _Offer:
     """News for one asker, from when it asks until it has the last piece."""
 
     number: int
-    spool: Spool
+    spool: DeltaSpool
     writing: asyncio.Task[None]
     expiry: asyncio.TimerHandle | None = None
 
@@ -83,14 +83,14 @@ class NamespaceSync:
 
     def __init__(
         self,
-        keeper: NamespaceDb,
+        namespace_db: NamespaceDb,
         transport: Transport,
         inbox: Inbox,
         tasks: Tasks,
         active_features: Callable[[], Set[str]] = frozenset,
     ) -> None:
         self._active_features = active_features
-        self._keeper = keeper
+        self._namespace_db = namespace_db
         self._transport = transport
         self._inbox = inbox
         self._tasks = tasks
@@ -108,7 +108,8 @@ class NamespaceSync:
         self._too_large = {
             peer: (error, retry_at)
             for peer, (error, retry_at) in self._too_large.items()
-            if error.capacity_bytes >= self._keeper.capacity_bytes and time.monotonic() < retry_at + _WHOLE_SECONDS
+            if error.capacity_bytes >= self._namespace_db.capacity_bytes
+            and time.monotonic() < retry_at + _WHOLE_SECONDS
         }
         return next((error for error, _ in self._too_large.values()), None)
 
@@ -152,34 +153,34 @@ class NamespaceSync:
             self._pull_count -= 1
 
     async def _merge_news(self, peer: Peer) -> bool | None:
-        if not (seen := await self._keeper.seen()):
+        if not (seen := await self._namespace_db.seen()):
             async with self._first_pull:
-                if not (seen := await self._keeper.seen()):
+                if not (seen := await self._namespace_db.seen()):
                     return await self._merge_from(peer, seen)
         return await self._merge_from(peer, seen)
 
     async def _merge_from(self, peer: Peer, seen: Mapping[bytes, int]) -> bool | None:
         if self.too_large() and (refused := self._too_large.get(peer.id)) and time.monotonic() < refused[1]:
             raise NamesTooLargeError(refused[0].needed_bytes, refused[0].capacity_bytes)
-        with closing(self._keeper.new_spool()) as spool:
+        with closing(self._namespace_db.new_spool()) as spool:
             try:
                 await self._fetch(peer, seen, spool)
-                await self._keeper.merge(spool, seen)
+                await self._namespace_db.merge(spool, seen)
             except NamesTooLargeError as error:
                 self._too_large[peer.id] = (error.with_traceback(None), time.monotonic() + _WHOLE_SECONDS)
                 raise
             self._too_large.pop(peer.id, None)
-            return await self._keeper.agrees_with(spool)
+            return await self._namespace_db.agrees_with(spool)
 
-    async def _fetch(self, peer: Peer, seen: Mapping[bytes, int], spool: Spool) -> None:
+    async def _fetch(self, peer: Peer, seen: Mapping[bytes, int], spool: DeltaSpool) -> None:
         number, deadline = 0, time.monotonic() + _READY_SECONDS_MAX
         while True:
             async with asyncio.timeout(SYNC_SECONDS_MAX):
                 request = encode_request({} if number else seen, number, len(spool), self._version)
                 _, _, body = await self._transport.sync(peer, request)
             number, total, piece = _read_answer(body, len(spool))
-            if 0 < (capacity_bytes := self._keeper.capacity_bytes) < total:
-                raise NamesTooLargeError(PEAK_PER_NEWS_BYTE * total, capacity_bytes)
+            if 0 < (capacity_bytes := self._namespace_db.capacity_bytes) < total:
+                raise NamesTooLargeError(PEAK_PER_DELTA_BYTE * total, capacity_bytes)
             if piece is None:
                 if time.monotonic() > deadline:
                     raise PeerError("it does not get its list of files ready")
@@ -227,8 +228,8 @@ class NamespaceSync:
     def _offer(self, peer: NodeId, seen: Mapping[bytes, int]) -> _Offer:
         if (earlier := peer if peer in self._offers else self._first_to_drop()) is not None:
             self._drop(earlier, self._offers[earlier])
-        spool = self._keeper.new_spool()
-        writing = asyncio.create_task(self._keeper.write_news(seen, spool.append))
+        spool = self._namespace_db.new_spool()
+        writing = asyncio.create_task(self._namespace_db.write_delta(seen, spool.append))
         self._offers[peer] = _Offer(next(self._numbers), spool, writing)
         return self._offers[peer]
 

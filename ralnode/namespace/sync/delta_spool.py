@@ -1,4 +1,4 @@
-"""`Spool`: news on their way between two tables, in a file without a name, so that not even a kill leaves it behind."""
+"""`DeltaSpool`: news on their way between two tables, in a file without a name, so that not even a kill leaves it behind."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _UNWRITTEN_BYTES_MAX: Final = 256 * MIB
 """Kept in memory if the disk refuses: a full machine must still be able to tell a new one its names."""
 
 
-class Spool:
+class DeltaSpool:
     """Bytes that are appended, and read by slices. Everything but `len` may block, and any thread may call it."""
 
     def __init__(self, folder: Path) -> None:

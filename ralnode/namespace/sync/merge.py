@@ -24,12 +24,12 @@ from ralnode.dag.dagcbor import decode_plain
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.encoding import dagcbor, fields
 from ralnode.namespace.integrity.checksums import ENTRIES, META, WRITERS, DamagedError, digest_of
-from ralnode.namespace.integrity.repair_state import RowSet, gaps
+from ralnode.namespace.integrity.repair_state import RowSet, missing_runs
 from ralnode.namespace.integrity.verification import check_part, count_rows, numbers_held
 from ralnode.namespace.model.access_keys import KEYS
 from ralnode.namespace.model.conflicts import note_paths, resolve_noted
 from ralnode.namespace.model.policy import POLICIES, path_in
-from ralnode.namespace.model.quota import Room
+from ralnode.namespace.model.quota import NamespaceQuota
 from ralnode.namespace.model.rows import (
     AHEAD_MS_MAX,
     DAY_MS,
@@ -39,7 +39,7 @@ from ralnode.namespace.model.rows import (
     STALE_MS,
     WRITER_BYTES,
     Content,
-    Id,
+    Dot,
     Kind,
     Row,
     Runs,
@@ -52,8 +52,8 @@ from ralnode.namespace.model.rows import (
 )
 from ralnode.namespace.model.shared_links import LINKS
 from ralnode.namespace.model.table import COLUMNS, Table, within
-from ralnode.namespace.sync.delta_spool import Spool
-from ralnode.namespace.write.add_wins import ADDED, Revival
+from ralnode.namespace.sync.delta_spool import DeltaSpool
+from ralnode.namespace.write.add_wins import ADDED, AddWinsResolver
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.row_writer import BLANK
 
@@ -88,7 +88,7 @@ _ROOT_BYTES_MAX: Final = 128
 _CHANGES_MAX: Final = 10_000
 
 
-def news_for(table: Table, seen: Mapping[Writer, int]) -> bytes:
+def delta_for(table: Table, seen: Mapping[Writer, int]) -> bytes:
     """Return all of `frames_for` in one piece."""
     return b"".join(frames_for(table, seen))
 
@@ -160,8 +160,8 @@ def _framed(value: Any) -> bytes:
 
 
 @dataclass(frozen=True, slots=True)
-class News:
-    """What `news_for` says. The head is checked, the rows are when they are read."""
+class Delta:
+    """What `delta_for` says. The head is checked, the rows are when they are read."""
 
     expired: int
     latest: int
@@ -183,7 +183,7 @@ class News:
 
 
 def _rows_in(
-    data: bytes | Spool, writers: Sequence[tuple[Writer, str, int, int]], latest: int, text: str = ""
+    data: bytes | DeltaSpool, writers: Sequence[tuple[Writer, str, int, int]], latest: int, text: str = ""
 ) -> Iterator[tuple[Row, list[tuple[int, int]]]]:
     try:
         for portion in islice(_portions(data), 1, None):
@@ -213,7 +213,7 @@ def _decoded(portion: bytes) -> Any:
     return decode_plain(portion, 8, _ELEMENTS_MAX)
 
 
-def read_news(data: bytes | Spool, now_ms: int, known_ms: int = 0) -> News:
+def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0) -> Delta:
     """Raises PeerError: malformed, or dated so late that a clock must be wrong.
 
     `known_ms` is the latest date in this node's table. If it lies in the future, it is the limit instead of `now_ms`,
@@ -226,7 +226,7 @@ def read_news(data: bytes | Spool, now_ms: int, known_ms: int = 0) -> News:
             raise ValueError("made by another version of ralnode")
         known = [_writer(each) for each in fields.array(writers, "the writers", 0, 4 * AUTHORS_MAX)]
         runs = None if held is None else fields.array(held, "what is held", len(known), len(known))
-        news = News(
+        news = Delta(
             fields.integer(expired, "the clock of the trash", now_ms + AHEAD_MS_MAX + DAY_MS),
             fields.integer(latest, "a time"),
             known,
@@ -242,7 +242,7 @@ def read_news(data: bytes | Spool, now_ms: int, known_ms: int = 0) -> News:
     return news
 
 
-def _portions(data: bytes | Spool) -> Iterator[bytes]:
+def _portions(data: bytes | DeltaSpool) -> Iterator[bytes]:
     """At least one. Raises ValueError."""
     at = 0
     while not at or at < len(data):
@@ -261,7 +261,7 @@ def _malformed(error: Exception) -> PeerError:
 
 def file_count(data: bytes, now_ms: int) -> int:
     """How many files are there by these news. Raises PeerError."""
-    return sum(row.ended == NEVER and row.content.kind is not Kind.FOLDER for row, _ in read_news(data, now_ms).rows())
+    return sum(row.ended == NEVER and row.content.kind is not Kind.FOLDER for row, _ in read_delta(data, now_ms).rows())
 
 
 def _writer(value: Any) -> tuple[Writer, str, int, int]:
@@ -306,7 +306,7 @@ def read_row(value: Any, writers: Sequence[tuple[Writer, str, int, int]]) -> tup
     if leaves > LEAVES_PER_SOURCE_MAX or interiors > LEAVES_PER_SOURCE_MAX:
         raise ValueError(f"a file has more than {LEAVES_PER_SOURCE_MAX} blocks")
     content = Content(KINDS[kind], root, size, dag, leaves, leaf_bytes, interiors, interior_bytes)
-    row = Row(Id(writers[writer][0], number), check_path(path), content, facts, born, ended, until, bool(beside))
+    row = Row(Dot(writers[writer][0], number), check_path(path), content, facts, born, ended, until, bool(beside))
     if changes == []:
         return row, changes
     pairs = fields.array(changes, "the changes", 0, 2 * _CHANGES_MAX)
@@ -327,12 +327,12 @@ def _runs(value: Any) -> list[tuple[int, int]]:
 # --- taking it in -----------------------------------------------------------------------------------------------------
 
 
-def merge(writing: WriteBatch, news: News, room: Room | None = None) -> None:
+def merge(writing: WriteBatch, news: Delta, room: NamespaceQuota | None = None) -> None:
     """All that either has, less what one of them has let go. Raises NamesTooLargeError if new files exceed `room`."""
     _Merge(writing, news).run(room)
 
 
-def merge_whole(writing: WriteBatch, news: News, holes: RowSet | None, room: Room | None = None) -> int:
+def merge_whole(writing: WriteBatch, news: Delta, holes: RowSet | None, room: NamespaceQuota | None = None) -> int:
     """Merge news that hold every row of their sender. They fill `holes`, and settle what differs without a change.
 
     Returns how many files differed in that way.
@@ -354,7 +354,7 @@ class _Portion:
 
 
 class _Merge:
-    def __init__(self, writing: WriteBatch, news: News) -> None:
+    def __init__(self, writing: WriteBatch, news: Delta) -> None:
         self._writing = writing
         self._table = writing.table
         self._news = news
@@ -368,13 +368,13 @@ class _Merge:
         self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in news.writers]
         self._lost: list[Row] = []
         """Live here until now."""
-        self._revival = Revival(
+        self._revival = AddWinsResolver(
             writing, {writer: seen for writer, _, seen, _ in news.writers}, (row for row, _ in news.rows(ADDED))
         )
         self._portion = _Portion()
         self._policy_paths: set[str] = set()
 
-    def run(self, room: Room | None) -> None:
+    def run(self, room: NamespaceQuota | None) -> None:
         for portion in batched(self._news.rows(), _PORTION):
             self._take_portion(portion)
             if room and any(row.ended == NEVER and _is_file(row) and not self._is_known(row.id) for row, _ in portion):
@@ -404,7 +404,7 @@ class _Merge:
     def _held(self) -> Sequence[Sequence[tuple[int, int]]] | None:
         return self._news.held
 
-    def _is_known(self, row: Id) -> bool:
+    def _is_known(self, row: Dot) -> bool:
         return row.number <= self._seen.get(row.writer, 0)
 
     def _touch_known(self, where: str, values: Mapping[str, Any]) -> None:
@@ -424,7 +424,7 @@ class _Merge:
             if self._is_known(row.id):
                 known.setdefault(row.id.writer, []).append(row.id.number)
         mine = {row.id: row for each in known.items() for row in self._table.by_numbers(*each)}
-        taken = set[Id]()
+        taken = set[Dot]()
         for row, changes in portion:
             if row.id in taken:  # a row is sent once for each of its changes
                 self._flush()
@@ -453,10 +453,10 @@ class _Merge:
         if mine.ended == NEVER and is_out_of_sight and mine.content.root == row.content.root and _is_file(mine):
             self._lost.append(mine)
         is_erased = bool(mine.content.root) and not row.content.root
-        if is_erased and not row.is_beside and not mine.path.startswith(HIDDEN):  # see `Row.is_beside`
+        if is_erased and not row.is_conflict_copy and not mine.path.startswith(HIDDEN):  # see `Row.is_conflict_copy`
             writing.touched.erased.add(mine.content.root)
         writing.rows.touch(row.path, mine.content.root)
-        self._portion.joined.append((*key, row.born, row.ended, row.until, int(row.is_beside), int(is_erased)))
+        self._portion.joined.append((*key, row.born, row.ended, row.until, int(row.is_conflict_copy), int(is_erased)))
 
     def _flush(self) -> None:
         """Write what `_take` has decided. Updates go in one statement, since SQLite journals each singly."""
@@ -477,7 +477,7 @@ class _Merge:
         rows = self._writing.rows
         where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {_PORTION}"
         for place, (_, _, seen, _), runs in zip(self._places, self._news.writers, held, strict=True):
-            for start, last in gaps((run for run in runs if run[0] <= seen), 1, min(seen, NEVER)):
+            for start, last in missing_runs((run for run in runs if run[0] <= seen), 1, min(seen, NEVER)):
                 first = start
                 while gone := list(self._table.rows(where, writer=place, first=first, last=last)):
                     first = max(first, gone[-1].id.number) + 1
@@ -516,16 +516,16 @@ class _Merge:
 
 
 class _WholeMerge(_Merge):
-    def __init__(self, writing: WriteBatch, news: News, holes: RowSet | None) -> None:
+    def __init__(self, writing: WriteBatch, news: Delta, holes: RowSet | None) -> None:
         self._is_level = news.is_level_with(writing.table)
         super().__init__(writing, news)
         self.differing_count = 0
         self._holes = holes
         self._runs: dict[Writer, list[tuple[int, int]]] = {}
         """The numbers of the rows that were sent, as (first, last)."""
-        self._refilled: set[Id] = set()
+        self._refilled: set[Dot] = set()
 
-    def _is_known(self, row: Id) -> bool:
+    def _is_known(self, row: Dot) -> bool:
         return super()._is_known(row) and row not in self._refilled
 
     def _take(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:

@@ -1,4 +1,4 @@
-"""`Overflow`: keeps the contents that a large merge has touched on the disk, until the engine is told of them."""
+"""`MergeOverflow`: keeps the contents that a large merge has touched on the disk, until the engine is told of them."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ import cbor2
 
 from ralnode.api import Root
 from ralnode.engine.events import NamesChanged
-from ralnode.namespace.sync.delta_spool import Spool
+from ralnode.namespace.sync.delta_spool import DeltaSpool
 from ralnode.namespace.write.row_writer import Touched
 
 _IN_MEMORY_MAX: Final = 10_000
 """Roots: about 1 MB."""
 
 
-class Overflow:
+class MergeOverflow:
     def __init__(self, folder: Path) -> None:
-        self._spool = Spool(folder)
+        self._spool = DeltaSpool(folder)
         self._spans: list[slice] = []
 
     def drain(self, touched: Touched) -> None:

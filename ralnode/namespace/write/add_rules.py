@@ -17,7 +17,7 @@ from ralnode.namespace.model.add_target import Place as Place
 from ralnode.namespace.model.rows import (
     NEVER,
     Content,
-    Id,
+    Dot,
     Kind,
     Row,
     decode_facts,
@@ -88,7 +88,7 @@ class _Add:
         """What was there, less the rows that an added file has been matched with."""
         self._newcomers = {} if place.replaces or place.mirrors else place.newcomers
         self._counts = Counter[str]()
-        self._unchanged: set[Id] = set()
+        self._unchanged: set[Dot] = set()
         self._moved_aside: dict[str, str] = {}
         self._stored_as = {} if self._path == place.path else {place.path: self._path}
 

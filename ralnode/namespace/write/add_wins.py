@@ -19,7 +19,7 @@ from ralnode.namespace.model.rows import (
     NEVER,
     STALE_MS,
     Content,
-    Id,
+    Dot,
     Kind,
     Row,
     Runs,
@@ -54,20 +54,20 @@ class _Note:
         except (KeyError, ValueError):
             self.writer, self.runs = b"", []
 
-    def lists(self, row: Id) -> bool:
+    def lists(self, row: Dot) -> bool:
         index = bisect_right(self.runs, (row.number, 2 * NEVER)) if row.writer == self.writer else 0
         return index > 0 and row.number <= self.runs[index - 1][1]
 
-    def live_rows(self, table: Table) -> Iterable[Id]:
+    def live_rows(self, table: Table) -> Iterable[Dot]:
         query = (
             "SELECT number FROM rows WHERE writer = (SELECT id FROM writers WHERE writer = ?) "
             "AND number BETWEEN ? AND ? AND ended = ?"
         )
         for run in self.runs:
-            yield from (Id(self.writer, number) for (number,) in table.db.execute(query, (self.writer, *run, NEVER)))
+            yield from (Dot(self.writer, number) for (number,) in table.db.execute(query, (self.writer, *run, NEVER)))
 
 
-def note_added(batch: WriteBatch, path: str, unchanged: set[Id]) -> None:
+def note_added(batch: WriteBatch, path: str, unchanged: set[Dot]) -> None:
     """Record that an add to a path has found these rows unchanged, and retire the notes that say no more than that."""
     name = blake2b(path.encode(), digest_size=16).hexdigest()
     where = "r.parent = :parent AND r.name = :name AND r.until > r.ended + :day"
@@ -76,7 +76,7 @@ def note_added(batch: WriteBatch, path: str, unchanged: set[Id]) -> None:
     _write_notes(batch, f"{ADDED}/{name}", unchanged, batch.clock)
 
 
-class Revival:
+class AddWinsResolver:
     """Collects what one merge does to rows, and then writes again those that an add still wants."""
 
     def __init__(self, batch: WriteBatch, sender_seen: Mapping[Writer, int], coming: Iterable[Row]) -> None:
@@ -91,7 +91,7 @@ class Revival:
         self._is_sender_late = any(gone > sender_seen.get(writer, 0) for writer, gone in expired)
         self._late_notes: list[Row] = []
         self._ended: list[tuple[Row, int]] = []
-        self._ended_twice: list[tuple[Id, int, int]] = []
+        self._ended_twice: list[tuple[Dot, int, int]] = []
 
     def take(self, mine: Row | None, theirs: Row) -> None:
         """Record a row of the sender, with this node's copy of it."""
@@ -109,7 +109,7 @@ class Revival:
         if mine.ended == NEVER:
             self._ended.append((mine, 0))
 
-    def finish(self) -> set[Id]:
+    def finish(self) -> set[Dot]:
         """Write the rows and notes that the merge calls for, and return the rows that live on."""
         revived = self._revive() if self._ended else set()
         if self._ended_twice:
@@ -118,8 +118,8 @@ class Revival:
             _insert(self._batch, f"{_LATE}/note", note.facts, note.born, STALE_MS)
         return revived
 
-    def _revive(self) -> set[Id]:
-        since_ms, revived = min(ended for _, ended in self._ended), set[Id]()
+    def _revive(self) -> set[Dot]:
+        since_ms, revived = min(ended for _, ended in self._ended), set[Dot]()
         added, removed, late = (self._notes(kind, since_ms) for kind in (ADDED, _REMOVED, _LATE))
         after_expiry = late + [note for note in added if self._follows_expired_removals(note.row)]
         for row, ended in self._ended:
@@ -140,7 +140,7 @@ class Revival:
         Other content that took the name after a removal is another file, and both are kept.
         """
         table = self._batch.table
-        rows, mine = [each for each in table.ever_at(row.path) if not each.is_beside], table.by_id(row.id)
+        rows, mine = [each for each in table.ever_at(row.path) if not each.is_conflict_copy], table.by_id(row.id)
         was_removed = mine is not None and not mine.was_rewritten and all(each.born != mine.ended for each in rows)
         return any(
             each.ended == NEVER or (each.ended > added_ms and each.born != row.born)
@@ -150,7 +150,7 @@ class Revival:
 
     def _note_later_removals(self) -> None:
         added = self._notes(ADDED, min(first for _, first, _ in self._ended_twice))
-        by_time: dict[int, list[Id]] = {}
+        by_time: dict[int, list[Dot]] = {}
         for row, first, last in self._ended_twice:
             if first <= _latest(added, row) < last:
                 by_time.setdefault(last, []).append(row)
@@ -162,11 +162,11 @@ class Revival:
         return list(map(_Note, self._batch.table.rows(where, kind=kind, since=since_ms)))
 
 
-def _latest(notes: Sequence[_Note], row: Id) -> int:
+def _latest(notes: Sequence[_Note], row: Dot) -> int:
     return max((note.row.born for note in notes if note.lists(row)), default=0)
 
 
-def _write_notes(batch: WriteBatch, path: str, rows: Iterable[Id], time_ms: int) -> None:
+def _write_notes(batch: WriteBatch, path: str, rows: Iterable[Dot], time_ms: int) -> None:
     by_writer: dict[Writer, list[int]] = {}
     for writer, number in sorted(set(rows)):
         by_writer.setdefault(writer, []).append(number)

@@ -24,7 +24,7 @@ from ralnode.namespace.model.rows import (
     NEVER,
     REWRITTEN_MS,
     Content,
-    Id,
+    Dot,
     Kind,
     Row,
     Writer,
@@ -92,7 +92,7 @@ class WriteBatch:
         keeps: bool = False,
         is_separate: bool = False,
         is_new: bool = False,
-    ) -> Id:
+    ) -> Dot:
         """A new version of a file, or a new one. It replaces what is shown at this path and nothing else. `keeps`: what was there gets
         its full time, however often the file is replaced today. `is_separate`: it has nothing to do with the other files of this change.
         `is_new`: it gets a row even if the same is there.
@@ -121,7 +121,7 @@ class WriteBatch:
             self.touched.add_roots(resolve_one(self.table, path))
         return written
 
-    def put_if_unused(self, path: str, content: Content, facts: bytes, *, is_separate: bool = False) -> Id | None:
+    def put_if_unused(self, path: str, content: Content, facts: bytes, *, is_separate: bool = False) -> Dot | None:
         """Do what `put` does if nothing is at or below this path. Otherwise change nothing, and return None."""
         self.check_name(path)
         if not self.table.is_unused(path):
@@ -147,7 +147,7 @@ class WriteBatch:
             raise OccupiedError(f"{path} is a file. Nothing was changed")
         had_added, dated = self.has_added, replace(facts, mtime_ms=facts.mtime_ms or self.clock)
         new_facts = inherit_mode(folders.folder_facts(dated, is_marked=True) if is_marked else folders.IMPLIED, row)
-        with self.with_free_names(are_free=not is_marked):
+        with self.without_name_charge(are_free=not is_marked):
             self.put(path, Content(Kind.FOLDER), new_facts)
         self.has_added = had_added or is_marked  # clearing the mark is how S3 removes a folder
 
@@ -186,7 +186,7 @@ class WriteBatch:
         self.evict(going, room_for=path)
 
     @contextmanager
-    def with_free_names(self, *, are_free: bool = True) -> Iterator[None]:
+    def without_name_charge(self, *, are_free: bool = True) -> Iterator[None]:
         """Write rows whose names no quota may refuse. They count against it afterwards, like any other."""
         before, self._are_names_free = self._are_names_free, self._are_names_free or are_free
         try:
@@ -284,7 +284,7 @@ class WriteBatch:
         changes meanwhile stays under the old name. `may_shorten`: see `carry_settings`. Raises NotFoundError, RefusedError."""
         self._is_keeping_depth = new.count("/") <= old.count("/")
         try:
-            with self.with_free_names():  # they are charged together, before anything changes
+            with self.without_name_charge():  # they are charged together, before anything changes
                 self._move(old, new, may_shorten=may_shorten)
         finally:
             self._is_keeping_depth = False

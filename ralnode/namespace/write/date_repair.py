@@ -68,7 +68,7 @@ def _exempt_from_thinning(writing: WriteBatch, where: str) -> None:
     writing.rows.update_where(marked, {}, f"until = until - {REWRITTEN_MS}")
 
 
-def effects(table: Table, now_ms: int, limit_ms: int, nodes: Set[NodeId]) -> tuple[int, int]:
+def count_affected(table: Table, now_ms: int, limit_ms: int, nodes: Set[NodeId]) -> tuple[int, int]:
     """Count the versions of files that would be dated again, and that would expire, if `now_ms` were confirmed."""
     future = future_rows(table, limit_ms, nodes)[0] if table.value("clock") > limit_ms else "0"
     expiring = f"{ENDED} AND r.until <= {now_ms} AND NOT {HAS_PRESENT_CONTENT}"

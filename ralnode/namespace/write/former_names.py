@@ -11,7 +11,7 @@ from typing import Final
 
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model.hide_markers import MARKS, MARKS_A_ROW
-from ralnode.namespace.model.name_sizes import FREE_NAME_BYTES, NAME_BYTES_SQL
+from ralnode.namespace.model.name_sizes import NAME_ALLOWANCE_BYTES, NAME_BYTES_SQL
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, is_within
 from ralnode.namespace.model.table import Table, within
@@ -28,11 +28,11 @@ def former_bytes(table: Table, path: str) -> int:
     return int(table.db.execute(query, {**values, "hidden": HIDDEN}).fetchone()[0])
 
 
-def burdened_paths(table: Table, path: str, pool_bytes: int, quota_share: float) -> list[str]:
+def paths_worth_pruning(table: Table, path: str, pool_bytes: int, quota_share: float) -> list[str]:
     """Return the paths, at or below `path`, whose former names are worth dropping.
 
     That is `path` itself if its former names take at least `pool_bytes`. Otherwise it is each folder whose former names
-    take more than `quota_share` of its quota, and more than half of `FREE_NAME_BYTES`.
+    take more than `quota_share` of its quota, and more than half of `NAME_ALLOWANCE_BYTES`.
     """
     if not (size_bytes := former_bytes(table, path)):
         return []
@@ -43,7 +43,7 @@ def burdened_paths(table: Table, path: str, pool_bytes: int, quota_share: float)
         folder if is_within(folder, path) else path
         for folder, settings in {**(policies.along(path) if path else {}), **policies.within(path)}.items()
         if "quota_bytes" in settings
-        and former_bytes(table, folder) > max(FREE_NAME_BYTES // 2, quota_share * settings["quota_bytes"])
+        and former_bytes(table, folder) > max(NAME_ALLOWANCE_BYTES // 2, quota_share * settings["quota_bytes"])
     ]
 
 

@@ -20,7 +20,9 @@ _CHOOSE: Final = "INSERT OR IGNORE INTO chosen SELECT r.writer, r.number, r.root
 def twins_of(table: Table, row: Row) -> list[Row]:
     """Return all live rows of its path with the same content: nodes have written the same."""
     return [
-        each for each in table.live_at(row.path) if (each.sameness, each.is_beside) == (row.sameness, row.is_beside)
+        each
+        for each in table.live_at(row.path)
+        if (each.sameness, each.is_conflict_copy) == (row.sameness, row.is_conflict_copy)
     ]
 
 

@@ -17,7 +17,7 @@ from ralnode.namespace.model.rows import (
     NEVER,
     REWRITTEN_MS,
     Content,
-    Id,
+    Dot,
     Row,
     Writer,
     entry_of,
@@ -98,9 +98,9 @@ class RowWriter:
         self._number += 1
         return self._me, self._number
 
-    def insert_live(self, path: str, content: Content, facts: bytes) -> Id:
+    def insert_live(self, path: str, content: Content, facts: bytes) -> Dot:
         self.insert(self.next_key(), path, content, facts, (self.clock, NEVER, NEVER, 0), split(path)[1])
-        return Id(self._writer, self._number)
+        return Dot(self._writer, self._number)
 
     def insert_copy(self, key: tuple[int, int], row: Row) -> None:
         """Insert a row that was written elsewhere or before. The caller resolves clashes at its path."""
@@ -110,7 +110,7 @@ class RowWriter:
         """Do `insert_copy` for each."""
         records = []
         for key, row in rows:
-            times = (row.born, row.ended, row.until, int(row.is_beside))
+            times = (row.born, row.ended, row.until, int(row.is_conflict_copy))
             shown = split(row.path)[1] if row.ended == NEVER else None
             records.append(self._record(key, row.path, row.content, row.facts, times, shown))
         self.table.db.executemany(_INSERT, records)

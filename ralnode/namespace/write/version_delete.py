@@ -20,7 +20,7 @@ from ralnode.namespace.model.hide_markers import (
 from ralnode.namespace.model.modes import keep_private
 from ralnode.namespace.model.quota import admit_blank_deletion
 from ralnode.namespace.model.retention import names_exceed_quota
-from ralnode.namespace.model.rows import NEVER, Content, Id, Kind, Row
+from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, Row
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.timeline import Step, deletion, timeline
 from ralnode.namespace.write.batch import WriteBatch
@@ -57,7 +57,7 @@ def successor(steps: Sequence[Step], is_chosen: Callable[[Step], bool]) -> Row |
     return first.row if first and first != steps[0] and not first.is_deletion else None
 
 
-def withdraw(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bool]) -> list[Step]:
+def delete_versions(batch: WriteBatch, path: str, is_chosen: Callable[[Step], bool]) -> list[Step]:
     """Hide the chosen steps of a file, make the newest of the others hold, and return the chosen.
 
     Raises OccupiedError, and QuotaError if that would bring back a deleted file in a folder that is flooded with names.
@@ -100,7 +100,7 @@ def _make_current(batch: WriteBatch, path: str, row: Row) -> None:
     batch.has_added = True
 
 
-def _mark(batch: WriteBatch, row_id: Id, parts: str) -> None:
+def _mark(batch: WriteBatch, row_id: Dot, parts: str) -> None:
     row = batch.table.by_id(row_id)
     if row and not set(parts) <= set(hidden_parts(batch.table, row)):
         times = batch.clock, batch.clock, row.until, 0

@@ -217,8 +217,8 @@ async def test_other_files_are_kept_beside_the_pools_although_each_is_alone_in_i
             large.write(batch, [file(number, text + b"%d" % number)], {str(number): 1})
         return large.outcome
 
-    await lab.node.keeper.change(lambda batch: write(batch, b"old"))
-    assert len((await lab.node.keeper.change(lambda batch: write(batch, b"new"))).moved_aside) == 3
+    await lab.node.namespace_db.change(lambda batch: write(batch, b"old"))
+    assert len((await lab.node.namespace_db.change(lambda batch: write(batch, b"new"))).moved_aside) == 3
 
 
 @pytest.mark.parametrize("becomes_file", [True, False])
@@ -247,7 +247,7 @@ async def test_an_add_whose_names_exceed_a_quota_says_how_many_files_stay_and_wh
     await lab.node.policies.set("inner", {"quota_bytes": 8000}, makes_folder=True)
     with pytest.raises(StorageFullError, match="does not fit the quota") as raised:
         await lab.add("x", to="inner")
-    used = await lab.node.keeper.look(lambda names: retention.usage(names.table, "inner"))
+    used = await lab.node.namespace_db.look(lambda names: retention.usage(names.table, "inner"))
     assert f" {format_size(used.used_bytes)} of 8.0 kB are used" in str(raised.value)
     assert str(raised.value).endswith(f". {len(await lab.texts('inner/x'))} of 25 files were added before that")
     assert "Nothing was" not in str(raised.value)

@@ -120,7 +120,7 @@ async def test_a_large_move_of_blocks_that_no_machine_has_is_refused_before_the_
     monkeypatch.setattr(type(node.engine), "damage", lambda *_: {})
     absent = Content(Kind.FILE, b"\x01\x55\x12\x20" + hashlib.sha256(b"absent").digest(), 6, 6, 1, 6)
     await put(node, "plan", b"good")
-    await node.keeper.change(lambda batch: batch.put("spare", absent))
+    await node.namespace_db.change(lambda batch: batch.put("spare", absent))
     with pytest.raises(UnavailableError, match=r"plan .*cannot be read"):
         await node.tree.move("spare", "plan")
     assert await whole(node, "plan") == b"good"

@@ -15,8 +15,8 @@ from ralnode.dag import pb
 from ralnode.engine.replication.have import Answer, Question, decode_answer, encode_answer, encode_question
 from ralnode.namespace.model.rows import DAY_MS, KEEP_MS, Content, Kind, encode_facts
 from ralnode.namespace.service.database import NamespaceDb
-from ralnode.namespace.service.folder_dags import Folders
-from ralnode.namespace.store import Names
+from ralnode.namespace.service.folder_dags import FolderDags
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.testing.memory_storage import MemoryStorage
 
@@ -26,8 +26,8 @@ NOW_MS = 1_800_000_000_000
 @dataclass
 class Pool:
     storage: MemoryStorage
-    keeper: NamespaceDb
-    folders: Folders
+    namespace_db: NamespaceDb
+    folders: FolderDags
 
     async def write(self, **files: str) -> None:
         """Path with `_` for `/` -> content."""
@@ -38,7 +38,7 @@ class Pool:
                 content = Content(Kind.FILE, cids.make(cids.RAW, data), len(data), len(data), 1, len(data))
                 writing.put(path.replace("_", "/"), content)
 
-        await self.keeper.change(work)
+        await self.namespace_db.change(work)
 
     async def evict(self) -> None:
         keys = list(await self.storage.find(self.folders._made))
@@ -52,15 +52,15 @@ class Pool:
 
 @asynccontextmanager
 async def opened(folder: Path, storage: MemoryStorage) -> AsyncIterator[Pool]:
-    names = Names.in_folder(folder, bytes(32), "attic", b"1234")
-    keeper = NamespaceDb(names, folder, lambda: Instant(0.0, NOW_MS), lambda _event: None)
-    running = asyncio.create_task(keeper.run())
-    pool = Pool(storage, keeper, Folders(storage, keeper))
+    names = NamespaceStore.in_folder(folder, bytes(32), "attic", b"1234")
+    namespace_db = NamespaceDb(names, folder, lambda: Instant(0.0, NOW_MS), lambda _event: None)
+    running = asyncio.create_task(namespace_db.run())
+    pool = Pool(storage, namespace_db, FolderDags(storage, namespace_db))
     await pool.folders.load()
     try:
         yield pool
     finally:
-        await keeper.close()
+        await namespace_db.close()
         running.cancel()
 
 
@@ -82,7 +82,7 @@ def key_of(root: bytes) -> Keys:
 
 
 async def test_an_empty_folder_has_the_cid_that_ipfs_gives(pool) -> None:
-    await pool.keeper.change(lambda writing: writing.put("empty", Content(Kind.FOLDER)))
+    await pool.namespace_db.change(lambda writing: writing.put("empty", Content(Kind.FOLDER)))
     root = await pool.folders.cid_of("empty")
     assert cids.to_text(root) == "bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354"
 
@@ -97,7 +97,7 @@ async def test_evicted_blocks_are_made_again_as_they_were_also_after_a_restart(p
     assert await pool.folders.restore(key_of(inner))
     assert (await pool.names_in(root), await pool.names_in(inner)) == ([b"a", b"in"], [b"b"])
     await pool.evict()
-    await pool.keeper.close()
+    await pool.namespace_db.close()
     async with opened(tmp_path, storage) as again:
         assert await again.folders.restore(key_of(root))
         assert await again.names_in(root) == [b"a", b"in"]
@@ -114,7 +114,7 @@ async def test_everything_is_one_folder(pool) -> None:
 async def test_links_are_kept_as_such(pool, storage) -> None:
     facts = encode_facts(Facts(target="a"))
     await pool.write(photos_a="1")
-    await pool.keeper.change(lambda writing: writing.put("photos/link", Content(Kind.LINK), facts))
+    await pool.namespace_db.change(lambda writing: writing.put("photos/link", Content(Kind.LINK), facts))
     (_, link) = pb.decode(await storage.get(await pool.folders.cid_of("photos"))).links
     assert b"a" in await storage.get(link.cid)
 
@@ -122,7 +122,7 @@ async def test_links_are_kept_as_such(pool, storage) -> None:
 async def test_what_was_deleted_for_good_is_in_no_folder_that_comes_back(pool) -> None:
     await pool.write(photos_a="1", photos_b="2")
     root = await pool.folders.cid_of("photos")
-    await pool.keeper.change(lambda writing: writing.erase("photos/a"))
+    await pool.namespace_db.change(lambda writing: writing.erase("photos/a"))
     await pool.evict()
     await pool.folders.restore(key_of(root))
     assert await pool.names_in(root) is None
@@ -132,9 +132,9 @@ async def test_what_was_deleted_for_good_is_in_no_folder_that_comes_back(pool) -
 async def test_a_folder_is_forgotten_with_the_versions_it_was_made_of(pool, storage, tmp_path) -> None:
     await pool.write(photos_a="1", kept_b="2")
     gone, kept = [await pool.folders.cid_of(name) for name in ("photos", "kept")]
-    await pool.keeper.change(lambda writing: writing.delete("photos"))
-    await pool.keeper.change(lambda writing: writing.rows.expire(NOW_MS + KEEP_MS + DAY_MS))
-    await pool.keeper.close()
+    await pool.namespace_db.change(lambda writing: writing.delete("photos"))
+    await pool.namespace_db.change(lambda writing: writing.rows.expire(NOW_MS + KEEP_MS + DAY_MS))
+    await pool.namespace_db.close()
     async with opened(tmp_path, storage) as again:
         assert [again.folders.can_make(key_of(root)) for root in (gone, kept)] == [False, True]
 

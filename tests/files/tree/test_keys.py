@@ -13,7 +13,7 @@ from ralnode.engine.events import GivenKey
 from ralnode.namespace.model.access_keys import KEYS_MAX, add_key, keys_in, remove_key
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.model.table import MEMORY
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch
 
 NOW = 1_760_000_000_000
@@ -21,17 +21,19 @@ RESTIC = GivenKey("write", "backups", "salt")
 
 
 @pytest.fixture
-def node() -> Iterator[Callable[[str], Names]]:
+def node() -> Iterator[Callable[[str], NamespaceStore]]:
     with ExitStack() as stack:
-        yield lambda letter: stack.enter_context(closing(Names(MEMORY, letter.encode() * 32, letter, bytes(4))))
+        yield lambda letter: stack.enter_context(
+            closing(NamespaceStore(MEMORY, letter.encode() * 32, letter, bytes(4)))
+        )
 
 
-def meet(one: Names, other: Names) -> None:
+def meet(one: NamespaceStore, other: NamespaceStore) -> None:
     for here, there in ((one, other), (other, one)):
-        here.merge(there.news_for(here.seen()), NOW)
+        here.merge(there.delta_for(here.seen()), NOW)
 
 
-def test_a_key_is_known_everywhere_until_somebody_removes_it(node: Callable[[str], Names]) -> None:
+def test_a_key_is_known_everywhere_until_somebody_removes_it(node: Callable[[str], NamespaceStore]) -> None:
     attic, garage = node("a"), node("g")
     _, changed = attic.change(lambda writing: add_key(writing, "restic", RESTIC), NOW)
     assert changed.keys == {"restic": RESTIC}
@@ -44,7 +46,7 @@ def test_a_key_is_known_everywhere_until_somebody_removes_it(node: Callable[[str
     assert keys_in(attic.table) == {}
 
 
-def test_keys_are_bounded_and_have_names_of_their_own(node: Callable[[str], Names]) -> None:
+def test_keys_are_bounded_and_have_names_of_their_own(node: Callable[[str], NamespaceStore]) -> None:
     attic = node("a")
 
     def many(writing: WriteBatch) -> None:

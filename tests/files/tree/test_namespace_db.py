@@ -14,7 +14,7 @@ from ralnode.api import Instant, LocalError, PeerError, RefusedError, UsageError
 from ralnode.engine.events import NamesChanged
 from ralnode.namespace.model.rows import KEEP_MS
 from ralnode.namespace.service.database import NamespaceDb
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.batch import WriteBatch
 
 
@@ -34,7 +34,9 @@ async def test_a_change_that_fails_leaves_nothing_behind_and_the_others_whole(at
         raise error
 
     await asyncio.gather(attic.put("old"), attic.put("other"))
-    found = await asyncio.gather(attic.put("a"), attic.keeper.change(fail), attic.put("b"), return_exceptions=True)
+    found = await asyncio.gather(
+        attic.put("a"), attic.namespace_db.change(fail), attic.put("b"), return_exceptions=True
+    )
     assert found == [None, error, None]
     assert await attic.paths() == ["a", "b", "old", "other"]
     assert set(attic.files.entries) == {"a", "b", "old", "other"}
@@ -59,10 +61,10 @@ async def test_a_disk_that_takes_nothing_is_told_and_nothing_has_changed(
             writing.put(f"folder/{number}", writing.table.shown_at("before").content)  # type: ignore[union-attr]
 
     with pytest.raises(LocalError, match=rf"cannot be written: .*{says}.*\. Nothing was changed"):
-        await attic.keeper.change(many)
+        await attic.namespace_db.change(many)
     assert (await attic.paths(), len(attic.told)) == (["before"], told)
     attic.names.table.db.execute(f"PRAGMA {cure}")
-    await attic.keeper.change(many)
+    await attic.namespace_db.change(many)
     assert len(await attic.paths()) == 501
 
 
@@ -79,25 +81,25 @@ async def test_a_change_whose_caller_has_gone_harms_nobody(attic: Machine) -> No
 async def test_what_another_node_says_is_taken_in_whole_or_refused(make_machine: MakeMachine, attic: Machine) -> None:
     cellar = make_machine("cellar")
     await asyncio.gather(attic.put("a"), cellar.put("b"))
-    news = await cellar.keeper.news_for(await attic.keeper.seen())
+    news = await cellar.namespace_db.delta_for(await attic.namespace_db.seen())
     for bad in (news[:-1], b"", b"\x80", news + b"\0"):
         with pytest.raises(PeerError, match="malformed"):
-            await attic.keeper.merge(bad)
+            await attic.namespace_db.merge(bad)
     cellar.now = attic.now._replace(unix_ms=attic.now.unix_ms + 10 * 86_400_000)
     await cellar.put("late")
     with pytest.raises(PeerError, match="clocks is wrong"):
-        await attic.keeper.merge(await cellar.keeper.news_for(await attic.keeper.seen()))
+        await attic.namespace_db.merge(await cellar.namespace_db.delta_for(await attic.namespace_db.seen()))
     assert await attic.paths() == ["a"]
-    assert isinstance(await attic.keeper.merge(news), NamesChanged)
+    assert isinstance(await attic.namespace_db.merge(news), NamesChanged)
     assert await attic.paths() == ["a", "b"]
     assert set(attic.files.entries) == {"a", "b"}
 
 
 async def test_names_that_are_no_text_are_refused(attic: Machine) -> None:
     with pytest.raises(UsageError, match="not valid UTF-8"):
-        await attic.keeper.look(lambda looking: looking.stat("\udcff"))
+        await attic.namespace_db.look(lambda looking: looking.stat("\udcff"))
     with pytest.raises(UsageError, match="not valid UTF-8"):
-        await attic.keeper.change(lambda writing: writing.delete("\udcff"))
+        await attic.namespace_db.change(lambda writing: writing.delete("\udcff"))
     await attic.put("good")
     assert await attic.paths() == ["good"]
 
@@ -107,7 +109,7 @@ async def test_the_engine_hears_of_a_change_whose_caller_has_gone(
 ) -> None:
     """Ctrl-C while old files go to make room."""
     await attic.put("film")
-    await attic.keeper.change(lambda writing: writing.delete("film"))
+    await attic.namespace_db.change(lambda writing: writing.delete("film"))
     tend, begun = attic.names.tend, threading.Event()
 
     def slow(*dates: int) -> NamesChanged:
@@ -118,12 +120,12 @@ async def test_the_engine_hears_of_a_change_whose_caller_has_gone(
     monkeypatch.setattr(attic.names, "tend", slow)
     attic.now = Instant(attic.now.seconds, attic.now.unix_ms + 2 * KEEP_MS)
     caller = asyncio.create_task(
-        attic.keeper.run_expiry_task(lambda names: names.tend(attic.now.unix_ms, attic.now.unix_ms))
+        attic.namespace_db.run_expiry_task(lambda names: names.tend(attic.now.unix_ms, attic.now.unix_ms))
     )
     await asyncio.to_thread(begun.wait)
     caller.cancel()
     await asyncio.wait([caller])
-    await attic.keeper.seen()
+    await attic.namespace_db.seen()
     assert not len(attic.files)
 
 
@@ -136,7 +138,7 @@ async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypa
         tell(*arguments)
 
     monkeypatch.setattr(attic.names, "tell", slow)
-    telling = asyncio.create_task(attic.keeper.news_for({}))
+    telling = asyncio.create_task(attic.namespace_db.delta_for({}))
     await asyncio.sleep(0)
     await attic.put("book")
     may_end.set()
@@ -144,7 +146,7 @@ async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypa
 
 
 def test_a_keeper_that_cannot_open_its_readers_closes_the_table(tmp_path: Path) -> None:
-    names = Names.in_folder(tmp_path, bytes(32), "attic", bytes(4))
+    names = NamespaceStore.in_folder(tmp_path, bytes(32), "attic", bytes(4))
     with pytest.raises(LocalError, match="cannot open"):
         NamespaceDb(names, tmp_path / "gone", lambda: START, print)
     with pytest.raises(sqlite3.ProgrammingError, match="closed"):

@@ -40,7 +40,7 @@ class Side:
     def __init__(self, machine: Machine) -> None:
         self.machine, self.wire, self.inbox = machine, Wire(), Inbox()
         self.tasks = Tasks(lambda error: None)
-        self.pulling = NamespaceSync(machine.keeper, self.wire, self.inbox, self.tasks)  # type: ignore[arg-type]
+        self.pulling = NamespaceSync(machine.namespace_db, self.wire, self.inbox, self.tasks)  # type: ignore[arg-type]
 
     async def pull(self) -> str:
         """Why it failed."""
@@ -128,7 +128,9 @@ async def fill(side: Side, monkeypatch: pytest.MonkeyPatch) -> None:
     """Give it news that go through files on both sides."""
     monkeypatch.setattr(module, "PIECE_BYTES", 20_000)
     monkeypatch.setattr(delta_spool, "_BUFFER_BYTES", 30_000)
-    await side.machine.keeper.change(lambda batch: [batch.put(f"d/{each}", file(str(each))) for each in range(1200)])
+    await side.machine.namespace_db.change(
+        lambda batch: [batch.put(f"d/{each}", file(str(each))) for each in range(1200)]
+    )
 
 
 async def test_long_news_go_through_files_that_have_no_name(sides: tuple[Side, Side], monkeypatch, tmp_path) -> None:
@@ -153,11 +155,11 @@ async def test_the_engine_hears_of_contents_that_waited_on_the_disk(sides, monke
     monkeypatch.setattr(merge_overflow, "_IN_MEMORY_MAX", 100)
     events: list[Any] = []
     one.machine.names.told_max = 1000
-    monkeypatch.setattr(one.machine.keeper._contents, "_tell", events.append)
+    monkeypatch.setattr(one.machine.namespace_db._contents, "_tell", events.append)
     roots = {file(str(each)).root for each in range(1200)}
     assert await one.pull() == ""
     assert {source.root for event in events for source in event.sources} == roots
-    await two.machine.keeper.change(lambda batch: batch.erase("d"))
+    await two.machine.namespace_db.change(lambda batch: batch.erase("d"))
     assert await one.pull() == ""
     assert {root for event in events for root in event.erased} == roots and not open_spools(tmp_path)
 
@@ -170,17 +172,17 @@ async def test_options_do_not_bring_all_contents_into_memory(sides, monkeypatch,
     one, two = sides
     await fill(two, monkeypatch)
     assert is_joining or await one.pull() == ""
-    await two.machine.keeper.change(change)
+    await two.machine.namespace_db.change(change)
     monkeypatch.setattr(merge_overflow, "_IN_MEMORY_MAX", 100)
-    events, kept_counts, added_to = list[Any](), list[int](), merge_overflow.Overflow.added_to
+    events, kept_counts, added_to = list[Any](), list[int](), merge_overflow.MergeOverflow.added_to
 
     def counting(self, changed, touched):
         kept_counts.append(len(touched.roots))
         return added_to(self, changed, touched)
 
     one.machine.names.told_max = 100
-    monkeypatch.setattr(one.machine.keeper._contents, "_tell", events.append)
-    monkeypatch.setattr(merge_overflow.Overflow, "added_to", counting)
+    monkeypatch.setattr(one.machine.namespace_db._contents, "_tell", events.append)
+    monkeypatch.setattr(merge_overflow.MergeOverflow, "added_to", counting)
     assert await one.pull() == ""
     assert max(kept_counts) <= 100
     told = [(source.root, source.copies) for event in events for source in event.sources]

@@ -11,7 +11,7 @@ from ralnode.engine.events import NamesChanged
 from ralnode.files.tree.expander import _open
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.model.table import MEMORY
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.add_rules import NewFile
 
 NOW_MS = 1_800_000_000_000
@@ -20,18 +20,18 @@ FILES = [NewFile(name, Content(Kind.FILE, cids.make(cids.RAW, name.encode()), 1,
 
 
 @pytest.fixture
-def names() -> Iterator[Names]:
-    names = Names(MEMORY, bytes(32), "attic", b"1234")
+def names() -> Iterator[NamespaceStore]:
+    names = NamespaceStore(MEMORY, bytes(32), "attic", b"1234")
     names.change(lambda writing: writing.put("came", Content(Kind.DAG, ROOT, 2, 2, 2, 2, 1, 90)), NOW_MS)
     yield names
     names.close()
 
 
-def open_it(names: Names, root: bytes = ROOT) -> NamesChanged:
+def open_it(names: NamespaceStore, root: bytes = ROOT) -> NamesChanged:
     return names.change(partial(_open, folder="came", root=root, files=FILES), NOW_MS + 60_000)[1]
 
 
-def there(names: Names) -> list[str]:
+def there(names: NamespaceStore) -> list[str]:
     return sorted(path for path, _ in names.looking.everything())
 
 

@@ -195,7 +195,9 @@ async def test_a_measured_add_takes_only_the_trash_that_its_new_blocks_need(tmp_
 
 
 async def is_kept(node, path):
-    return bool(await node.keeper.look(lambda names: [row for row in names.versions_at(path) if row.content.root]))
+    return bool(
+        await node.namespace_db.look(lambda names: [row for row in names.versions_at(path) if row.content.root])
+    )
 
 
 async def test_a_refused_update_does_not_hold_the_blocks_of_a_file_that_is_then_erased(tmp_path):

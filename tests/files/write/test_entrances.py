@@ -135,7 +135,7 @@ def case(request, pool):
     made = Case(pool, request.param)
     yield made
     shutil.rmtree(pool.folder / "watched" / made.top, ignore_errors=True)
-    pool.run(made.node.keeper.change(lambda batch: (batch.erase(made.top), batch.empty_trash())))
+    pool.run(made.node.namespace_db.change(lambda batch: (batch.erase(made.top), batch.empty_trash())))
     pool.until(
         lambda node: (
             node.engine.table.demand.wanted_bytes(1) < MB and not any(each.left_out() for each in node.watchers)

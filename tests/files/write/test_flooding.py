@@ -36,7 +36,7 @@ async def test_a_quota_stops_a_flood_and_emptying_the_trash_frees_it(tmp_path):
         await node.policies.set("backups", {"quota_bytes": MB}, makes_folder=True)
         with pytest.raises(QuotaError, match="Names take"):
             await flood(node)
-        assert node.keeper.size_bytes < 2 * MB
+        assert node.namespace_db.size_bytes < 2 * MB
         await add(node, tmp_path / "own", MB)
         await node.tree.delete("backups")
         await node.policies.set("backups", {"quota_bytes": MB // 2}, makes_folder=True)
@@ -72,11 +72,12 @@ async def test_the_list_of_files_shrinks_on_a_peer_too(tmp_path, monkeypatch):
         await ann.policies.set("backups", {"quota_bytes": 2 * MB}, makes_folder=True)
         with pytest.raises(QuotaError):
             await flood(ann)
-        await until(lambda: bob.keeper.size_bytes > MB)
+        await until(lambda: bob.namespace_db.size_bytes > MB)
         await run(ann, "rm", {"path": "backups", "now": True})
         await until(
             lambda: all(
-                (node.data.path / "names.db").stat().st_size < MB // 2 >= node.keeper.size_bytes for node in (ann, bob)
+                (node.data.path / "names.db").stat().st_size < MB // 2 >= node.namespace_db.size_bytes
+                for node in (ann, bob)
             )
         )
         assert not (await bob.tree.trash()).deleted

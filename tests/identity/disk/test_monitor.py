@@ -68,7 +68,11 @@ async def test_a_node_whose_disk_has_gone_says_so_and_creates_nothing(home, tmp_
             await until(lambda: DISK_GONE in problems(a))
             assert "disk has gone" in a.status().sentence
             await a.api.command("mv", {"old": "letter", "new": "note"})
-            for attempt in (a.keeper.check(), a.keeper.repair(a.engine.files, print), a.set_draining(False)):
+            for attempt in (
+                a.namespace_db.check(),
+                a.namespace_db.repair(a.engine.files, print),
+                a.set_draining(False),
+            ):
                 with pytest.raises(DiskGoneError):
                     await attempt
             with pytest.raises(DiskGoneError):
@@ -91,9 +95,9 @@ async def test_a_table_that_cannot_be_read_is_named_and_not_repaired(home, monke
         with monkeypatch.context() as patch:
             patch.setattr(database, "require_readable", raising(OSError(errno.EIO, "Input/output error")))
             with pytest.raises(LocalError, match="Input/output error"):
-                await a.keeper.look(raising(DamagedError("database disk image is malformed")))
+                await a.namespace_db.look(raising(DamagedError("database disk image is malformed")))
             assert problems(a) == {FILE_FAILING: "names.db: Input/output error (EIO)"}
-            assert not a.keeper.is_damaged.is_set()
+            assert not a.namespace_db.is_damaged.is_set()
         await until(lambda: not problems(a))
 
 
@@ -103,7 +107,7 @@ async def test_a_repair_that_fails_is_tried_again_and_the_node_stays_up(home, tm
         await add(a, tmp_path / "letter", 1000)
         with monkeypatch.context() as patch:
             patch.setattr(database, "open_table", raising(OSError(errno.EMFILE, "Too many open files")))
-            a.keeper.is_damaged.set()
+            a.namespace_db.is_damaged.set()
             await until(lambda: "EMFILE" in problems(a).get(FILE_FAILING, ""))
             with pytest.raises(LocalError, match="closed until it can be repaired"):
                 await whole(a, "letter")
@@ -164,11 +168,11 @@ async def test_reads_of_a_table_that_hangs_fail_unless_only_a_write_hangs(home, 
         await add(a, tmp_path / "letter", 1000)
         answers = threading.Event()
         try:
-            writing = asyncio.create_task(a.keeper.change(lambda _: answers.wait()))
+            writing = asyncio.create_task(a.namespace_db.change(lambda _: answers.wait()))
             a.data.monitor._timeout_seconds = 0.5
             await until(lambda: FILE_FAILING in problems(a))
             assert len(await whole(a, "letter")) == 1000
-            for read in (lambda: a.keeper.look(lambda _: answers.wait()), lambda: whole(a, "letter")):
+            for read in (lambda: a.namespace_db.look(lambda _: answers.wait()), lambda: whole(a, "letter")):
                 with pytest.raises(LocalError, match="does not answer"):
                     await asyncio.wait_for(read(), 20)
         finally:

@@ -72,8 +72,8 @@ async def test_a_flipped_number_removes_nothing_on_a_node_that_returns(home: Hom
         for text in ("one", "two"):
             (tmp_path / "note").write_text(text)
             await add(a, tmp_path / "note")
-        await a.keeper.change(lambda batch: batch.rows.update(batch.table.ever_at("note")[:1], "until = ended"))
-        await a.keeper.run_expiry_task(
+        await a.namespace_db.change(lambda batch: batch.rows.update(batch.table.ever_at("note")[:1], "until = ended"))
+        await a.namespace_db.run_expiry_task(
             lambda names: names.tend(clock().unix_ms + DAY_MS // 2, clock().unix_ms)
         )  # the first version expires
     edit(home.path / "a", "UPDATE rows SET number = number + 256 WHERE name = 'photo-036'")
@@ -83,7 +83,7 @@ async def test_a_flipped_number_removes_nothing_on_a_node_that_returns(home: Hom
             await until(lambda: "note" in b.engine.files.entries and not problems(a) and not problems(b))
             assert photos(a) == photos(b) == COUNT
             assert await whole(a, "album/photo-036") == b"photo 36"
-            assert not await b.keeper.look(lambda looking: looking.deleted("", 10))
+            assert not await b.namespace_db.look(lambda looking: looking.deleted("", 10))
 
 
 async def test_damage_under_a_running_node_is_healed_when_read_and_by_verify(home: Home, album: Path) -> None:
@@ -94,7 +94,7 @@ async def test_damage_under_a_running_node_is_healed_when_read_and_by_verify(hom
         edit(home.path / "a", "UPDATE rows SET size = 1 WHERE name = 'photo-007'")
         with pytest.raises(LocalError, match="names is damaged"):
             await a.api.command("mv", {"old": "album", "new": "pictures"})
-        await until(lambda: not a.keeper.is_damaged.is_set() and not problems(a))
+        await until(lambda: not a.namespace_db.is_damaged.is_set() and not problems(a))
         assert await whole(a, "album/photo-007") == b"photo 7"
         edit(home.path / "a", "DELETE FROM rows WHERE name = 'photo-008'")
         assert await verify(a) == "repaired"

@@ -66,11 +66,11 @@ async def test_of_two_that_create_the_same_file_one_is_told_that_it_is_there(nod
 
 
 async def test_small_files_that_come_together_are_one_change_and_each_has_its_own_outcome(node: Node) -> None:
-    tree, before = node.api.tree, node.keeper.change_count
+    tree, before = node.api.tree, node.namespace_db.change_count
     paths = ["home/a", "home/a/b", "home/c/d", "home/c", "home/..", "home/e"]
     outcomes = await asyncio.gather(*(write(tree, path, path.encode()) for path in paths), return_exceptions=True)
     assert [type(each) for each in outcomes] == [Item, OccupiedError, Item, OccupiedError, BadNameError, Item]
-    assert node.keeper.change_count <= before + 2  # the trash may have been looked after, too
+    assert node.namespace_db.change_count <= before + 2  # the trash may have been looked after, too
     for item in (each for each in outcomes if isinstance(each, Item)):
         assert await tree.stat(item.path) == item
         assert await read(tree, item) == item.path.encode()

@@ -14,7 +14,7 @@ from ralnode.dag.build import make_leaf
 from ralnode.dag.profile import Profile
 from ralnode.namespace.model import quota, table
 from ralnode.namespace.model.rows import Content, Kind
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.node.node import Node
 
 pytestmark = pytest.mark.slow
@@ -38,7 +38,7 @@ def beside(node: Node) -> dict[str, str]:
 
 
 async def fill(node: Node, name: str, count: int) -> None:
-    await node.keeper.change(lambda batch: [batch.put(f"{name}/{n}", content(n)) for n in range(count)])
+    await node.namespace_db.change(lambda batch: [batch.put(f"{name}/{n}", content(n)) for n in range(count)])
 
 
 async def test_past_the_limit_of_rows_only_own_writes_are_refused(home: Home, tmp_path: Path, monkeypatch) -> None:
@@ -85,7 +85,9 @@ async def test_a_node_too_small_for_the_names_says_so_until_it_is_larger(home: H
 
 async def fill_with_long_names(node: Node, name: str, count: int) -> None:
     """Each takes 1.2 kB of the table, and no block."""
-    await node.keeper.change(lambda batch: [batch.put(f"{name}/{n:0200}", Content(Kind.FOLDER)) for n in range(count)])
+    await node.namespace_db.change(
+        lambda batch: [batch.put(f"{name}/{n:0200}", Content(Kind.FOLDER)) for n in range(count)]
+    )
     await node.storage.measure()
     node.usage.changed()
 
@@ -138,9 +140,9 @@ async def test_names_of_others_that_take_a_full_node_beyond_its_capacity_are_rep
     (tmp_path / "film").write_bytes(os.urandom(13_000_000))
     async with home.node("a", "20 MB") as a:
         await add(a, tmp_path / "film")
-        with closing(Names(table.MEMORY, b"o" * 32, "other", b"0000")) as other:
+        with closing(NamespaceStore(table.MEMORY, b"o" * 32, "other", b"0000")) as other:
             other.change(lambda batch: [batch.put(f"many/{n:0200}", Content(Kind.FOLDER)) for n in range(5000)], 1)
-            await a.keeper.merge(other.news_for({}))
+            await a.namespace_db.merge(other.delta_for({}))
         a.usage.changed()
         await until(lambda: NAMES_TOO_LARGE in problems(a))
         assert a.storage.usage().used_bytes > 20_000_000
@@ -167,7 +169,7 @@ async def test_the_wal_of_a_large_change_is_given_back_at_once(home: Home, monke
         await fill(a, "many", 2000)
 
         async def is_trimmed() -> bool:  # a reader may have been in the way
-            await a.keeper.change(lambda _batch: None)
+            await a.namespace_db.change(lambda _batch: None)
             return (a.data.path / f"{table.FILE}-wal").stat().st_size <= 400_000
 
         assert any([await is_trimmed() for _ in range(20)])

@@ -16,7 +16,7 @@ from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.blockmap.content_set import Files
 from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.service import change_feed
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.node import node as node_module
 
 pytestmark = pytest.mark.slow
@@ -141,7 +141,7 @@ async def test_while_contents_are_loaded_files_are_read_and_written_and_nothing_
     async with home.node("a") as a:
         assert await whole(a, "album/003") == content("album", 3)
         await add(a, tmp_path / "twin", profile=PROFILE)
-        await a.keeper.remove(lambda writing: writing.erase("twin"))
+        await a.namespace_db.remove(lambda writing: writing.erase("twin"))
         assert a.status().health is Health.CHECKING
         before = len(await a.storage.copies())
         go.set()
@@ -158,7 +158,7 @@ async def test_a_large_removal_deletes_its_blocks_alone_and_the_saved_lists_shri
             await add_album(a, tmp_path, name)
         (tmp_path / "twin").write_bytes(content("other", 5)[:128])
         await add(a, tmp_path / "twin", profile=PROFILE)
-        await a.keeper.remove(lambda writing: [writing.erase(name) for name in ("album", "other", "third")])
+        await a.namespace_db.remove(lambda writing: [writing.erase(name) for name in ("album", "other", "third")])
         await until(lambda: a.storage.usage().block_count == 3)
         assert await whole(a, "twin") == content("other", 5)[:128]
         await add_album(a, tmp_path, "new")
@@ -168,7 +168,7 @@ async def test_a_large_removal_deletes_its_blocks_alone_and_the_saved_lists_shri
 async def test_contents_that_cannot_be_read_at_first_keep_the_node_checking_until_the_repair(
     home, tmp_path, monkeypatch
 ):
-    state, calls, sources_after = await filled(home, tmp_path), [], Names.sources_after
+    state, calls, sources_after = await filled(home, tmp_path), [], NamespaceStore.sources_after
 
     def failing_once(self, *arguments):
         calls.append(arguments)
@@ -177,7 +177,7 @@ async def test_contents_that_cannot_be_read_at_first_keep_the_node_checking_unti
         return sources_after(self, *arguments)
 
     known, end_loading = [], Files.end_loading
-    monkeypatch.setattr(Names, "sources_after", failing_once)
+    monkeypatch.setattr(NamespaceStore, "sources_after", failing_once)
     monkeypatch.setattr(Files, "end_loading", lambda self: known.append(len(self)) or end_loading(self))
     async with home.node("a") as a:
         await assert_whole(a, state)

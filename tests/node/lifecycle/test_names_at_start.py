@@ -44,7 +44,7 @@ async def test_an_unchecked_table_is_read_but_sends_no_news_and_frees_no_block(h
     async with home.node("a") as a, home.node("b", **{"node.known_peers": f"127.0.0.1:{a.transport.port}"}) as b:
         assert await whole(a, "album/one") == b"one"
         assert a.engine.files.is_lost and not a.problems.current()
-        news = asyncio.create_task(a.keeper.news_for({}))
+        news = asyncio.create_task(a.namespace_db.delta_for({}))
         await until(lambda: know_each_other(a, b) and b.pulling.is_busy)
         assert (b.status().health, b.status().sentence) == (Health.CHECKING, "Waiting for the list of files from a.")
         assert not news.done()
@@ -61,7 +61,7 @@ async def test_damage_that_the_later_check_finds_is_repaired(home: Home, may_che
     with closing(sqlite3.connect(home.path / "a" / FILE)) as table, table:
         table.execute(f"UPDATE rows SET {damage} WHERE name = 'two'")
     async with home.node("a") as a:
-        await until(lambda: len(a.engine.files) or a.keeper.is_damaged.is_set())
+        await until(lambda: len(a.engine.files) or a.namespace_db.is_damaged.is_set())
         assert a.engine.is_loading
         may_check.set()
         await until(lambda: [each.kind for each in a.problems.current()] == [NAMES_MISSING])
@@ -72,4 +72,4 @@ async def test_damage_that_the_later_check_finds_is_repaired(home: Home, may_che
 async def test_after_a_start_that_failed_the_table_is_checked_first(home: Home, may_check) -> None:
     (home.path / "a" / salvage.UNCHECKED_FILE).touch()
     async with home.node("a") as a:
-        assert a.keeper.is_checked.is_set() and not (home.path / "a" / salvage.UNCHECKED_FILE).exists()
+        assert a.namespace_db.is_checked.is_set() and not (home.path / "a" / salvage.UNCHECKED_FILE).exists()

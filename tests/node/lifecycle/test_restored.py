@@ -23,7 +23,7 @@ async def test_nothing_deleted_comes_back_and_nothing_added_since_is_lost(
             for name in ("kept", "removed", "erased", "changed"):
                 await add(a, tmp_path / name, 1_000_000)
             await until(lambda: len(b.engine.files.entries) == 4)
-            backup = collect(Origin(a.identity, a.data.path, a.config), {}, await a.keeper.news_for({}))
+            backup = collect(Origin(a.identity, a.data.path, a.config), {}, await a.namespace_db.delta_for({}))
             assert backup.about.file_count == 4
             await a.api.command("rm", {"path": "removed"})
             await a.api.command("rm", {"path": "erased", "now": True})

@@ -21,7 +21,7 @@ def is_healthy(*nodes):
 
 async def held(node):
     await node.trash.release_holds()
-    return len(await node.keeper.look(lambda looking: retention.holds(looking.table)))
+    return len(await node.namespace_db.look(lambda looking: retention.holds(looking.table)))
 
 
 async def test_a_version_is_held_while_a_member_that_is_off_lacks_its_successor(tmp_path):
@@ -63,7 +63,7 @@ async def test_trash_that_no_machine_has_stops_neither_freeing_nor_a_green_statu
         large = Content(
             Kind.FILE, b"\x01\x70\x12\x20" + hashlib.sha256(b"").digest(), 2 << 20, 2 << 20, 2, 2 << 20, 1, 100
         )
-        await attic.keeper.change(lambda w: (w.put("lost/large", large), w.put("lost/small", content(1))))
+        await attic.namespace_db.change(lambda w: (w.put("lost/large", large), w.put("lost/small", content(1))))
         await attic.api.command("rm", {"path": "lost"})
         await add(attic, tmp_path / "film", 30_000_000)
         await until(lambda: "film" in cellar.engine.files.entries and is_healthy(attic, cellar))

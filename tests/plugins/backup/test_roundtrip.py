@@ -20,7 +20,7 @@ from ralnode.identity.identity import KEY_FILE, open_identity
 from ralnode.identity.join_code import JoinCode
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.model.table import FILE
-from ralnode.namespace.store import Names
+from ralnode.namespace.store import NamespaceStore
 from ralnode.node.offline_store import store_alone
 from ralnode_backup.archive import Contents, pack, unpack
 from ralnode_backup.collector import collect_offline
@@ -51,7 +51,7 @@ async def backup(tmp_path: Path, plugins: PluginSet) -> Contents:
     (folder / "elsewhere.json").symlink_to("/etc/passwd")
     async with store_alone(config(folder, file), plugins, {}) as (identity, storage):
         await storage.save_state({b"catalogue/x": b"1", b"ingest/x": b"1"})
-    names = Names.in_folder(folder, identity.id, "attic", bytes(4))
+    names = NamespaceStore.in_folder(folder, identity.id, "attic", bytes(4))
     names.change(lambda writing: writing.put("film", Content(Kind.FILE, cid.make(cid.RAW, b"film"), 5)), NOW_MS)
     names.close()
     return unpack(pack(await collect_offline(config(folder, file), plugins, {})))

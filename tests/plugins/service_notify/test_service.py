@@ -111,7 +111,7 @@ async def test_a_node_that_cannot_write_sends_once_and_only_if_no_other_can(home
             async with home.node("desk") as desk:
                 await until(lambda: know_each_other(attic, cellar, desk))
                 added = await run(attic, "notify_add", {"url": f"http://{inbox.where}/"})
-                monkeypatch.setattr(attic.keeper, "change", refuse)
+                monkeypatch.setattr(attic.namespace_db, "change", refuse)
             await until(lambda: attic.services.running("notify")._ledger.told(added["id"]), 60)
         await until(lambda: len(inbox.got) > 1, 60)
         await asyncio.sleep(4)  # in which a repeated message would come

@@ -18,7 +18,7 @@ async def stored(lab):
 
 
 async def change(lab, how, *paths):
-    await lab.node.keeper.change(lambda batch: getattr(batch, how)(*paths))
+    await lab.node.namespace_db.change(lambda batch: getattr(batch, how)(*paths))
     await lab.settle()
 
 

@@ -13,7 +13,7 @@ FILES = {"d/a": b"a", "d/b": b"b", "d/sub/c": b"c"}
 
 
 async def moment(lab):
-    clock = await lab.node.keeper.look(lambda names: names.table.value("clock"))
+    clock = await lab.node.namespace_db.look(lambda names: names.table.value("clock"))
     return f"d@{datetime.fromtimestamp(clock / 1000, UTC).isoformat()}"
 
 
@@ -58,7 +58,7 @@ async def test_conflict_copies_are_as_they_were(lab, then):
             batch.put_new("d/a", batch.table.shown_at(other).content)
         resolve_one(batch.table, "d/a")
 
-    await lab.node.keeper.change(clash)
+    await lab.node.namespace_db.change(clash)
     clashing, during = await lab.pool(), await moment(lab)
     assert len(clashing) == 5
     for reference, files in ((during, clashing), (then, FILES), (during, clashing)):
@@ -74,7 +74,7 @@ async def test_all_that_is_left_of_a_file_stays(lab, then, has_expired):
     await tree.move("d/x", "d/y")
     await tree.empty_trash("d")
     if has_expired:
-        await lab.node.keeper.change(lambda batch: batch.rows.expire(batch.clock + KEEP_MS + DAY_MS))
+        await lab.node.namespace_db.change(lambda batch: batch.rows.expire(batch.clock + KEEP_MS + DAY_MS))
     done = await tree.restore(then, trash_later=True)
     assert (done.may_be_incomplete, done.lost_paths) == (has_expired, () if has_expired else ("d/a", "d/b"))
     assert await lab.pool() == {"d/a": b"newer", "d/y": b"b", "d/sub/c": b"c"}
@@ -119,7 +119,7 @@ async def test_of_a_deleted_file_and_folder_of_one_name_the_later_comes_back(lab
         batch.rows.clock += 1
         batch.delete("d")
 
-    await lab.node.keeper.change(replace_and_delete)
+    await lab.node.namespace_db.change(replace_and_delete)
     assert (await lab.node.tree.restore("d")).taken_paths == ("d/a", "d/sub")
     assert await lab.pool() == dict.fromkeys(("d/b", "d/sub", "d/a/x"), b"b")
 
@@ -130,7 +130,7 @@ async def test_a_deletion_that_cannot_be_undone_does_not_hide_the_one_before(lab
         batch.rows.clock += 2 * TOGETHER_MS
         batch.delete("d/sub")
 
-    await lab.node.keeper.change(delete_apart)
+    await lab.node.namespace_db.change(delete_apart)
     await lab.edit_in_pool("d/sub", b"file")
     assert (await lab.node.tree.restore("d")).taken_paths == ("d/sub",)
     assert await lab.pool() == {"d/a": b"a", "d/b": b"b", "d/sub": b"file"}

@@ -39,7 +39,7 @@ async def test_an_untouched_file_overwrites_nothing_and_a_changed_one_is_kept_be
     for mine in (b"mine", b"mine again"):
         await lab.store({"docs/plan.odt": mine})
         assert await lab.pool() == {"docs/plan.odt": b"theirs", "docs/plan (from pi).odt": mine, "docs/other": b"x"}
-    await lab.node.keeper.change(lambda batch: batch.move("docs/plan (from pi).odt", "docs/plan.odt"))
+    await lab.node.namespace_db.change(lambda batch: batch.move("docs/plan (from pi).odt", "docs/plan.odt"))
     await lab.store({"docs/plan.odt": b"agreed"})
     assert await lab.pool() == {"docs/plan.odt": b"agreed", "docs/other": b"x"}
 
@@ -48,7 +48,7 @@ async def test_a_restored_file_is_not_overwritten(lab):
     await lab.store({"a": b"good"})
     (good,) = await lab.versions("a")
     await lab.store({"a": b"encrypted"})
-    await lab.node.keeper.change(lambda batch: batch.bring_back([("a", good)]))
+    await lab.node.namespace_db.change(lambda batch: batch.bring_back([("a", good)]))
     await lab.store({"a": b"encrypted twice"})
     assert await lab.pool() == {"a": b"good", "a (from pi)": b"encrypted twice"}
 
@@ -87,7 +87,7 @@ async def test_a_renamed_directory_moves_with_its_settings(lab, is_stopped):
     (lab.path / "old/empty").mkdir(parents=True)
     await lab.store({"old/in/a": b"a", "old/film": b"f" * 400_000})
     await lab.node.policies.prepare("old", {"keep_seconds": 9_000_000})
-    await lab.node.keeper.change(lambda batch: batch.set_policy("old", {"keep_seconds": 9_000_000}))
+    await lab.node.namespace_db.change(lambda batch: batch.set_policy("old", {"keep_seconds": 9_000_000}))
     if is_stopped:
         lab.start()
     (lab.path / "old").rename(lab.path / "new")
