@@ -320,7 +320,7 @@ class Peers:
         if is_request(body):
             if not self._node.is_open:
                 raise UnavailableError("this node is still starting; try again in a moment")
-            return await self._node.pulling.answer(peer, body)
+            return await self._node.namespace_sync.answer(peer, body)
         answered = await self._node.exchanges.answer(peer, seen_at, body)
         return self._node.folders.vouch(body, answered) if is_question(body) else answered
 

@@ -30,7 +30,7 @@ class Dispatcher:
         fetches: Fetches,
         inventory: Inventory,
         send: Callable[[SendDatagram], None],
-        pulling: NamespaceSync,
+        namespace_sync: NamespaceSync,
         fail: Callable[[BaseException], None],
         log: logging.Logger,
     ) -> None:
@@ -40,7 +40,7 @@ class Dispatcher:
             ev.SyncWith: exchanges.begin,
             ev.ReplySync: exchanges.reply,
             ev.SaveState: saver.save,
-            ev.PullNames: pulling.begin,
+            ev.PullNames: namespace_sync.begin,
             ev.ComputePlan: planning.begin,
             ev.FetchInterior: inventory.begin_interior,
             ev.ListBlocks: inventory.begin_list,

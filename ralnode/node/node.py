@@ -183,7 +183,7 @@ class Node:
     inventory: Inventory
     namespace_db: NamespaceDb
     """The names of files."""
-    pulling: NamespaceSync
+    namespace_sync: NamespaceSync
     names_guard: IntegrityGuard
 
     # What people's commands use.
@@ -517,7 +517,7 @@ class Node:
             self.storage, self.transport, self.dag, self.inbox, self._tasks, self.gc_guard, self.say, stored, held,
         )  # fmt: skip
         self.saver = Saver(self.storage, self.say)
-        self.pulling = NamespaceSync(
+        self.namespace_sync = NamespaceSync(
             self.namespace_db, self.transport, self.inbox, self._tasks, lambda: self.engine.active_features
         )
         self.effects = Dispatcher(
@@ -527,7 +527,7 @@ class Node:
             fetches=fetches,
             inventory=self.inventory,
             send=self.udp.send,
-            pulling=self.pulling,
+            namespace_sync=self.namespace_sync,
             fail=self.fail,
             log=self._log,
         )
@@ -542,7 +542,7 @@ class Node:
 
     def _make_jobs(self) -> None:
         self.folders = FolderDags(self.storage, self.namespace_db)
-        self.names_guard = IntegrityGuard(self.namespace_db, self.pulling, self.folders, self.engine, self.say)
+        self.names_guard = IntegrityGuard(self.namespace_db, self.namespace_sync, self.folders, self.engine, self.say)
         self.problems.sources.append(self.names_guard.problems)
         self.problems.sources.append(self.services.problems)
         self.finder = BlockFinder(self.storage, self.transport, self.engine, self.folders)

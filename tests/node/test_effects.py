@@ -34,7 +34,7 @@ class Recorder:
             fetches=bench.fetches(),
             inventory=bench.inventory(),
             send=lambda effect: self.log.append(effect.data.decode()),
-            pulling=NamespaceSync(None, bench.transport, bench.inbox, bench.tasks),  # type: ignore[arg-type]
+            namespace_sync=NamespaceSync(None, bench.transport, bench.inbox, bench.tasks),  # type: ignore[arg-type]
             fail=lambda error: self.log.append(f"{type(error).__name__}: {error}"),
             log=logging.getLogger("ralnode.test"),
         )

@@ -40,11 +40,11 @@ class Side:
     def __init__(self, machine: Machine) -> None:
         self.machine, self.wire, self.inbox = machine, Wire(), Inbox()
         self.tasks = Tasks(lambda error: None)
-        self.pulling = NamespaceSync(machine.namespace_db, self.wire, self.inbox, self.tasks)  # type: ignore[arg-type]
+        self.namespace_sync = NamespaceSync(machine.namespace_db, self.wire, self.inbox, self.tasks)  # type: ignore[arg-type]
 
     async def pull(self) -> str:
         """Why it failed."""
-        self.pulling.begin(PullNames(PEER))
+        self.namespace_sync.begin(PullNames(PEER))
         async with asyncio.timeout(20):
             (event,) = await self.inbox.take(10.0)
         assert isinstance(event, NamesPulled)
@@ -55,7 +55,7 @@ class Side:
 async def sides(make_machine: MakeMachine) -> AsyncIterator[tuple[Side, Side]]:
     """The first asks the second."""
     one, two = Side(make_machine("one")), Side(make_machine("two"))
-    one.wire.answer = lambda body: two.pulling.answer(bytes(32), body)
+    one.wire.answer = lambda body: two.namespace_sync.answer(bytes(32), body)
     one.machine.names.told_max = two.machine.names.told_max = None  # these machines take each change in one event
     yield one, two
     for side in (one, two):
@@ -86,13 +86,13 @@ async def test_pieces_belong_to_one_answer_also_when_the_table_changes_meanwhile
 
     async def answer(body: bytes) -> bytes:
         await two.machine.put(f"late {one.wire.count}")
-        return await two.pulling.answer(bytes(32), body)
+        return await two.namespace_sync.answer(bytes(32), body)
 
     one.wire.answer = answer
     assert await one.pull() == ""
     assert len(await one.machine.paths()) == 51
     with pytest.raises(PeerError, match="not here any more"):
-        await two.pulling.answer(bytes(32), encode_request({}, 1, 1000))
+        await two.namespace_sync.answer(bytes(32), encode_request({}, 1, 1000))
 
 
 def answered(*rest: Any) -> bytes:
@@ -141,7 +141,7 @@ async def test_long_news_go_through_files_that_have_no_name(sides: tuple[Side, S
     async def answer(body: bytes) -> bytes:
         counts.append(len(open_spools(tmp_path)))
         assert set(tmp_path.rglob("*")) == before
-        return await two.pulling.answer(bytes(32), body)
+        return await two.namespace_sync.answer(bytes(32), body)
 
     one.wire.answer = answer
     assert await one.pull() == ""
@@ -198,7 +198,7 @@ async def test_a_pull_that_breaks_off_leaves_nothing(sides: tuple[Side, Side], m
             raise OSError("cut")
         if one.wire.count == 3:
             monkeypatch.setattr(module, "_ABANDONED_SECONDS", 0.01)
-        return await two.pulling.answer(bytes(32), body)
+        return await two.namespace_sync.answer(bytes(32), body)
 
     one.wire.answer = answer
     assert await one.pull() == "cut" and await one.machine.paths() == []
@@ -227,12 +227,12 @@ async def test_news_may_take_longer_than_a_request(sides: tuple[Side, Side], mon
     may_end, tell = threading.Event(), two.machine.names.tell
     monkeypatch.setattr(two.machine.names, "tell", lambda *arguments: may_end.wait(20) and tell(*arguments))
     monkeypatch.setattr(module, "_ANSWER_SECONDS", 0.001)
-    of_636bb0d = asyncio.create_task(two.pulling.answer(b"o" * 32, dagcbor.encode([1, 4, b"", 0, 0])))
+    of_636bb0d = asyncio.create_task(two.namespace_sync.answer(b"o" * 32, dagcbor.encode([1, 4, b"", 0, 0])))
 
     async def answer(body: bytes) -> bytes:
         if one.wire.count == 3:
             may_end.set()
-        return await two.pulling.answer(bytes(32), body)
+        return await two.namespace_sync.answer(bytes(32), body)
 
     one.wire.answer = answer
     assert await one.pull() == "" and await one.machine.paths() == ["film"] and one.wire.count >= 3
@@ -258,10 +258,10 @@ async def test_a_new_node_takes_the_whole_table_from_one_peer(sides: tuple[Side,
 
     async def answer(body: bytes) -> bytes:
         asked.append(decode_request(body)[0])
-        return await two.pulling.answer(bytes(32), body)
+        return await two.namespace_sync.answer(bytes(32), body)
 
     one.wire.answer = answer
-    await asyncio.gather(one.pulling.pull(PEER), one.pulling.pull(Peer(b"3" * 32, (HERE,))))
+    await asyncio.gather(one.namespace_sync.pull(PEER), one.namespace_sync.pull(Peer(b"3" * 32, (HERE,))))
     assert asked.count({}) == 1 and asked[-1]
 
 
@@ -294,7 +294,7 @@ async def test_a_member_that_sends_bytes_one_by_one_or_never_answers_is_given_up
 )  # fmt: skip
 async def test_malformed_requests_are_refused(sides: tuple[Side, Side], body: bytes) -> None:
     with pytest.raises(PeerError):
-        await sides[0].pulling.answer(bytes(32), body)
+        await sides[0].namespace_sync.answer(bytes(32), body)
 
 
 def test_a_request_is_known_by_its_first_bytes() -> None:

@@ -45,7 +45,7 @@ async def test_an_unchecked_table_is_read_but_sends_no_news_and_frees_no_block(h
         assert await whole(a, "album/one") == b"one"
         assert a.engine.files.is_lost and not a.problems.current()
         news = asyncio.create_task(a.namespace_db.delta_for({}))
-        await until(lambda: know_each_other(a, b) and b.pulling.is_busy)
+        await until(lambda: know_each_other(a, b) and b.namespace_sync.is_busy)
         assert (b.status().health, b.status().sentence) == (Health.CHECKING, "Waiting for the list of files from a.")
         assert not news.done()
         may_check.set()
