@@ -42,7 +42,7 @@ class Fallbacks:
     async def last_whole(self, roots: Mapping[str, Root]) -> dict[str, Row]:
         """Find, by path, the latest earlier version that machines online have in full. The others are asked once for all."""
         earlier = await self._db.look(
-            lambda looking: {path: _earlier_versions(looking, path, root) for path, root in roots.items()}
+            lambda txn: {path: _earlier_versions(txn, path, root) for path, root in roots.items()}
         )
         candidates = {row.content.root for rows in earlier.values() for row in rows}
         whole = await self._copies.whole(candidates) if candidates else set()
@@ -60,12 +60,12 @@ def reference_of(row: Row) -> str:
     return f"{row.path}@{born.isoformat(timespec='milliseconds').replace('+00:00', 'Z')}"
 
 
-def _earlier_versions(looking: ReadTransaction, path: str, root: Root) -> list[Row]:
+def _earlier_versions(txn: ReadTransaction, path: str, root: Root) -> list[Row]:
     """List the versions before one, newest first, also under its former names. File managers write empty ones: these are left out."""
     found: list[Row] = []
-    row = next((each for each in looking.versions_at(path) if each.content.root == root), None)
+    row = next((each for each in txn.versions_at(path) if each.content.root == root), None)
     while row is not None:
-        found += [each for each in looking.versions_at(row.path) if each.born < row.born]
+        found += [each for each in txn.versions_at(row.path) if each.born < row.born]
         moved = "r.root = :root AND r.root != x'' AND r.ended = :born AND r.born < :born LIMIT 1"
-        (row,) = list(looking.table.rows(moved, root=root, born=row.born)) or (None,)
+        (row,) = list(txn.table.rows(moved, root=root, born=row.born)) or (None,)
     return [each for each in found if each.content.root != root and each.content.size_bytes]

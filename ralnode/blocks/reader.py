@@ -89,7 +89,7 @@ class Reader:
 
     async def _named(self, path: str) -> Reading | None:
         """What the table has under this name, or what is in a folder that came by its CID."""
-        seen = await self._namespace_db.look(lambda looking: looking.stat(path))
+        seen = await self._namespace_db.look(lambda txn: txn.stat(path))
         if seen is not None:
             return await self.opened(Present(self._namespace_db), seen)
         for folder in reversed(folders_above(path)):
@@ -105,7 +105,7 @@ class Reader:
         path, _, when = reference.rpartition("@")
         path = await self.resolve(path, with_trash=True)
         time_ms = parse_time(when, self._clock().unix_ms)
-        rows = await self._namespace_db.look(lambda looking: looking.at(path, time_ms))
+        rows = await self._namespace_db.look(lambda txn: txn.at(path, time_ms))
         if not rows:
             raise NotFoundError(
                 f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path_argument(path)}"

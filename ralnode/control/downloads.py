@@ -168,7 +168,7 @@ class Downloads:
         join code it is for those who own the machine, and only on the socket."""
         parse_query(Nothing, query, "backup")
         node = self._node
-        if node.engine.files.is_lost and await node.namespace_db.look(lambda looking: has_gaps(looking.table)):
+        if node.engine.files.is_lost and await node.namespace_db.look(lambda txn: has_gaps(txn.table)):
             raise incomplete_names()
         state = await node.storage.load_state(PREFIX)
         names = await node.namespace_db.delta_for({})

@@ -68,7 +68,7 @@ class NamespaceStore:
 
     def _begin(self, table: Table, token: bytes, lost_ms: int) -> None:
         self.table = table
-        self.looking = ReadTransaction(self.table)
+        self.txn = ReadTransaction(self.table)
         self._beside: dict[int, set[str]] = {}
         """Names that were told of what stands beside an entry."""
         self._me: Writer = self.node + token
@@ -129,10 +129,10 @@ class NamespaceStore:
         with self._transaction():
             for work in works:
                 self.table.db.execute("SAVEPOINT work")
-                writing = self._writing(now_ms)
+                batch = self._writing(now_ms)
                 try:
-                    results.append(self._apply(work, writing))
-                    touched.add(writing.touched)
+                    results.append(self._apply(work, batch))
+                    touched.add(batch.touched)
                 except (sqlite3.Error, DamagedError):
                     raise
                 except Exception as error:
@@ -151,15 +151,15 @@ class NamespaceStore:
     def change(self, work: Callable[[WriteBatch], T], now_ms: int) -> tuple[T, NamesChanged]:
         """One change. Raises what `work` raises; then nothing was changed."""
         with self._transaction():
-            writing = self._writing(now_ms)
-            result = self._apply(work, writing)
-            return result, self._changed(writing.touched)
+            batch = self._writing(now_ms)
+            result = self._apply(work, batch)
+            return result, self._changed(batch.touched)
 
-    def _apply(self, work: Callable[[WriteBatch], T], writing: WriteBatch) -> T:
+    def _apply(self, work: Callable[[WriteBatch], T], batch: WriteBatch) -> T:
         room = NamespaceQuota(self.table, self.capacity_bytes(), kept_bytes=self.kept_bytes())
-        result = work(writing)
-        writing.rows.finish()
-        if writing.has_added:
+        result = work(batch)
+        batch.rows.finish()
+        if batch.has_added:
             if has_more_rows_than(self.table, limits.NAME_ROWS_MAX):
                 raise too_many_rows()
             room.check_capacity()
@@ -199,22 +199,22 @@ class NamespaceStore:
             self._look_for_lost_numbers(theirs)
             if asked and repair_state.beyond(theirs, asked) and not repair_state.beyond(theirs, self.table.seen()):
                 news = replace(news, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
-            writing = self._writing(now_ms)
-            self._renew_trash(writing, misdated)  # first, since the news may move the date of the trash
+            batch = self._writing(now_ms)
+            self._renew_trash(batch, misdated)  # first, since the news may move the date of the trash
             room = NamespaceQuota(self.table, self.capacity_bytes(), news_bytes)
             if self.told_max is not None:
-                writing.rows.drain = overflow.drain
+                batch.rows.drain = overflow.drain
             if asked is None or asked:
-                merge(writing, news, room)
+                merge(batch, news, room)
             else:
                 holes = repair_state.RowSet.load(self.table, repair_state.GAPS)
-                repair_state.note_differing(writing, merge_whole(writing, news, holes, room))
-                repair_state.close_gaps(writing, news.writers)
-            repair_state.end_returned(writing)
-            writing.rows.finish()
+                repair_state.note_differing(batch, merge_whole(batch, news, holes, room))
+                repair_state.close_gaps(batch, news.writers)
+            repair_state.end_returned(batch)
+            batch.rows.finish()
             self._look_whether_found()
             repair_state.look_whether_found(self.table)
-            return overflow.added_to(self._changed(writing.touched), writing.touched)
+            return overflow.added_to(self._changed(batch.touched), batch.touched)
 
     def note_checked(self) -> NamesChanged:
         """Record that `check_all` has passed, which lifts what `Table.is_checked` holds back."""
@@ -229,11 +229,11 @@ class NamespaceStore:
 
     def accept_loss(self, now_ms: int) -> NamesChanged:
         """Stop waiting for names that are gone. If they do come back, they are still no removal."""
-        return self.change(lambda writing: repair_state.accept(writing.table), now_ms)[1]
+        return self.change(lambda batch: repair_state.accept(batch.table), now_ms)[1]
 
     def count_down_loss_wait(self, running_ms: int, now_ms: int) -> NamesChanged:
         """Take this much running time off the wait for a lost table."""
-        return self.change(lambda writing: loss_wait.count_down(writing.table, running_ms), now_ms)[1]
+        return self.change(lambda batch: loss_wait.count_down(batch.table, running_ms), now_ms)[1]
 
     def _writing(self, now_ms: int) -> WriteBatch:
         self.table.number_of(self._me, self.machine)
@@ -248,11 +248,11 @@ class NamespaceStore:
 
     def tend(self, until: int, now_ms: int) -> NamesChanged:
         """Move the date of the trash forward to a date that has certainly passed."""
-        return self.change(lambda writing: writing.rows.expire(until), now_ms)[1]
+        return self.change(lambda batch: batch.rows.expire(until), now_ms)[1]
 
     def age_trash(self, now_ms: int) -> NamesChanged:
         """Delete the rows that have had their time in the trash by this node's running time."""
-        return self.change(lambda writing: writing.rows.expire_aged(self.table.ages(now_ms)), now_ms)[1]
+        return self.change(lambda batch: batch.rows.expire_aged(self.table.ages(now_ms)), now_ms)[1]
 
     def redate(self, now_ms: int, shared_until_ms: int, nodes: Set[NodeId]) -> NamesChanged:
         """Re-date to the present the future rows of these nodes, except those up to `shared_until_ms`, which a peer may have.
@@ -260,12 +260,12 @@ class NamespaceStore:
         The time must have been confirmed.
         """
 
-        def work(writing: WriteBatch) -> None:
+        def work(batch: WriteBatch) -> None:
             limit_ms = max(now_ms + CLOCK_AHEAD_MS_MAX, shared_until_ms)
             if self.table.value("clock") > limit_ms:
-                date_repair.redate(writing, now_ms, limit_ms, nodes)
+                date_repair.redate(batch, now_ms, limit_ms, nodes)
             is_alone = all(node_of(writer) in nodes for writer in self.table.seen())
-            if is_alone and writing.rows.expired > now_ms + AHEAD_MS_MAX + DAY_MS:
+            if is_alone and batch.rows.expired > now_ms + AHEAD_MS_MAX + DAY_MS:
                 self.table.set_value("expired", now_ms)  # no other machine would take this table
 
         return self.change(work, now_ms)[1]
@@ -273,14 +273,14 @@ class NamespaceStore:
     def renew_trash(self, now_ms: int) -> NamesChanged:
         """Restart the time in the trash of the files that this node removed while its clock may have been behind."""
         misdated = self.table.ages(now_ms).misdated
-        changed = self.change(lambda writing: self._renew_trash(writing, misdated), now_ms)[1]
+        changed = self.change(lambda batch: self._renew_trash(batch, misdated), now_ms)[1]
         self._renewed = misdated
         return changed
 
-    def _renew_trash(self, writing: WriteBatch, misdated: Gap | None) -> None:
+    def _renew_trash(self, batch: WriteBatch, misdated: Gap | None) -> None:
         if misdated is not None and misdated != self._renewed:
-            date_repair.renew_trash(writing, self.node, misdated)
-            self.table.set_value("clock", writing.clock)
+            date_repair.renew_trash(batch, self.node, misdated)
+            self.table.set_value("clock", batch.clock)
 
     # --- exchange ---------------------------------------------------------------------------------------------------
 
@@ -315,10 +315,10 @@ class NamespaceStore:
             self._look_for_lost_numbers(seen)
             if seen or not repair_state.has_gaps(self.table):
                 return None
-            writing = self._writing(0)
-            repair_state.close_gaps(writing, ())
-            writing.rows.finish()
-            return self._changed(writing.touched)
+            batch = self._writing(0)
+            repair_state.close_gaps(batch, ())
+            batch.rows.finish()
+            return self._changed(batch.touched)
 
     def tell(self, seen: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
         """Hand `delta_for` to `write` bit by bit. `table`: a second connection, beside which this one goes on writing."""

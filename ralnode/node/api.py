@@ -219,11 +219,11 @@ class Api:
         def rows_with_root(table: Table) -> list[Row]:
             return [row for form in _forms(root) for row in table.rows("r.root = :root LIMIT 1", root=form)][:1]
 
-        def work(writing: WriteBatch) -> Root | None:
-            found = next(iter(rows_with_root(writing.table)), None)
+        def work(batch: WriteBatch) -> Root | None:
+            found = next(iter(rows_with_root(batch.table)), None)
             if found is None:
                 return None
-            add(writing, [NewFile("", found.content)], place)
+            add(batch, [NewFile("", found.content)], place)
             return found.content.root
 
         async with self._node.writes.syncing(path):

@@ -382,7 +382,7 @@ class SimulatedNode:
         self.fetches.rely_on((*content.interior, *content.leaves))
         self.usage_changed()
         place = Place(path or source.name, self.name, source.copies, source.priority, replaces=replaces)
-        is_added = self.write(lambda writing: add(writing, [NewFile("", version_of(source))], place), [source])
+        is_added = self.write(lambda batch: add(batch, [NewFile("", version_of(source))], place), [source])
         if is_added:
             world.published[source.root] = source
             world.unsure.discard(source.root)
@@ -399,13 +399,13 @@ class SimulatedNode:
 
     def remove(self, path: str) -> bool:
         """Into the trash."""
-        return self.write(lambda writing: writing.delete(path))
+        return self.write(lambda batch: batch.delete(path))
 
     def erase(self, path: str) -> bool:
         """For good, with all its versions."""
 
-        def erase(writing: WriteBatch) -> None:
-            roots = writing.erase(path)
+        def erase(batch: WriteBatch) -> None:
+            roots = batch.erase(path)
             self.world.erased.update(roots)
             self.world.unsure.update(roots)
 
@@ -413,15 +413,15 @@ class SimulatedNode:
 
     def bring_back(self, path: str) -> bool:
         """What was deleted there last."""
-        rows = self.names.names.looking.deleted_last(path)
-        return bool(rows) and self.write(lambda writing: writing.bring_back([(row.path, row) for row in rows]))
+        rows = self.names.names.txn.deleted_last(path)
+        return bool(rows) and self.write(lambda batch: batch.bring_back([(row.path, row) for row in rows]))
 
     def move(self, old: str, new: str) -> bool:
-        return self.write(lambda writing: writing.move(old, new))
+        return self.write(lambda batch: batch.move(old, new))
 
     def tree(self) -> dict[str, Root]:
         """What people see, by path."""
-        return {path: row.content.root for path, row in self.names.names.looking.everything() if not is_implied(row)}
+        return {path: row.content.root for path, row in self.names.names.txn.everything() if not is_implied(row)}
 
     def forget(self, node: SimulatedNode) -> None:
         self.tell(ev.NodeForgotten(node.id))

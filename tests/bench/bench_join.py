@@ -130,23 +130,23 @@ def side(work: Callable[..., object], folder: Path, pipe: Connection, results: C
     results.send(figures)
 
 
-def search_all(looking: ReadTransaction, words: str) -> None:
+def search_all(txn: ReadTransaction, words: str) -> None:
     """Search as the page does: until the end, or 1,000 names."""
     count, place = 0, ""
     while count < 1000:
-        found, place = find_step(View(looking), Walk("", place), Pattern(words), 1000 - count)
+        found, place = find_step(View(txn), Walk("", place), Pattern(words), 1000 - count)
         count += len(found)
         if not place:
             return
 
 
 def search(folder: Path, results: Connection) -> None:
-    figures, looking = [], ReadTransaction(Table(folder / FILE, is_reader=True))
+    figures, txn = [], ReadTransaction(Table(folder / FILE, is_reader=True))
     for what, words in SEARCHES.items():
         times = []
         for _ in range(3):
             before = time.process_time()
-            search_all(looking, words)
+            search_all(txn, words)
             times.append(time.process_time() - before)
         figures.append(figure(f"search, {what}: CPU", statistics.median(times), "s", 0.3, f"first {times[0]:.2f} s"))
     results.send(figures)

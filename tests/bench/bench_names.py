@@ -31,7 +31,7 @@ def new_file(number: int, path: str = "") -> NewFile:
 
 def filled(folder: Path, name: str, file_count: int) -> NamespaceStore:
     names = NamespaceStore(folder / name, name.encode()[:1] * 32, name, b"0000")
-    names.change(lambda writing: add(writing, [new_file(each) for each in range(file_count)], Place("many")), NOW)
+    names.change(lambda batch: add(batch, [new_file(each) for each in range(file_count)], Place("many")), NOW)
     return names
 
 
@@ -51,7 +51,7 @@ def writer(names: NamespaceStore, numbers: count[int]) -> Callable[[], None]:
         for number in (next(numbers) for _ in range(WRITES)):
             file = new_file(number)
             names.change(
-                lambda writing, file=file, number=number: writing.put(f"many/new-{number}", file.content), NOW + number
+                lambda batch, file=file, number=number: batch.put(f"many/new-{number}", file.content), NOW + number
             )
 
     return write
@@ -98,7 +98,7 @@ def measure(folder: Path) -> list[Figure]:
 
     def add_again() -> None:
         files = [new_file(each) for each in range(MANY)]
-        many.change(lambda writing: add(writing, files, Place("many", replaces=True)), NOW + 10**7)
+        many.change(lambda batch: add(batch, files, Place("many", replaces=True)), NOW + 10**7)
 
     found = [
         ratio(
@@ -115,8 +115,8 @@ def measure(folder: Path) -> list[Figure]:
         ),
         ratio(
             f"a page of {PAGE:,} in a folder of {MANY:,} files against in one of {SOME:,}",
-            lambda: many.looking.page("many", f"file-{MANY // 2:06}.txt", PAGE),
-            lambda: some.looking.page("many", f"file-{SOME // 2:06}.txt", PAGE),
+            lambda: many.txn.page("many", f"file-{MANY // 2:06}.txt", PAGE),
+            lambda: some.txn.page("many", f"file-{SOME // 2:06}.txt", PAGE),
             1.5,
         ),
         ratio(f"taking in {MANY:,} files against plain inserts", take_in, plain, 20.0),

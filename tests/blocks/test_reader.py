@@ -155,7 +155,7 @@ async def cluster(attic: Machine) -> Cluster:
     await scratch.put([Block(key, data) for key, data in blocks.items()])
     source = await describe(scratch, root, "stuff")
     content = Content(Kind.DAG, root, source.size_bytes, 0, source.leaf_count, source.leaf_bytes, source.interior_count)
-    await attic.namespace_db.change(lambda writing: writing.put("stuff", content))
+    await attic.namespace_db.change(lambda batch: batch.put("stuff", content))
     dag = await DagIndex(scratch).dag(source)
     await storage.put([Block(key, blocks[key]) for key in dag.interior])
     transport = FakeTransport()

@@ -107,13 +107,13 @@ def listed(root: Root, state: int) -> ev.Listed:
     return ev.Listed(root, SOURCES[root], np.full(len(SOURCES[root].keys), state, np.uint8))
 
 
-def put(writing: WriteBatch, source: Source) -> None:
+def put(batch: WriteBatch, source: Source) -> None:
     content = Content(
         Kind.FILE, source.root, source.size_bytes, source.leaf_bytes + source.interior_bytes, source.leaf_count,
         source.leaf_bytes, source.interior_count, source.interior_bytes,
     )  # fmt: skip
-    writing.put(source.name, content)
-    writing.set_options(source.name, source.copies, source.priority, "")
+    batch.put(source.name, content)
+    batch.set_options(source.name, source.copies, source.priority, "")
 
 
 class SilentGossip:
@@ -492,7 +492,7 @@ class ControlNode:
     publish_all = Node.publish_all
 
     async def erase(self, path: str) -> None:
-        await self.namespace_db.change(lambda writing: writing.erase(path))
+        await self.namespace_db.change(lambda batch: batch.erase(path))
 
     async def accept_one_copy(self, one_copy: bool) -> None:
         self.tell(ev.NodeChanged(least_copies=1 if one_copy else 2))

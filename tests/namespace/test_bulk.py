@@ -88,7 +88,7 @@ def instructions(count: int, *, are_equal: bool) -> list[int]:
         for step in (
             lambda: a.move("d", "e"),
             lambda: a.delete("e"),
-            lambda: (a.names.looking.deleted("", 10), a.names.looking.deleted_last("e")),
+            lambda: (a.names.txn.deleted("", 10), a.names.txn.deleted_last("e")),
             lambda: a.erase("e"),
             lambda: a.expire(pool.now),
         ):
@@ -113,19 +113,17 @@ def test_emptying_the_trash_counts_only_contents_that_no_other_row_has(pool: Tab
         node.put(path, replace(content(number), size_bytes=10**number))
     node.delete("d")
     node.delete("e")
-    before_bytes = node.names.looking.trash_bytes()
+    before_bytes = node.names.txn.trash_bytes()
     trash_summary.note_trash(node.table, folder)
     node.change(lambda batch: batch.empty_trash(folder))
     assert (
-        trash_summary.freed_bytes(node.table)
-        == before_bytes - node.names.looking.trash_bytes()
-        == (10 if folder else 1010)
+        trash_summary.freed_bytes(node.table) == before_bytes - node.names.txn.trash_bytes() == (10 if folder else 1010)
     )
 
 
 def test_a_moved_link_is_renamed_and_not_deleted(pool: Tables) -> None:
     node = pool.nodes[0]
-    looks = node.names.looking
+    looks = node.names.txn
     for name in ("kept", "removed"):
         facts = encode_facts(Facts(1, target=name))
         node.change(lambda batch, name=name, facts=facts: batch.put(f"d/{name}", Content(Kind.LINK), facts))
@@ -167,7 +165,7 @@ def test_search_finds_the_same_however_the_names_are_cut(pool: Tables, monkeypat
     a, _ = pool.nodes
     for path in ("d/Straße", "d/x", "d/y STRASSE", "d/strasse 2/z", "d-e/strasse", "strasse"):
         a.put(path, content(path))
-    found = [find_names(a.names.looking, folder, "strasse", 10) for folder in ("d", "")]
+    found = [find_names(a.names.txn, folder, "strasse", 10) for folder in ("d", "")]
     assert found[0] == ["d/Straße", "d/y STRASSE", "d/strasse 2"]
     assert sorted(found[1]) == sorted([*found[0], "d-e/strasse", "strasse"])
 

@@ -21,7 +21,7 @@ POOLS = (("a",), ("a1", "a2"), ("a", "b"), ("a1", "a2", "b"), ("a", "b", "c"))
 
 
 def keep(node, path, seconds):
-    assert node.change(lambda writing: writing.set_policy(path, {"keep_seconds": seconds}))
+    assert node.change(lambda batch: batch.set_policy(path, {"keep_seconds": seconds}))
 
 
 def fill(lab):
@@ -166,7 +166,7 @@ def test_a_restore_on_a_lone_machine_knows_that_the_trash_of_that_time_has_gone(
     then_ms, answers = lone.now.unix_ms, []
     for days in (29, 2):
         lone.lab.run(days * DAY_MS)
-        lone.change(lambda writing: answers.append(restore._Past(writing, "", then_ms).may_have_expired("", then_ms)))
+        lone.change(lambda batch: answers.append(restore._Past(batch, "", then_ms).may_have_expired("", then_ms)))
     assert answers == [False, True]
 
 
@@ -228,7 +228,7 @@ def test_a_mark_does_not_leave_before_its_row(lone):
 def test_a_clock_that_is_ahead_deletes_no_link(lone):
     def add(digest):
         link = shared_links.SharedLink(digest * 64, "pool", "book", lone.now.unix_ms, lone.now.unix_ms + DAY_MS)
-        assert lone.change(lambda writing: shared_links.add_link(writing, link))
+        assert lone.change(lambda batch: shared_links.add_link(batch, link))
         return [each.digest[0] for each in shared_links.links_in(ReadTransaction(lone.table))]
 
     assert lone.put("book", "book")
@@ -241,7 +241,7 @@ def test_a_clock_that_is_ahead_deletes_no_link(lone):
 
 def test_a_clock_that_starts_where_it_stopped_thins_out_no_version_of_that_day(lone):
     def rewrite(label):
-        assert lone.change(lambda writing: writing.put("plan", content(label)))
+        assert lone.change(lambda batch: batch.put("plan", content(label)))
 
     for label in ("first", "second", "third"):
         rewrite(label)
@@ -444,7 +444,7 @@ def test_a_short_keep_allows_for_the_difference_between_the_clocks(offset_ms, is
 @pytest.mark.parametrize("labels", ["a", "abcd"])
 def test_versions_of_several_days_are_not_thinned_out_after_they_were_dated_again(lone, labels):
     def rewrite(label):
-        assert lone.change(lambda writing: writing.put("plan", content(label)))
+        assert lone.change(lambda batch: batch.put("plan", content(label)))
 
     lone.lab.offsets["a"] = YEAR_MS
     for day in range(5):
@@ -456,6 +456,6 @@ def test_versions_of_several_days_are_not_thinned_out_after_they_were_dated_agai
     lone.confirm()
     for label in "123":
         rewrite(label)
-    assert lone.change(lambda writing: writing.release(list(lone.rows().values())))
+    assert lone.change(lambda batch: batch.release(list(lone.rows().values())))
     lone.lab.run(20 * DAY_MS)
     assert kept - lone.rows().keys() <= {max(kept)}, "only the version that was current may count as one of today"

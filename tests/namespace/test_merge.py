@@ -65,7 +65,7 @@ class Node:
 
     def tree(self) -> dict[str, Row]:
         """What people see, made-up folders included."""
-        return dict(self.names.looking.everything())
+        return dict(self.names.txn.everything())
 
 
 @dataclass(frozen=True)
@@ -122,20 +122,20 @@ class World:
             self.bring_back(node, what)
         elif kind == "expire":
             ahead = min(what % 5 * 7 * DAY_MS, AHEAD_MS_MAX)  # the pool is short of room
-            node.names.change(lambda writing: writing.rows.expire(self.now + min(0, node.behind_ms) + ahead), self.now)
+            node.names.change(lambda batch: batch.rows.expire(self.now + min(0, node.behind_ms) + ahead), self.now)
         else:
             self.write(node, kind, other, what)
 
     def bring_back(self, node: Node, what: int) -> None:
-        looking, tree = node.names.looking, node.tree()
-        gone = [each.path for each in looking.deleted("", 100)]
+        txn, tree = node.names.txn, node.tree()
+        gone = [each.path for each in txn.deleted("", 100)]
         if not gone:
             return
         path = gone[what % len(gone)]
-        rows = looking.deleted_last(path)
+        rows = txn.deleted_last(path)
         try:
             node.names.change(
-                lambda writing: writing.bring_back([(row.path, row) for row in rows]), self.now + node.behind_ms
+                lambda batch: batch.bring_back([(row.path, row) for row in rows]), self.now + node.behind_ms
             )
         except RalnodeError:  # a file where a folder is now, or the reverse
             return
@@ -154,20 +154,20 @@ class World:
             if kind in ("put", "same"):
                 if path in tree and tree[path].content.root == content:
                     return  # nothing to write
-                node.names.change(lambda writing: writing.put(path, Content(Kind.FILE, content)), now)
+                node.names.change(lambda batch: batch.put(path, Content(Kind.FILE, content)), now)
             elif kind == "folder":
                 if path in tree:
                     return
-                node.names.change(lambda writing: writing.put(path, Content(Kind.FOLDER)), now)
+                node.names.change(lambda batch: batch.put(path, Content(Kind.FOLDER)), now)
             elif path not in tree or tree[path].content.kind is Kind.FOLDER:
                 return
             elif kind == "delete":
-                node.names.change(lambda writing: writing.delete(path), now)
+                node.names.change(lambda batch: batch.delete(path), now)
             elif kind == "erase":
-                self.erased.update(node.names.change(lambda writing: writing.erase(path), now)[0])
+                self.erased.update(node.names.change(lambda batch: batch.erase(path), now)[0])
             else:
                 content = tree[path].content.root
-                node.names.change(lambda writing: writing.move(path, new), now)
+                node.names.change(lambda batch: batch.move(path, new), now)
         except RalnodeError:  # a file where a folder is, or the reverse
             assert node.tree().keys() == tree.keys()
             return
@@ -230,7 +230,7 @@ class World:
 
 def dump(names: NamespaceStore) -> tuple[Any, ...]:
     found = sorted(names.table.rows("1"), key=lambda row: row.id)
-    return names.seen(), names.table.value("expired"), found, sorted(names.looking.everything())
+    return names.seen(), names.table.value("expired"), found, sorted(names.txn.everything())
 
 
 def run(clocks: list[int], steps: list[Any], check: Callable[[World], None]) -> None:
@@ -268,7 +268,7 @@ def check_order(world: World) -> None:
         for node in (*order, *order):
             names.merge(node.names.delta_for(names.seen()), 1 << 40)
         rows_of = {row.id: row for row in names.table.rows("r.ended = :never", never=NEVER)}
-        results.append((names.seen().keys() - {b"x" * 32 + b"0000"}, rows_of, sorted(names.looking.everything())))
+        results.append((names.seen().keys() - {b"x" * 32 + b"0000"}, rows_of, sorted(names.txn.everything())))
         names.close()
     assert results[0] == results[1], "the order matters"
 

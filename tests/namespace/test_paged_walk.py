@@ -67,20 +67,20 @@ def test_steps_of_any_size_find_and_count_every_name_once(steps, stretch: int, l
                     pool.meet()
             times.append(pool.now + 500)
         pool.meet()
-        looking = pool.nodes[0].names.looking
+        txn = pool.nodes[0].names.txn
         for time_ms in (None, times[len(times) // 2], times[-1]):
-            rows = looking.everything() if time_ms is None else ((row.path, row) for row in looking.at("", time_ms))
+            rows = txn.everything() if time_ms is None else ((row.path, row) for row in txn.at("", time_ms))
             below = {path: row for path, row in rows if path != top and is_within(path, top)}
             paths = {each for path in below for each in (*folders_above(path), path)} - {top}
             found, place = list[str](), ""
             while True:
-                more, place = find_step(view_of(looking, time_ms), Walk(top, place), Pattern("*"), limit)
+                more, place = find_step(view_of(txn, time_ms), Walk(top, place), Pattern("*"), limit)
                 found += [each.path for each in more]
                 if not place:
                     break
             assert sorted(found) == sorted(paths)
             totals: paged_walk.Totals = {}
-            while place := count_step(view_of(looking, time_ms), Walk(top, place), totals, 9, limit)[0]:
+            while place := count_step(view_of(txn, time_ms), Walk(top, place), totals, 9, limit)[0]:
                 pass
             files = {path: row.content.size_bytes for path, row in below.items() if row.content.kind is Kind.FILE}
             inside = {
@@ -94,6 +94,6 @@ def test_a_step_that_finds_nothing_ends_all_the_same(monkeypatch: pytest.MonkeyP
     with closing(Tables(2)) as pool:
         for number in range(9):
             pool.nodes[0].put(f"d/{number}/file {number}", content(str(number)))
-        looking = pool.nodes[0].names.looking
-        assert find_step(View(looking), Walk("d"), Pattern("file 8"), 5) == ([], "d/0/file 0")
-        assert find_names(looking, "d", "file 8", 5) == ["d/8/file 8"]
+        txn = pool.nodes[0].names.txn
+        assert find_step(View(txn), Walk("d"), Pattern("file 8"), 5) == ([], "d/0/file 0")
+        assert find_names(txn, "d", "file 8", 5) == ["d/8/file 8"]

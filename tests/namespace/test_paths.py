@@ -116,7 +116,7 @@ def test_a_folder_stays_when_two_nodes_each_remove_half(pool, node):
     node.delete("d/a")
     pool.nodes[1].delete("d/b")
     pool.meet()
-    assert [[path for path, _ in each.names.looking.everything()] for each in pool.nodes] == [["d"]] * 2
+    assert [[path for path, _ in each.names.txn.everything()] for each in pool.nodes] == [["d"]] * 2
 
 
 def test_a_mirror_removes_folders_and_an_emptied_name_is_free_again(node):
@@ -125,4 +125,4 @@ def test_a_mirror_removes_folders_and_an_emptied_name_is_free_again(node):
     assert not node.table.exists("d/gone")
     node.delete("d/kept/c")
     add_folder(node, "kept", origin="there")
-    assert (node.table.shown_at("d/kept").content, node.names.looking.origin("d")) == (content("kept"), "there")
+    assert (node.table.shown_at("d/kept").content, node.names.txn.origin("d")) == (content("kept"), "there")

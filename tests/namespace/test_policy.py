@@ -155,7 +155,7 @@ def test_the_log_reports_no_deletion_where_versions_have_left_the_trash(pool, no
         node.evict([row for row in node.rows().values() if row.is_intermediate])
     node.delete("a/f")
     node.put("a/f", content(6))
-    log = [line.what for line in reversed(node.names.looking.history("a/f", 10))]
+    log = [line.what for line in reversed(node.names.txn.history("a/f", 10))]
     assert log == ["added", "changed", "changed", "deleted", "added"]
 
 
@@ -163,6 +163,6 @@ def test_a_file_that_stood_beside_another_keeps_their_settings_when_it_is_rename
     add_file(node, "a/plan", 1, copies=5)
     add_file(pool.nodes[1], "a/plan", 2)
     pool.meet()
-    (beside,) = (path for path, _ in node.names.looking.everything() if "(from" in path)
+    (beside,) = (path for path, _ in node.names.txn.everything() if "(from" in path)
     node.move(beside, "a/old plan")
     assert (node.policy("a/plan").copies, node.policy("a/old plan").copies) == (5, 5)

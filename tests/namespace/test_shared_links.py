@@ -19,9 +19,9 @@ def test_a_link_is_not_where_any_release_looks_for_keys() -> None:
     with closing(peer("a")) as attic:
         put(attic, "album/1")
         attic.change(lambda batch: add_link(batch, ASKED), NOW)
-        assert [link.id for link in links_in(attic.looking)] == [ASKED.id]
-        assert not keys_in(attic.table) and not attic.looking.files_in(KEYS)
-        assert [entry.path for entry in attic.looking.page("")] == ["album"]
+        assert [link.id for link in links_in(attic.txn)] == [ASKED.id]
+        assert not keys_in(attic.table) and not attic.txn.files_in(KEYS)
+        assert [entry.path for entry in attic.txn.page("")] == ["album"]
 
 
 def test_a_revoked_link_returns_neither_from_a_peer_that_was_away_nor_from_the_trash() -> None:
@@ -29,13 +29,13 @@ def test_a_revoked_link_returns_neither_from_a_peer_that_was_away_nor_from_the_t
         put(attic, "album/1")
         attic.change(lambda batch: add_link(batch, ASKED), NOW)
         meet(attic, away)
-        (row,) = away.looking.files_in(LINKS).values()
+        (row,) = away.txn.files_in(LINKS).values()
         attic.change(lambda batch: remove_link(batch, ASKED.id), NOW)
         meet(attic, away)
-        assert not away.looking.files_in(LINKS)
+        assert not away.txn.files_in(LINKS)
         away.change(lambda batch: batch.bring_back([(row.path, row)]), NOW)
         meet(attic, away)
-        assert attic.looking.files_in(LINKS) and not links_in(attic.looking) and not links_in(away.looking)
+        assert attic.txn.files_in(LINKS) and not links_in(attic.txn) and not links_in(away.txn)
 
 
 def test_a_link_that_two_tables_disagree_about_is_not_written_again(tmp_path: Path) -> None:
@@ -49,7 +49,7 @@ def test_a_link_that_two_tables_disagree_about_is_not_written_again(tmp_path: Pa
             db.execute("UPDATE rows SET facts = x'' WHERE parent = ?", (LINKS,))
         with closing(start(tmp_path)) as attic:
             meet(attic, barn)
-            assert not links_in(attic.looking) and not links_in(barn.looking)
+            assert not links_in(attic.txn) and not links_in(barn.txn)
 
 
 def test_what_another_machine_wrote_earlier_but_unseen_is_not_shared() -> None:
@@ -60,6 +60,6 @@ def test_what_another_machine_wrote_earlier_but_unseen_is_not_shared() -> None:
         put(attic, "album/own", now=NOW - 1000)
         attic.change(lambda batch: add_link(batch, ASKED), NOW)
         meet(attic, away)
-        (link,) = links_in(away.looking)
+        (link,) = links_in(away.txn)
         names = ("known", "own", "private", "more", "more/private")
-        assert [name for name in names if find_through(away.looking, link, name)] == ["known", "own"]
+        assert [name for name in names if find_through(away.txn, link, name)] == ["known", "own"]

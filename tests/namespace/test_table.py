@@ -57,7 +57,7 @@ class Machine:
 
     def do(self, what: str, *args: Any, **options: Any) -> Any:
         self.now += 1000
-        return self.names.change(lambda writing: getattr(writing, what)(*args, **options), self.now)[0]
+        return self.names.change(lambda batch: getattr(batch, what)(*args, **options), self.now)[0]
 
     def put(self, *files: str) -> None:
         """As `path=text`."""
@@ -70,17 +70,17 @@ class Machine:
         self.names.merge(other.names.delta_for(self.names.seen()), self.now)
 
     def tree(self) -> dict[str, str]:
-        return {path: text_of(row.content.root) for path, row in self.names.looking.everything() if not is_implied(row)}
+        return {path: text_of(row.content.root) for path, row in self.names.txn.everything() if not is_implied(row)}
 
     def kept(self, path: str) -> list[str]:
         """All versions, the newest first."""
-        rows = sorted(self.names.looking.versions_below(path), key=lambda row: row.born, reverse=True)
+        rows = sorted(self.names.txn.versions_below(path), key=lambda row: row.born, reverse=True)
         return [text_of(row.content.root) for row in rows]
 
     def add(self, place: Place, **files: str) -> Outcome:
         self.now += 1000
         new = [NewFile(name.replace("_", "/"), content(text)) for name, text in files.items()]
-        return self.names.change(lambda writing: add(writing, new, place), self.now)[0]
+        return self.names.change(lambda batch: add(batch, new, place), self.now)[0]
 
 
 @pytest.fixture
@@ -125,9 +125,9 @@ def test_what_was_deleted_is_kept_for_a_month_however_young(attic: Machine) -> N
     attic.put("plan")
     attic.do("delete", "plan")
     attic.names.tend(attic.now + KEEP_MS - HOUR_MS, attic.now + KEEP_MS)
-    assert [each.path for each in attic.names.looking.deleted("", 10)] == ["plan"]
+    assert [each.path for each in attic.names.txn.deleted("", 10)] == ["plan"]
     changed = attic.names.tend(attic.now + KEEP_MS, attic.now + KEEP_MS)
-    assert attic.names.looking.deleted("", 10) == []
+    assert attic.names.txn.deleted("", 10) == []
     assert changed.gone == (root("plan"),)
     assert not changed.erased, "its blocks become cache"
 
@@ -148,12 +148,12 @@ def test_a_folder_that_went_file_by_file_comes_back_whole(attic: Machine) -> Non
     for path in ("d/a", "d/b", "d/in/c"):
         attic.do("delete", path)
         attic.now += 5000
-    (gone,) = attic.names.looking.deleted("", 10)
+    (gone,) = attic.names.txn.deleted("", 10)
     assert (gone.path, gone.is_folder, gone.file_count) == ("d", True, 3)
-    rows = attic.names.looking.deleted_last("d")
+    rows = attic.names.txn.deleted_last("d")
     attic.do("bring_back", [(row.path, row) for row in rows])
     assert attic.tree() == {"d/a": "d/a", "d/b": "d/b", "d/in/c": "d/in/c"}
-    assert [each.path for each in attic.names.looking.deleted("", 10)] == ["d/old"]
+    assert [each.path for each in attic.names.txn.deleted("", 10)] == ["d/old"]
 
 
 def test_what_was_there_at_a_time_is_found(attic: Machine) -> None:
@@ -161,8 +161,8 @@ def test_what_was_there_at_a_time_is_found(attic: Machine) -> None:
     then = attic.now
     attic.put("photos/a=new")
     attic.do("delete", "photos/b")
-    assert [row.content.root for row in attic.names.looking.at("photos", then)] == [root("old"), root("photos/b")]
-    assert [row.content.root for row in attic.names.looking.at("photos", attic.now)] == [root("new")]
+    assert [row.content.root for row in attic.names.txn.at("photos", then)] == [root("old"), root("photos/b")]
+    assert [row.content.root for row in attic.names.txn.at("photos", attic.now)] == [root("new")]
 
 
 def test_rows_that_a_wrong_clock_put_into_the_future_are_dated_again(attic: Machine, barn: Machine) -> None:
@@ -270,20 +270,20 @@ def test_what_is_deleted_for_good_is_not_under_its_former_name_either(attic: Mac
     attic.put("secret", "other")
     attic.do("move", "secret", "private")
     attic.do("move", "private", "mine")
-    assert attic.names.looking.deleted("", 10) == [], "what was renamed is not deleted"
+    assert attic.names.txn.deleted("", 10) == [], "what was renamed is not deleted"
     assert set(attic.do("erase", "mine")) == {root("secret")}
-    assert attic.names.looking.deleted("", 10) == []
-    assert attic.names.looking.deleted_last("secret") == []
+    assert attic.names.txn.deleted("", 10) == []
+    assert attic.names.txn.deleted_last("secret") == []
     assert [source.name for source in attic.names.everything().sources] == ["other"]
 
 
 def test_a_file_that_was_deleted_brought_back_and_renamed_is_not_in_the_trash(attic: Machine) -> None:
     attic.put("d/a")
     attic.do("delete", "d")
-    attic.do("bring_back", [(row.path, row) for row in attic.names.looking.deleted_last("d")])
+    attic.do("bring_back", [(row.path, row) for row in attic.names.txn.deleted_last("d")])
     attic.do("move", "d", "e")
-    assert attic.names.looking.deleted("", 10) == []
-    renamed, *_ = attic.names.looking.history("e", 10)
+    assert attic.names.txn.deleted("", 10) == []
+    renamed, *_ = attic.names.txn.history("e", 10)
     assert (renamed.what, renamed.other) == ("renamed", "d/a")
 
 
@@ -294,7 +294,7 @@ def test_an_emptied_trash_frees_old_versions_too_and_others_hear_of_it(attic: Ma
     assert attic.do("empty_trash") == 2
     meet(attic, barn)
     assert [source.root for source in barn.names.everything().sources] == [root("second")]
-    assert barn.names.looking.deleted("", 10) == []
+    assert barn.names.txn.deleted("", 10) == []
 
 
 def test_both_files_of_a_clash_at_the_top_are_entries(attic: Machine, barn: Machine) -> None:
@@ -309,7 +309,7 @@ def test_both_files_of_a_clash_at_the_top_are_entries(attic: Machine, barn: Mach
         beside: (1, 1),
     }
     assert {source.entries for source in attic.names.everything().sources} == {("plan",), (beside,)}
-    _, changed = attic.names.change(lambda writing: writing.delete(beside), attic.now + 1)
+    _, changed = attic.names.change(lambda batch: batch.delete(beside), attic.now + 1)
     assert changed.entries[beside] is None
     assert changed.entries["plan"]
 
@@ -372,14 +372,14 @@ def test_separate_files_in_one_change_move_the_clock_only_where_they_meet(attic:
     def write(*files: tuple[str, str]) -> int:
         attic.now += 1000
         _, changed = attic.names.change(
-            lambda writing: [writing.put(path, content(text), is_separate=True) for path, text in files], attic.now
+            lambda batch: [batch.put(path, content(text), is_separate=True) for path, text in files], attic.now
         )
         return changed.latest_ms - attic.now
 
     assert write(("a", "x"), ("b", "x"), ("c", "y")) == 0
     assert write(("a", "1"), ("d", "x"), ("e", "y"), ("c", "2"), ("c", "3")) == 3
     assert attic.kept("c") == ["3", "2", "y"]
-    assert {each.what for each in attic.names.looking.history("", 100)} == {"added", "changed"}
+    assert {each.what for each in attic.names.txn.history("", 100)} == {"added", "changed"}
 
 
 def test_a_failed_merge_leaves_no_trace(attic: Machine, barn: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -414,7 +414,7 @@ def test_pages_have_everything_once_in_the_order_of_bytes(attic: Machine, folder
         expected |= {"in.other": False, "in0": False, "in-between": True}
     found: list[str] = []
     start = ""
-    while page := attic.names.looking.page(folder, start, limit):
+    while page := attic.names.txn.page(folder, start, limit):
         assert len(page) <= limit
         found += [each.name + "/" * each.is_folder for each in page]
         start = page[-1].name + ("0" if page[-1].is_folder else "\x01")
@@ -426,7 +426,7 @@ def test_pages_begin_anywhere(attic: Machine) -> None:
     """Whatever stands beside each other: files, folders that hold something, and made ones, which may be empty."""
     rng = Random(1)
     for _ in range(60):
-        if attic.names.looking.stat("in") is not None:
+        if attic.names.txn.stat("in") is not None:
             attic.do("delete", "in")
         made, names = set[str](), set[str]()
         for name in {"".join(rng.choices("a-/0", k=rng.randint(1, 4))).strip("/") for _ in range(8)} - {""}:
@@ -441,7 +441,7 @@ def test_pages_begin_anywhere(attic: Machine) -> None:
         tops = {name + "/" * (name in folders) for name in (each.partition("/")[0] for each in names)}
         for start in ("", *tops, *(top.strip("/") + end for top in tops for end in ("-", "0", "/\x01"))):
             for limit in (1, 2, 100):
-                page = attic.names.looking.page("in", start, limit) if names else []
+                page = attic.names.txn.page("in", start, limit) if names else []
                 found = [each.name + "/" * each.is_folder for each in page]
                 assert found == sorted(top for top in tops if top >= start)[:limit]
 
@@ -510,7 +510,7 @@ def test_adding_something_else_under_a_name_in_use_is_refused_unless_it_replaces
 
 
 def test_a_folder_that_was_made_for_its_settings_takes_the_first_add(attic: Machine) -> None:
-    attic.names.change(lambda writing: writing.put("photos", Content(Kind.FOLDER), b""), attic.now)
+    attic.names.change(lambda batch: batch.put("photos", Content(Kind.FOLDER), b""), attic.now)
     with pytest.raises(RefusedError, match="photos is there already"):
         attic.add(HOME, **{"": "a file"})
     attic.add(HOME, a="a")
@@ -524,12 +524,12 @@ def test_an_empty_folder_takes_nothing_away(attic: Machine) -> None:
     attic.add(HOME, a="a", b="b")
     before = attic.tree()
     empty = [NewFile("", Content(Kind.FOLDER))]
-    outcome, _ = attic.names.change(lambda writing: add(writing, empty, HOME), attic.now)
+    outcome, _ = attic.names.change(lambda batch: add(batch, empty, HOME), attic.now)
     assert (outcome.missing_count, outcome.removed_count) == (2, 0)
     assert attic.tree() == before
     mirror = Place(HOME.path, HOME.origin, mirrors=True)
     with pytest.raises(RefusedError, match=r"is its disk mounted\? To remove all of photos: ralnode rm photos"):
-        attic.names.change(lambda writing: add(writing, empty, mirror), attic.now)
+        attic.names.change(lambda batch: add(batch, empty, mirror), attic.now)
     assert attic.tree() == before
 
 
@@ -546,7 +546,7 @@ def test_a_file_that_was_deleted_for_good_while_it_was_added_is_refused(attic: M
     known = [NewFile(name, content(name), is_known=True) for name in "ab"]
     attic.do("erase", "photos/a")
     with pytest.raises(RefusedError, match=r"photos/a was deleted for good while it was added\. Nothing was changed"):
-        attic.names.change(lambda writing: add(writing, known, HOME), attic.now)
+        attic.names.change(lambda batch: add(batch, known, HOME), attic.now)
 
 
 @pytest.mark.parametrize("options", [(0, 0, ""), (2, 500, ""), (2, 0, "a\nb"), (2, 0, "x" * 9000)])
@@ -633,7 +633,7 @@ def test_files_and_folders_are_found_at_any_depth_by_words_in_their_names(attic:
     attic.do("put", "Reise/Köln leer", Content(Kind.FOLDER))
 
     def found(words: str, folder: str = "", limit: int = 9) -> list[str]:
-        return sorted(find_names(attic.names.looking, folder, words, limit))
+        return sorted(find_names(attic.names.txn, folder, words, limit))
 
     assert found("köln 2026") == ["2026 KÖLN.txt", "Reise/Köln 2026"]
     assert found("köln", "Reise") == ["Reise/Köln 2026", "Reise/Köln leer"]
@@ -652,7 +652,7 @@ def test_a_search_finds_both_spellings_of_an_accent(attic: Machine) -> None:
     paths = [f"linux/{composed}", f"mac/{decomposed}", f"mac/{decomposed} 2026"]
     attic.put(f"linux/{composed}", f"mac/{decomposed}", f"mac/{decomposed} 2026/Dom.jpg")
     for words in (composed, decomposed, composed.upper(), decomposed.upper()):
-        assert sorted(find_names(attic.names.looking, "", words, 9)) == paths
+        assert sorted(find_names(attic.names.txn, "", words, 9)) == paths
 
 
 def test_the_log_of_a_large_change_is_given_back(tmp_path: Path) -> None:

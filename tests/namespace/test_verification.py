@@ -114,7 +114,7 @@ def test_a_row_lost_before_the_upgrade_goes_to_the_trash_with_a_warning_and_a_ke
     meet(attic, barn)
     assert barn.everything().differing_count == 1
     for names in (attic, barn):
-        assert [each.path for each in names.looking.deleted("", 10)] == ["album/3"]
+        assert [each.path for each in names.txn.deleted("", 10)] == ["album/3"]
         assert not keys_in(names.table)
     barn.accept_loss(NOW)
     assert not warns(barn)

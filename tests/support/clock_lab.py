@@ -82,10 +82,10 @@ class LabNode:
         return True
 
     def put(self, path, label):
-        return self.change(lambda writing: writing.put(path, content(label), keeps=True))
+        return self.change(lambda batch: batch.put(path, content(label), keeps=True))
 
     def delete(self, path):
-        return self.change(lambda writing: writing.delete(path))
+        return self.change(lambda batch: batch.delete(path))
 
     def confirm(self):
         assert not self.guard.why_unconfirmable(self.now)
@@ -105,7 +105,7 @@ class LabNode:
         if needs_room:
             rows = [row for victim in retention.victims(self.table, now_ms) for row in victim.rows]
         if rows:
-            self._turn(self.names.change(lambda writing: writing.evict(rows), now_ms)[1])
+            self._turn(self.names.change(lambda batch: batch.evict(rows), now_ms)[1])
 
     def hear(self, peer):
         self.live.add(peer.id)

@@ -74,7 +74,7 @@ def rows(names: NamespaceStore) -> set[Row]:
 
 
 def tree(names: NamespaceStore) -> dict[str, Any]:
-    return {path: (row.content, row.facts) for path, row in names.looking.everything()}
+    return {path: (row.content, row.facts) for path, row in names.txn.everything()}
 
 
 def view(names: NamespaceStore) -> tuple[Any, ...]:

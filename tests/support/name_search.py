@@ -6,10 +6,10 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.query.views import view_of
 
 
-def find_names(looking: ReadTransaction, folder: str, words: str, limit: int, time_ms: int | None = None) -> list[str]:
+def find_names(txn: ReadTransaction, folder: str, words: str, limit: int, time_ms: int | None = None) -> list[str]:
     found, place = list[str](), ""
     while len(found) < limit:
-        more, place = find_step(view_of(looking, time_ms), Walk(folder, place), Pattern(words), limit - len(found))
+        more, place = find_step(view_of(txn, time_ms), Walk(folder, place), Pattern(words), limit - len(found))
         found += [each.path for each in more]
         if not place:
             break

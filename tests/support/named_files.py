@@ -39,10 +39,10 @@ class Machine:
         self.listener(event)
 
     async def put(self, path: str, content: str = "") -> None:
-        await self.namespace_db.change(lambda writing: writing.put(path, file(content or path)))
+        await self.namespace_db.change(lambda batch: batch.put(path, file(content or path)))
 
     async def paths(self) -> list[str]:
-        return await self.namespace_db.look(lambda looking: [path for path, _ in looking.everything()])
+        return await self.namespace_db.look(lambda txn: [path for path, _ in txn.everything()])
 
 
 MakeMachine = Callable[[str], Machine]

@@ -29,7 +29,7 @@ async def make_way(namespace: NamespaceAccess, added: Added, log_event: Callable
     place = added.place
     if "/" in place.path or place.replaces or place.keeps_both or not place.origin:
         return
-    seen, origin = await namespace.look(lambda looking: (looking.stat(place.path), looking.origin(place.path)))
+    seen, origin = await namespace.look(lambda txn: (txn.stat(place.path), txn.origin(place.path)))
     old = seen.row.content if seen and seen.row else None
     is_dag = old is not None and old.kind is Kind.DAG
     is_known = is_dag and is_same_origin(origin, place.origin)
@@ -45,14 +45,14 @@ async def make_way(namespace: NamespaceAccess, added: Added, log_event: Callable
         with suppress(RefusedError, UnavailableError):  # it has names that no row can have, or cannot be listed now
             if not single:
                 await namespace.expander.above(f"{place.path}/")
-            await namespace.change(lambda writing: writing.set_origin(place.path, place.origin))
+            await namespace.change(lambda batch: batch.set_origin(place.path, place.origin))
             return
     new = await namespace.change(partial(_rename, path=place.path))
     log_event("info", f"{place.path} was added again; the one from before the upgrade is now called {new}")
 
 
-def _has_same_files(looking: ReadTransaction, folder: str, files: Sequence[NewFile]) -> bool:
-    there = {path: row.content.root for path, row in looking.everything(folder) if row.content.root}
+def _has_same_files(txn: ReadTransaction, folder: str, files: Sequence[NewFile]) -> bool:
+    there = {path: row.content.root for path, row in txn.everything(folder) if row.content.root}
     return there == {f"{folder}/{file.path}": file.content.root for file in files if file.content.root}
 
 
@@ -61,8 +61,8 @@ def _roots(files: Sequence[NewFile]) -> set[Root]:
     return {root_of(files, profile) for profile in PROFILES.values()}
 
 
-def _rename(writing: WriteBatch, path: str) -> str:
-    looking = ReadTransaction(writing.table)
-    new = next(each for each in numbered_paths(with_remark(path, "before upgrade")) if looking.stat(each) is None)
-    writing.move(path, new)
+def _rename(batch: WriteBatch, path: str) -> str:
+    txn = ReadTransaction(batch.table)
+    new = next(each for each in numbered_paths(with_remark(path, "before upgrade")) if txn.stat(each) is None)
+    batch.move(path, new)
     return new

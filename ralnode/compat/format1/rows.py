@@ -51,7 +51,7 @@ def as_news(catalogue: OldCatalogue, me: NodeInfo, origins: Mapping[Root, str], 
     writer = me.id + blake2b(repr((live, sorted(origins.items()))).encode(), digest_size=4).digest()
     with closing(Table(MEMORY)) as table:
         own = table.number_of(writer, me.name)
-        writing = WriteBatch(table, writer, 0)
+        batch = WriteBatch(table, writer, 0)
         for author, number in catalogue.known.items():
             info = catalogue.nodes.get(author)
             place = table.number_of(author + _TOKEN, info.name if info else author.hex()[:12])
@@ -59,7 +59,7 @@ def as_news(catalogue: OldCatalogue, me: NodeInfo, origins: Mapping[Root, str], 
         for count, record in enumerate(live, 1):
             row = (table.number_of(record.author + _TOKEN), record.number) if catalogue.known else (own, count)
             times = (unix_ms_of(record.clock), NEVER, NEVER, 0)
-            writing.rows.insert(row, path_for(record.name), record.content, b"", times, None)
+            batch.rows.insert(row, path_for(record.name), record.content, b"", times, None)
         table.db.execute("UPDATE writers SET seen = ? WHERE id = ?", (len(live), own))
         table.db.executemany(
             "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = 1 WHERE name = ?",

@@ -112,9 +112,9 @@ class Format1Upgrade:
                 self._log_event("warning", f"{record.name!r} is now called {path_for(record.name)!r}")
 
 
-def _mark_as_lost(writing: WriteBatch) -> None:
+def _mark_as_lost(batch: WriteBatch) -> None:
     """Keep blocks that belong to no known file, as after the loss of the whole table, until a peer sends its rows."""
-    loss_wait.begin(writing.table, writing.clock)
+    loss_wait.begin(batch.table, batch.clock)
 
 
 def _convert_seeds(

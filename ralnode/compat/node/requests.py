@@ -37,10 +37,10 @@ async def refuse_add_path(_request: object) -> NoReturn:
     raise RefusedError("the node no longer opens a path for its clients; use: ralnode add --link PATH")
 
 
-def _find_block(looking: ReadTransaction, folder: str, index: int) -> tuple[str, int]:
+def _find_block(txn: ReadTransaction, folder: str, index: int) -> tuple[str, int]:
     """Find the file that has a folder's block number `index`, counted depth first, and the number within that file."""
     start = 0
-    for path, row in sorted(looking.below(folder), key=lambda each: each[0].encode().split(b"/")):
+    for path, row in sorted(txn.below(folder), key=lambda each: each[0].encode().split(b"/")):
         if row.content.kind is not Kind.FOLDER and index < start + row.content.leaf_count:
             return path, index - start
         start += row.content.leaf_count

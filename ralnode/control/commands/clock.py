@@ -35,7 +35,7 @@ async def _describe(node: Node) -> ClockAnswer:
     limit_ms, nodes = max(now.unix_ms + CLOCK_AHEAD_MS_MAX, clocks.ages(now).shared_until_ms), clocks.own_nodes()
 
     counts = await node.namespace_db.look(
-        lambda looking: date_repair.count_affected(looking.table, now.unix_ms, limit_ms, nodes)
+        lambda txn: date_repair.count_affected(txn.table, now.unix_ms, limit_ms, nodes)
     )
     return ClockAnswer(
         node.engine.me.name, now.unix_ms, state, fault or jump, not clocks.why_unconfirmable(now), *counts

@@ -70,7 +70,7 @@ class NamespaceAccess:
 
     async def below(self, path: str) -> Sequence[Row]:
         """List the row of a file, or all rows in a folder."""
-        return await self.look(lambda looking: [row for _, row in looking.below(path)])
+        return await self.look(lambda txn: [row for _, row in txn.below(path)])
 
     # --- changes ----------------------------------------------------------------------------------------------------
 

@@ -84,8 +84,8 @@ class Browser:
         folder, pattern, found = await self._namespace.reader.resolve(folder), Pattern(words), list[DirEntry]()
         _, place = resumed(folder, None, start)
 
-        def step(looking: ReadTransaction) -> tuple[list[DirEntry], str]:
-            return find_step(View(looking), Walk(folder, place), pattern, limit - len(found))
+        def step(txn: ReadTransaction) -> tuple[list[DirEntry], str]:
+            return find_step(View(txn), Walk(folder, place), pattern, limit - len(found))
 
         while len(found) < limit:
             more, place = await self._namespace.look(step)
@@ -134,9 +134,9 @@ class Browser:
         return distinct(table.leaves(table.roots.numbers_of(roots)).keys)
 
 
-def _folder(looking: ReadTransaction, path: str, start: str, limit: int) -> FolderAnswer:
+def _folder(txn: ReadTransaction, path: str, start: str, limit: int) -> FolderAnswer:
     """Read one page of a folder, and where the next starts."""
-    *found, last = [*looking.page(path, start, limit + 1), None]
+    *found, last = [*txn.page(path, start, limit + 1), None]
     if len(found) > limit:
         last = found.pop()
     following = "" if last is None else f"{last.name}/" if last.is_folder else last.name

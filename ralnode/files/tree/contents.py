@@ -105,16 +105,16 @@ class _NewFile(NamedTuple):
     encoded_facts: bytes
     only_if: Condition
 
-    def write(self, content: Content, writing: WriteBatch) -> Item:
+    def write(self, content: Content, batch: WriteBatch) -> Item:
         """Raises BadNameError, ChangedError and OccupiedError before it changes anything."""
         path = self.path
-        writing.check_name(path)
+        batch.check_name(path)
         if self.only_if != ANY:
-            check_condition(item_at(ReadTransaction(writing.table), path), path, self.only_if)
+            check_condition(item_at(ReadTransaction(batch.table), path), path, self.only_if)
         facts, data = self.facts, self.encoded_facts
-        if facts.mode is None and (before := writing.table.shown_at(path)) and before.content.kind is Kind.FILE:
+        if facts.mode is None and (before := batch.table.shown_at(path)) and before.content.kind is Kind.FILE:
             data = inherit_mode(data, before)
         if facts.mode is not None or data != self.encoded_facts:
             facts = decode_facts(data)
-        row = writing.put(path, content, data, is_separate=True, is_new=True)
-        return Item(path, False, content.size_bytes, facts, content.root, version_of(row), written_ms=writing.clock)
+        row = batch.put(path, content, data, is_separate=True, is_new=True)
+        return Item(path, False, content.size_bytes, facts, content.root, version_of(row), written_ms=batch.clock)

@@ -141,9 +141,9 @@ class DamageIndex:
         return tuple(found)
 
 
-def _shown_with(looking: ReadTransaction, roots: Sequence[Root]) -> list[_File]:
+def _shown_with(txn: ReadTransaction, roots: Sequence[Root]) -> list[_File]:
     """List the files that people see with these contents, sorted."""
-    rows = looking.table.db.execute(
+    rows = txn.table.db.execute(
         "SELECT parent, shown, root, size, kind FROM rows INDEXED BY by_root "  # noqa: S608 - only question marks are put in
         f"WHERE root != x'' AND shown IS NOT NULL AND root IN ({', '.join('?' * len(roots))})",
         roots,

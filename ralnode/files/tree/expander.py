@@ -67,23 +67,23 @@ class DagExpander:
         return await self._finder.get(Wanted(None, keys))
 
 
-def _dag_above(looking: ReadTransaction, path: str) -> tuple[str, Root] | None:
+def _dag_above(txn: ReadTransaction, path: str) -> tuple[str, Root] | None:
     for folder in folders_above(path):
-        row = looking.table.shown_at(folder)
+        row = txn.table.shown_at(folder)
         if row is not None and row.content.kind is Kind.DAG:
             return folder, row.content.root
     return None
 
 
-def _open(writing: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]) -> None:
-    found = writing.table.shown_at(folder)
+def _open(batch: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]) -> None:
+    found = batch.table.shown_at(folder)
     if found is None or found.content.root != root:
         return  # somebody else has changed it meanwhile
-    writing.take_options_along(folder, folder)
-    writing.unlink(folder)
-    with writing.restoring():
+    batch.take_options_along(folder, folder)
+    batch.unlink(folder)
+    with batch.restoring():
         for file in files:
-            writing.put(joined(folder, file.path) if file.path else folder, file.content, file.facts)
+            batch.put(joined(folder, file.path) if file.path else folder, file.content, file.facts)
 
 
 async def _entries(root: Root, get: Get) -> AsyncIterator[Made]:

@@ -40,13 +40,13 @@ class History:
         """The last listing of the trash, with the digest of the rows, the folder and the limit that it is for."""
 
     async def history(self, path: str, limit: int = 1000) -> LogAnswer:
-        def read(looking: ReadTransaction, name: str, until_ms: int | None = None) -> tuple[VersionLine, ...]:
-            policies = Policies(looking.table)
-            return tuple(_version(each, policies) for each in looking.history(name, limit, until_ms))
+        def read(txn: ReadTransaction, name: str, until_ms: int | None = None) -> tuple[VersionLine, ...]:
+            policies = Policies(txn.table)
+            return tuple(_version(each, policies) for each in txn.history(name, limit, until_ms))
 
         whole = await self._namespace.reader.resolve(path, with_trash=True)
         versions = await self._namespace.look(partial(read, name=whole))
-        is_known = bool(versions) or await self._namespace.look(lambda looking: looking.table.exists(whole))
+        is_known = bool(versions) or await self._namespace.look(lambda txn: txn.table.exists(whole))
         if is_known:
             return LogAnswer(whole, versions)
         path, until_ms = await self._split_time(path)
@@ -61,20 +61,20 @@ class History:
     async def trash(self, folder: str = "", limit: int = 1000) -> TrashAnswer:
         folder = await self._namespace.reader.resolve(folder, with_trash=True)
 
-        def read(looking: ReadTransaction) -> TrashAnswer:
-            key = (digest_of(looking.table.db), folder, limit)
+        def read(txn: ReadTransaction) -> TrashAnswer:
+            key = (digest_of(txn.table.db), folder, limit)
             if self._listed is None or self._listed[0] != key:
-                self._listed = (key, add_up(looking))
+                self._listed = (key, add_up(txn))
             return self._listed[1]
 
-        def add_up(looking: ReadTransaction) -> TrashAnswer:
-            policies, lines, size_bytes = Policies(looking.table), [], looking.trash_bytes()
-            for each in looking.deleted(folder, limit):
+        def add_up(txn: ReadTransaction) -> TrashAnswer:
+            policies, lines, size_bytes = Policies(txn.table), [], txn.trash_bytes()
+            for each in txn.deleted(folder, limit):
                 until_ms = _kept_until(policies, each.path, each.deleted_ms, each.until_ms)
                 lines.append(
                     DeletedLine(each.path, each.is_folder, each.file_count, each.size_bytes, each.deleted_ms, until_ms)
                 )
-            folder_bytes = retention.usage(looking.table, folder)[1] if folder else size_bytes
+            folder_bytes = retention.usage(txn.table, folder)[1] if folder else size_bytes
             return TrashAnswer(folder, tuple(lines), size_bytes, folder_bytes)
 
         return await self._namespace.look(read)
@@ -92,9 +92,9 @@ class History:
                 lambda names: (totals.shown_totals(names.table, path), totals.keep_times(names.table, path))
             )
 
-        def work(writing: WriteBatch) -> int:
-            (writing.erase if for_good else writing.delete)(path)
-            return writing.clock
+        def work(batch: WriteBatch) -> int:
+            (batch.erase if for_good else batch.delete)(path)
+            return batch.clock
 
         removed_ms = await self._namespace.remove(work)
         freed = await self._namespace.former_names.free(path, removed_ms) if for_good else (0, 0)
@@ -158,11 +158,11 @@ class History:
     async def empty_trash(self, path: str) -> RemovedAnswer:
         path = await self._namespace.reader.resolve(path, with_trash=True)
 
-        def work(writing: WriteBatch) -> tuple[RemovedAnswer, int]:
-            trash_summary.note_trash(writing.table, path)
-            count = writing.empty_trash(path)
-            size_bytes = trash_summary.freed_bytes(writing.table)
-            return RemovedAnswer(path, count, size_bytes, is_for_good=True, keep_seconds=(0,)), writing.clock
+        def work(batch: WriteBatch) -> tuple[RemovedAnswer, int]:
+            trash_summary.note_trash(batch.table, path)
+            count = batch.empty_trash(path)
+            size_bytes = trash_summary.freed_bytes(batch.table)
+            return RemovedAnswer(path, count, size_bytes, is_for_good=True, keep_seconds=(0,)), batch.clock
 
         if not await self._namespace.look(
             lambda names: (

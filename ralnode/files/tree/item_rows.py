@@ -29,9 +29,9 @@ def checked_facts(facts: Facts) -> bytes:
         raise UsageError(f"{error}. Nothing was changed") from None
 
 
-def require_item(writing: WriteBatch, path: str) -> Item:
+def require_item(batch: WriteBatch, path: str) -> Item:
     """Return the item at a path during a change. Raises NotFoundError."""
-    found = item_at(ReadTransaction(writing.table), path)
+    found = item_at(ReadTransaction(batch.table), path)
     if found is None:
         raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")
     return found
@@ -42,27 +42,27 @@ def check_condition(there: Item | None, path: str, only_if: Condition) -> None:
         raise ChangedError(f"something else is at {path} than expected. Nothing was changed")
 
 
-def item_at(looking: ReadTransaction, path: str) -> Item | None:
-    seen = None if path.startswith(HIDDEN) else looking.stat(path)
-    return _shown(looking, seen) if seen is not None else None
+def item_at(txn: ReadTransaction, path: str) -> Item | None:
+    seen = None if path.startswith(HIDDEN) else txn.stat(path)
+    return _shown(txn, seen) if seen is not None else None
 
 
-def list_items(looking: ReadTransaction, folder: str, start: str, limit: int) -> Sequence[Item]:
+def list_items(txn: ReadTransaction, folder: str, start: str, limit: int) -> Sequence[Item]:
     found: list[Item] = []
     while len(found) < limit:
-        page = looking.page(folder, start, limit)
-        found += [item for seen in page if (item := _shown(looking, seen)) is not None]
+        page = txn.page(folder, start, limit)
+        found += [item for seen in page if (item := _shown(txn, seen)) is not None]
         if len(page) < limit:
             break
         start = page[-1].name + ("0" if page[-1].is_folder else "\x01")  # "0" comes after "/"
     return found[:limit]
 
 
-def _shown(looking: ReadTransaction, seen: DirEntry) -> Item | None:
+def _shown(txn: ReadTransaction, seen: DirEntry) -> Item | None:
     """Convert an entry; return None for a symbolic link, which gateways do not show."""
     if seen.row is not None and seen.row.content.kind is Kind.LINK:
         return None
-    if is_vacant(looking.table, seen.path, seen.row):
+    if is_vacant(txn.table, seen.path, seen.row):
         return Item(seen.path, is_folder=True, is_vacant=True)
     return item_of(seen.path, seen.row)
 
@@ -79,9 +79,9 @@ def item_of(path: str, row: Row | None) -> Item:
     return Item(path, False, row.content.size_bytes, facts, row.content.root, version_of(first), written_ms=born)
 
 
-def version_rows(looking: ReadTransaction, path: str) -> dict[str, Row]:
+def version_rows(txn: ReadTransaction, path: str) -> dict[str, Row]:
     """Return the versions of a file that gateways may read, by their ids, newest first."""
-    rows = () if path.startswith(HIDDEN) else visible(looking.table, looking.versions_at(path))
+    rows = () if path.startswith(HIDDEN) else visible(txn.table, txn.versions_at(path))
     return {version_of(original_of(row).id): row for row in rows}
 
 

@@ -35,22 +35,22 @@ class NameFinder:
         top, time_ms = await self.locate(reference)
         time_ms, place = resumed(top.path, time_ms, start)
         walk = Walk(top.path, place, search.depth)
-        return await self._namespace.look(lambda looking: _find(looking, top, time_ms, walk, search, limit))
+        return await self._namespace.look(lambda txn: _find(txn, top, time_ms, walk, search, limit))
 
     async def usage(self, reference: str, depth: int = 1, start: str = "") -> UsagePage:
         top, time_ms = await self.locate(reference)
         time_ms, place = resumed(top.path, time_ms, start)
 
-        def step(looking: ReadTransaction) -> UsagePage:
+        def step(txn: ReadTransaction) -> UsagePage:
             found: Totals = {}
             following = ""
             if top.row is None or top.row.content.kind is Kind.FOLDER:
-                view, walk = view_of(looking, time_ms), Walk(top.path, place)
+                view, walk = view_of(txn, time_ms), Walk(top.path, place)
                 following, _ = paged_walk.count_step(view, walk, found, depth, paged_walk.STEP_NAMES_MAX)
             else:
                 found[top.path] = (1, top.row.content.size_bytes)
             folders = tuple(FolderSize(path, *each) for path, each in found.items())
-            trash = _trash_bytes(looking, top.path) if time_ms is None and not start else 0
+            trash = _trash_bytes(txn, top.path) if time_ms is None and not start else 0
             return UsagePage(top.path, time_ms, folders, trash, next_of(time_ms, following))
 
         return await self._namespace.look(step)
@@ -59,8 +59,8 @@ class NameFinder:
         found: Totals = {}
         waiting = [Walk(path) for path in set(paths)]
 
-        def step(looking: ReadTransaction) -> None:
-            view, work_left = view_of(looking, time_ms), paged_walk.STEP_NAMES_MAX
+        def step(txn: ReadTransaction) -> None:
+            view, work_left = view_of(txn, time_ms), paged_walk.STEP_NAMES_MAX
             while waiting and work_left > 0:
                 walk = waiting.pop()
                 place, work = paged_walk.count_step(view, walk, found, 0, work_left)
@@ -72,7 +72,7 @@ class NameFinder:
         return {path: FolderSize(path, *each) for path, each in found.items()}
 
     async def count_later(self, path: str, time_ms: int) -> int:
-        return await self._namespace.look(lambda looking: totals.later_count(looking.table, path, time_ms))
+        return await self._namespace.look(lambda txn: totals.later_count(txn.table, path, time_ms))
 
     async def locate(self, reference: str) -> tuple[DirEntry, int | None]:
         """Return what `PATH` or `PATH@TIME` names, and that time. What exists as it is written goes first."""
@@ -86,7 +86,7 @@ class NameFinder:
             raise await self._missing(path)
         name, _, when = typed.rpartition("@")
         path, time_ms = await reader.resolve(name.rstrip("/"), with_trash=True), parse_time(when, self._now().unix_ms)
-        if seen := await self._namespace.look(lambda looking: view_of(looking, time_ms).stat(path)):
+        if seen := await self._namespace.look(lambda txn: view_of(txn, time_ms).stat(path)):
             return seen, time_ms
         raise NotFoundError(
             f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path_argument(path)}"
@@ -120,14 +120,14 @@ def next_of(time_ms: int | None, place: str) -> str:
     return f"{'' if time_ms is None else time_ms}:{place}" if place else ""
 
 
-def _trash_bytes(looking: ReadTransaction, path: str) -> int:
-    return retention.usage(looking.table, path)[1] if path else looking.trash_bytes()
+def _trash_bytes(txn: ReadTransaction, path: str) -> int:
+    return retention.usage(txn.table, path)[1] if path else txn.trash_bytes()
 
 
 def _find(
-    looking: ReadTransaction, top: DirEntry, time_ms: int | None, walk: Walk, search: Search, limit: int
+    txn: ReadTransaction, top: DirEntry, time_ms: int | None, walk: Walk, search: Search, limit: int
 ) -> FoundPage:
-    view, pattern, unopened = view_of(looking, time_ms), Pattern(search.pattern), list[str]()
+    view, pattern, unopened = view_of(txn, time_ms), Pattern(search.pattern), list[str]()
 
     def note_unopened(stretch: Stretch) -> None:
         unopened.extend(path for path, kind, _ in view.folder_rows(stretch) if kind == Kind.DAG and walk.is_read(path))

@@ -200,8 +200,8 @@ class NodeTree:
         item = await self.stat(path)
         data = checked_facts(complete_facts(self._now(), Facts(facts.mtime_ms) if item.is_folder else facts))
 
-        def work(writing: WriteBatch) -> Item:
-            before, row = require_item(writing, path), writing.table.shown_at(path)
+        def work(batch: WriteBatch) -> Item:
+            before, row = require_item(batch, path), batch.table.shown_at(path)
             if before.is_folder != item.is_folder:
                 raise ChangedError(f"{path} has been replaced meanwhile. Nothing was changed")
             etag = facts.etag or before.facts.etag
@@ -213,8 +213,8 @@ class NodeTree:
             )
             if item.is_folder or facts.mode is None:
                 changed = inherit_mode(changed, row)
-            writing.put(path, row.content if row is not None else _FOLDER, changed)
-            return require_item(writing, path)
+            batch.put(path, row.content if row is not None else _FOLDER, changed)
+            return require_item(batch, path)
 
         return await self._namespace.change(work)
 
@@ -222,16 +222,16 @@ class NodeTree:
         await self._namespace.prepare(path)
         data = checked_facts(complete_facts(self._now(), NO_FACTS))
 
-        def work(writing: WriteBatch) -> Item:
-            writing.check_name(path)
-            there = item_at(ReadTransaction(writing.table), path)
+        def work(batch: WriteBatch) -> Item:
+            batch.check_name(path)
+            there = item_at(ReadTransaction(batch.table), path)
             if there is None:
-                writing.put(path, _FOLDER, data)
+                batch.put(path, _FOLDER, data)
             elif not there.is_folder:
                 raise OccupiedError(f"{path} is a file. Nothing was changed")
-            elif folders.is_implied(row := writing.table.shown_at(path)):
-                writing.put(path, _FOLDER, inherit_mode(data, row))
-            return require_item(writing, path)
+            elif folders.is_implied(row := batch.table.shown_at(path)):
+                batch.put(path, _FOLDER, inherit_mode(data, row))
+            return require_item(batch, path)
 
         return await self._namespace.change(work)
 
@@ -243,14 +243,14 @@ class NodeTree:
     async def delete(self, path: str, only_if: Condition = ANY, *, with_content: bool = True) -> None:
         await self.stat(path)
 
-        def work(writing: WriteBatch) -> None:
-            check_condition(require_item(writing, path), path, only_if)
-            row = writing.table.shown_at(path)
+        def work(batch: WriteBatch) -> None:
+            check_condition(require_item(batch, path), path, only_if)
+            row = batch.table.shown_at(path)
             if not with_content and (
-                folders.has_content(writing.table, path) or (row is not None and row.content.kind is Kind.DAG)
+                folders.has_content(batch.table, path) or (row is not None and row.content.kind is Kind.DAG)
             ):
                 raise NotEmptyError(f"{path} is not empty. Nothing was changed")
-            writing.delete(path)
+            batch.delete(path)
 
         await self._namespace.remove(work)
 
@@ -273,20 +273,20 @@ class NodeTree:
             row = version_rows(names, source.path).get(source.version) if names.table.exists(new) else None
             return [(new, row)] if row else []
 
-        def work(writing: WriteBatch) -> tuple[Item, Root]:
-            _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
+        def work(batch: WriteBatch) -> tuple[Item, Root]:
+            _make_free(batch, new, only_if, is_folder=source.is_folder, replaces=replaces)
             if source.is_folder:
-                _copy_folder(writing, source.path, new, is_deep=is_deep)
-                return require_item(writing, new), b""
-            row = version_rows(ReadTransaction(writing.table), source.path).get(source.version)
+                _copy_folder(batch, source.path, new, is_deep=is_deep)
+                return require_item(batch, new), b""
+            row = version_rows(ReadTransaction(batch.table), source.path).get(source.version)
             if row is None:
                 raise NotFoundError(f"this version of {source.path} is not kept any more. Nothing was changed")
             copied = row.facts if data is None else data
             if facts is None or facts.mode is None:
-                copied = keep_private(inherit_mode(copied, row), Kind.FILE, writing.table.shown_at(new))
-            writing.put(new, row.content, copied, is_new=True)
-            is_there = writing.table.shown_at(source.path) == row
-            return require_item(writing, new), b"" if is_there else row.content.root
+                copied = keep_private(inherit_mode(copied, row), Kind.FILE, batch.table.shown_at(new))
+            batch.put(new, row.content, copied, is_new=True)
+            is_there = batch.table.shown_at(source.path) == row
+            return require_item(batch, new), b"" if is_there else row.content.root
 
         async with self._contents.syncing(new):
             await self._namespace.replacements.check_copy(sources)
@@ -300,13 +300,13 @@ class NodeTree:
         await self._namespace.prepare(new)
         await self._namespace.replacements.check_move(old, new)
 
-        def work(writing: WriteBatch) -> Item:
-            _make_free(writing, new, only_if, is_folder=source.is_folder, replaces=replaces)
-            replaced = writing.table.shown_at(new)
-            writing.move(old, new, may_shorten=False)
-            if replaced and (row := writing.table.shown_at(new)):  # editors save by moving a new file over the old one
-                writing.put(new, row.content, keep_private(row.facts, row.content.kind, replaced), keeps=True)
-            return require_item(writing, new)
+        def work(batch: WriteBatch) -> Item:
+            _make_free(batch, new, only_if, is_folder=source.is_folder, replaces=replaces)
+            replaced = batch.table.shown_at(new)
+            batch.move(old, new, may_shorten=False)
+            if replaced and (row := batch.table.shown_at(new)):  # editors save by moving a new file over the old one
+                batch.put(new, row.content, keep_private(row.facts, row.content.kind, replaced), keeps=True)
+            return require_item(batch, new)
 
         async with self._contents.syncing(new):
             return await self._namespace.change(work)
@@ -328,14 +328,14 @@ class NodeTree:
         if replaces:
             await self._namespace.replacements.check_move(old, new)
 
-        def work(writing: WriteBatch) -> MovedAnswer:
-            if not replaces and writing.table.exists(new):
+        def work(batch: WriteBatch) -> MovedAnswer:
+            if not replaces and batch.table.exists(new):
                 raise RefusedError(f"{new} is there already. Nothing was changed. To replace it: ralnode mv --replace")
-            tails = {"", *(path[len(top) :] for top in (old, new) for path in writing.policies.within(top))}
-            before = _copies_at(writing, old, tails)
-            counts = totals.counts_by_nearest(writing.table, (old + tail for tail in tails), "r.root != x''")
-            writing.move(old, new)
-            after = _copies_at(writing, new, tails)
+            tails = {"", *(path[len(top) :] for top in (old, new) for path in batch.policies.within(top))}
+            before = _copies_at(batch, old, tails)
+            counts = totals.counts_by_nearest(batch.table, (old + tail for tail in tails), "r.root != x''")
+            batch.move(old, new)
+            after = _copies_at(batch, new, tails)
             fewer = [(counts[old + tail], before[tail], after[tail]) for tail in tails if after[tail] < before[tail]]
             return MovedAnswer(old, new, _fewer_copies(new, [each for each in fewer if each[0]]))
 
@@ -346,9 +346,9 @@ class NodeTree:
 # --- within a transaction ---------------------------------------------------------------------------------------------
 
 
-def _copies_at(writing: WriteBatch, path: str, tails: set[str]) -> dict[str, int]:
+def _copies_at(batch: WriteBatch, path: str, tails: set[str]) -> dict[str, int]:
     """Return the wanted copies at a path with each of these endings."""
-    policies, top = writing.policies, writing.table.shown_at(path)
+    policies, top = batch.policies, batch.table.shown_at(path)
     own = top.path if top else path  # files that stand beside each other share their settings
     inherited = policies.for_write(path, default_copies=0).copies
     return {tail: policies.at(own + tail, inherited).copies for tail in tails}
@@ -365,26 +365,26 @@ def _fewer_copies(path: str, fewer: Sequence[tuple[int, int, int]]) -> str:
     )
 
 
-def _make_free(writing: WriteBatch, path: str, only_if: Condition, *, is_folder: bool, replaces: bool) -> None:
+def _make_free(batch: WriteBatch, path: str, only_if: Condition, *, is_folder: bool, replaces: bool) -> None:
     """Clear the target of a copy or move. A file replaces a file; anything else needs `replaces`."""
-    writing.check_name(path)
-    there = item_at(ReadTransaction(writing.table), path)
+    batch.check_name(path)
+    there = item_at(ReadTransaction(batch.table), path)
     check_condition(there, path, only_if)
     if there is not None and (there.is_folder or is_folder):
         if not (replaces or there.is_vacant):
             raise OccupiedError(f"{path} is there already. Nothing was changed")
-        writing.delete(path)
+        batch.delete(path)
 
 
-def _copy_folder(writing: WriteBatch, old: str, new: str, *, is_deep: bool) -> None:
+def _copy_folder(batch: WriteBatch, old: str, new: str, *, is_deep: bool) -> None:
     if new == old or new.startswith(old + "/"):
         raise RefusedError(f"{old} cannot be copied into itself. Nothing was changed")
-    require_item(writing, old)
-    top, below = writing.table.shown_at(old), writing.seen_below(old) if is_deep else []
+    require_item(batch, old)
+    top, below = batch.table.shown_at(old), batch.seen_below(old) if is_deep else []
     is_whole = top is not None and (is_deep or top.content.kind is Kind.FOLDER)
-    writing.put(new, top.content if top is not None and is_whole else _FOLDER, top.facts if top is not None else b"")
+    batch.put(new, top.content if top is not None and is_whole else _FOLDER, top.facts if top is not None else b"")
     for path, row in below:
-        writing.put(new + path[len(old) :], row.content, row.facts)
+        batch.put(new + path[len(old) :], row.content, row.facts)
 
 
 # --- pieces -----------------------------------------------------------------------------------------------------------

@@ -40,14 +40,14 @@ class PathPolicies:
 
     async def at(self, path: str) -> Policy:
         """Return the policy in force at a path, whether or not anything is there yet."""
-        return await self._namespace.look(lambda looking: Policies(looking.table).for_write(path, self._default_copies))
+        return await self._namespace.look(lambda txn: Policies(txn.table).for_write(path, self._default_copies))
 
     async def describe(self, path: str) -> PolicyAnswer:
         path = await self._namespace.reader.resolve(path)
 
-        def read(looking: ReadTransaction) -> PolicyAnswer:
-            table, policies = looking.table, Policies(looking.table)
-            own = _settings_path(looking, path)
+        def read(txn: ReadTransaction) -> PolicyAnswer:
+            table, policies = txn.table, Policies(txn.table)
+            own = _settings_path(txn, path)
             quotas = tuple(
                 QuotaUse(folder, settings["quota_bytes"], *retention.usage(table, folder))
                 for folder, settings in reversed(policies.along(own).items())
@@ -99,13 +99,13 @@ class PathPolicies:
         await self._check_honoured(path, change)
         await self._namespace.prepare(path)
 
-        def work(writing: WriteBatch) -> None:
-            if not writing.table.exists(path):
+        def work(batch: WriteBatch) -> None:
+            if not batch.table.exists(path):
                 if not (makes_folder or has_key):
                     raise NotFoundError(f"there is no file or folder {path[:200]!r} any more. Nothing was changed")
-                with writing.without_name_charge():  # or the quota of a deleted folder could not be raised
-                    writing.put(path, Content(Kind.FOLDER))
-            writing.set_policy(path, change)
+                with batch.without_name_charge():  # or the quota of a deleted folder could not be raised
+                    batch.put(path, Content(Kind.FOLDER))
+            batch.set_policy(path, change)
 
         await self._namespace.change(work)
         if change.get("sync"):  # or a write through another machine would not wait yet
@@ -136,22 +136,22 @@ def _check(path: str, change: PolicyChange) -> None:
     check_policy_change(change)
 
 
-def _settings_path(looking: ReadTransaction, path: str) -> str:
+def _settings_path(txn: ReadTransaction, path: str) -> str:
     """Return the path that holds a path's settings: conflicting versions of a file share those of its plain name."""
-    row = looking.table.shown_at(path)
+    row = txn.table.shown_at(path)
     return row.path if row else path
 
 
-def _expiring(looking: ReadTransaction, path: str, keep_seconds: int | None, now_ms: int) -> PolicyPreview:
+def _expiring(txn: ReadTransaction, path: str, keep_seconds: int | None, now_ms: int) -> PolicyPreview:
     """Count the trash that is older than a new `keep`. Rows whose content is in a present file, as after a move, lose nothing."""
-    policies, path = Policies(looking.table), _settings_path(looking, path)
+    policies, path = Policies(txn.table), _settings_path(txn, path)
     if keep_seconds is None:
         keep_seconds = policies.at(split(path)[0]).keep_seconds
         if keep_seconds * 1000 >= DAY_MS:  # inheriting changes no dates; only `retention.overdue` goes by the setting
             return PolicyPreview()
     where, values = within(path)
-    since_ms = max(now_ms, looking.table.value("clock")) - keep_seconds * 1000
-    older = looking.table.rows(
+    since_ms = max(now_ms, txn.table.value("clock")) - keep_seconds * 1000
+    older = txn.table.rows(
         f"{retention.ENDED} AND r.ended <= :since AND {where} AND NOT {retention.HAS_PRESENT_CONTENT}",
         since=since_ms,
         **values,

@@ -62,9 +62,9 @@ class SharedLinks:
         """List the links that have not ended, each with whether its file or folder is still there."""
         pool, now_ms = self._pool(), self._now().unix_ms
 
-        def question(looking: ReadTransaction) -> list[tuple[SharedLink, bool]]:
-            live = (each for each in rows.links_in(looking) if rows.is_live(each, pool, now_ms))
-            return [(each, rows.find_through(looking, each) is not None) for each in live]
+        def question(txn: ReadTransaction) -> list[tuple[SharedLink, bool]]:
+            live = (each for each in rows.links_in(txn) if rows.is_live(each, pool, now_ms))
+            return [(each, rows.find_through(txn, each) is not None) for each in live]
 
         return await self._namespace.look(question)
 
@@ -92,13 +92,13 @@ class SharedLinks:
             raise NotFoundError(_NOTHING)
         return _confined(opened)
 
-    def _find(self, looking: ReadTransaction, digest: str, rest: str) -> tuple[SharedLink, Found]:
-        link = rows.link_with_id(looking, digest[:ID_CHARS])
+    def _find(self, txn: ReadTransaction, digest: str, rest: str) -> tuple[SharedLink, Found]:
+        link = rows.link_with_id(txn, digest[:ID_CHARS])
         if (
             link is None
             or not hmac.compare_digest(link.digest.encode(), digest.encode())
             or not rows.is_live(link, self._pool(), self._now().unix_ms)
-            or (found := rows.find_through(looking, link, rest)) is None
+            or (found := rows.find_through(txn, link, rest)) is None
         ):
             raise NotFoundError(_NOTHING)
         return link, found

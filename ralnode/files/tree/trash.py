@@ -73,10 +73,8 @@ class Trash:
                 await self._namespace_db.run_expiry_task(task)
             self._expiry.done(self._engine.files, dates)
         await self.release_holds()
-        if await self._namespace_db.look(lambda looking: retention.overdue(looking.table, now.unix_ms)):
-            await self._namespace_db.remove(
-                lambda writing: writing.evict(retention.overdue(writing.table, now.unix_ms))
-            )
+        if await self._namespace_db.look(lambda txn: retention.overdue(txn.table, now.unix_ms)):
+            await self._namespace_db.remove(lambda batch: batch.evict(retention.overdue(batch.table, now.unix_ms)))
 
     async def wait_for_release(self, path: str) -> None:
         """Look, and go on for some seconds while a version of this file is held and peers may be copying the next."""
@@ -90,7 +88,7 @@ class Trash:
 
     async def release_holds(self) -> None:
         """Release the versions whose successors have as many copies as the members, online or not, allow."""
-        holds = await self._namespace_db.look(lambda looking: retention.holds(looking.table))
+        holds = await self._namespace_db.look(lambda txn: retention.holds(txn.table))
         if not holds:
             return
         engine = self._engine
@@ -104,7 +102,7 @@ class Trash:
             {root: copies for root, copies in wanted.items() if copies <= count(engine.live())}
         )
         if rows := [row for hold in holds for row in hold.released_by(confirmed)]:
-            await self._namespace_db.remove(lambda writing: writing.release(rows))
+            await self._namespace_db.remove(lambda batch: batch.release(rows))
 
     async def reclaimable_bytes(self, path: str = "") -> int:
         """Return the most that `make_room` could free now for a write to this path."""
@@ -126,10 +124,10 @@ class Trash:
                 return False
             chosen, now_ms = {victim.root for victim in victims[:count]}, self._clock().unix_ms
 
-            def evict(writing: WriteBatch) -> bool:
-                still = [each for each in retention.victims(writing.table, now_ms, path) if each.root in chosen]
+            def evict(batch: WriteBatch) -> bool:
+                still = [each for each in retention.victims(batch.table, now_ms, path) if each.root in chosen]
                 if len(still) == len(chosen):  # else one was brought back, or given a `keep`, meanwhile
-                    writing.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
+                    batch.evict([row for victim in still for row in victim.rows], room_for=path or "copies of files")
                 return len(still) == len(chosen)
 
             if is_evicted := await self._namespace_db.remove(evict):
@@ -140,7 +138,7 @@ class Trash:
         """Raise QuotaError if new content of this size could not be named `path`. Nothing goes before it is named."""
         content = Content(Kind.FILE, size_bytes=size_bytes)
         await self._namespace_db.change(
-            lambda writing: retention.room_in_quotas(writing.table, writing.policies, path, content, writing.clock)
+            lambda batch: retention.room_in_quotas(batch.table, batch.policies, path, content, batch.clock)
         )
 
     async def advice(self) -> str:
@@ -148,7 +146,7 @@ class Trash:
         files = self._engine.files
         if files.trash_bytes and self._advised_turn != files.turn:
             turn = files.turn
-            roots = await self._namespace_db.look(lambda looking: retention.largest_trash(looking.table, _ADVISED_MAX))
+            roots = await self._namespace_db.look(lambda txn: retention.largest_trash(txn.table, _ADVISED_MAX))
             sizes = [source.size_bytes if (source := files.get(root)) else None for root in roots]
             if None in sizes or not self._engine.is_listed():
                 return retention.trash_advice(files.trash_bytes)
@@ -162,7 +160,7 @@ class Trash:
             return []
         if self._engine.is_freeing_paused:  # the trash would go without freeing any room
             return []
-        return await self._namespace_db.look(lambda looking: retention.victims(looking.table, now.unix_ms, path))
+        return await self._namespace_db.look(lambda txn: retention.victims(txn.table, now.unix_ms, path))
 
     def _freed_by(self, victims: Sequence[retention.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
         made = self._engine.made

@@ -39,10 +39,10 @@ class FileVersions:
         return _version(path, step) if step else None
 
     async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion | None:
-        def work(writing: WriteBatch) -> FileVersion | None:
+        def work(batch: WriteBatch) -> FileVersion | None:
             if only_if != ANY:
-                check_condition(item_at(ReadTransaction(writing.table), path), path, only_if)
-            step = version_delete.add_deletion(writing, path)
+                check_condition(item_at(ReadTransaction(batch.table), path), path, only_if)
+            step = version_delete.add_deletion(batch, path)
             return _version(path, step) if step else None
 
         await self._namespace.prepare(path)
@@ -52,10 +52,10 @@ class FileVersions:
         def is_chosen(step: Step) -> bool:
             return _id(step) in versions
 
-        def work(writing: WriteBatch) -> tuple[Sequence[FileVersion], bytes, bool]:
-            earlier = version_delete.successor(timeline(writing.table, path), is_chosen)
-            found = [_version(path, step) for step in version_delete.delete_versions(writing, path, is_chosen)]
-            return found, earlier.content.root if earlier else b"", writing.policies.at(path).sync
+        def work(batch: WriteBatch) -> tuple[Sequence[FileVersion], bytes, bool]:
+            earlier = version_delete.successor(timeline(batch.table, path), is_chosen)
+            found = [_version(path, step) for step in version_delete.delete_versions(batch, path, is_chosen)]
+            return found, earlier.content.root if earlier else b"", batch.policies.at(path).sync
 
         await self._namespace.prepare(path)
         steps = await self._namespace.look(lambda names: timeline(names.table, path))

@@ -102,11 +102,11 @@ class GroupCommit:
             )
 
 
-def _name_all(names: Sequence[Callable[[WriteBatch], Any]], writing: WriteBatch) -> list[Any]:
+def _name_all(names: Sequence[Callable[[WriteBatch], Any]], batch: WriteBatch) -> list[Any]:
     results: list[Any] = []
     for name in names:
         try:
-            results.append(name(writing))
+            results.append(name(batch))
         except (BadNameError, ChangedError, OccupiedError, QuotaError, NeedsTransactionError) as error:
             results.append(error)
     return results

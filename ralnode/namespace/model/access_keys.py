@@ -27,18 +27,18 @@ def keys_in(table: Table) -> dict[str, GivenKey]:
     return found
 
 
-def add_key(writing: WriteBatch, name: str, key: GivenKey) -> None:
+def add_key(batch: WriteBatch, name: str, key: GivenKey) -> None:
     """Raises RefusedError."""
-    there = keys_in(writing.table)
+    there = keys_in(batch.table)
     if name in there:
         raise RefusedError(f"there is a key {name!r} already. Nothing was changed. To replace it, remove it first")
     if len(there) >= KEYS_MAX:
         raise RefusedError(f"there are {KEYS_MAX} keys already; remove one first. Nothing was changed")
-    writing.put(joined(KEYS, name), Content(Kind.FOLDER), encode_facts(Facts(meta=key._asdict())))
+    batch.put(joined(KEYS, name), Content(Kind.FOLDER), encode_facts(Facts(meta=key._asdict())))
 
 
-def remove_key(writing: WriteBatch, name: str) -> None:
+def remove_key(batch: WriteBatch, name: str) -> None:
     """Raises NotFoundError."""
-    if name not in keys_in(writing.table):
+    if name not in keys_in(batch.table):
         raise NotFoundError(f"there is no key {name[:80]!r}; see: ralnode key list")
-    writing.delete(joined(KEYS, name))
+    batch.delete(joined(KEYS, name))

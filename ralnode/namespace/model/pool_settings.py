@@ -24,25 +24,25 @@ VALUE_BYTES_MAX: Final = 2000
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 
 
-def read_settings(looking: ReadTransaction, owner: str) -> dict[str, str]:
+def read_settings(txn: ReadTransaction, owner: str) -> dict[str, str]:
     """Return the values of one owner by key. Raises UsageError for a name that no owner can have."""
-    rows = looking.files_in(_folder(owner))
+    rows = txn.files_in(_folder(owner))
     metas = {key: decode_facts(row.facts).meta for key, row in rows.items()}
     return {key: meta["value"] for key, meta in metas.items() if "value" in meta}
 
 
-def write_settings(writing: WriteBatch, owner: str, changes: Mapping[str, str | None]) -> None:
+def write_settings(batch: WriteBatch, owner: str, changes: Mapping[str, str | None]) -> None:
     """Set values, and delete the keys whose value is None. Raises UsageError or RefusedError before any change."""
     folder = _folder(owner)
-    there = ReadTransaction(writing.table).files_in(folder).keys()
+    there = ReadTransaction(batch.table).files_in(folder).keys()
     facts = {_checked(key): _facts(value) for key, value in changes.items() if value is not None}
     deleted = (changes.keys() - facts.keys()) & there
     if facts.keys() - there and len((there | facts.keys()) - deleted) > SETTINGS_MAX:
         raise RefusedError(f"{owner} cannot have more than {SETTINGS_MAX} settings. Nothing was changed")
     for key in sorted(deleted):
-        writing.delete(joined(folder, key))
+        batch.delete(joined(folder, key))
     for key, each in facts.items():
-        writing.put(joined(folder, key), Content(Kind.FOLDER), each)
+        batch.put(joined(folder, key), Content(Kind.FOLDER), each)
 
 
 def _folder(owner: str) -> str:

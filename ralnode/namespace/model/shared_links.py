@@ -61,14 +61,14 @@ class Found:
         return f"{root.hex()} {len(self.rest)}" if root else ""
 
 
-def links_in(looking: ReadTransaction) -> list[SharedLink]:
+def links_in(txn: ReadTransaction) -> list[SharedLink]:
     """List the links, expired ones too, oldest first."""
-    rows = sorted(looking.files_in(LINKS).values(), key=lambda row: row.born)
+    rows = sorted(txn.files_in(LINKS).values(), key=lambda row: row.born)
     return [link for link in map(_link_of, rows) if link is not None]
 
 
-def link_with_id(looking: ReadTransaction, link_id: str) -> SharedLink | None:
-    row = looking.table.shown_at(joined(LINKS, link_id))
+def link_with_id(txn: ReadTransaction, link_id: str) -> SharedLink | None:
+    row = txn.table.shown_at(joined(LINKS, link_id))
     return None if row is None else _link_of(row)
 
 
@@ -86,33 +86,33 @@ def _link_of(row: Row) -> SharedLink | None:
     return None
 
 
-def add_link(writing: WriteBatch, asked: SharedLink) -> SharedLink:
+def add_link(batch: WriteBatch, asked: SharedLink) -> SharedLink:
     """Bind a link to what is at its path now, and drop those that have ended. Raises NotFoundError, RefusedError."""
-    looking = ReadTransaction(writing.table)
-    found = _find(looking, asked.path)
+    txn = ReadTransaction(batch.table)
+    found = _find(txn, asked.path)
     if found is None:
         raise NotFoundError(f"there is no file or folder {asked.path[:200]!r} any more. Nothing was changed")
-    live = {each.id for each in links_in(looking) if is_live(each, asked.pool, asked.created_unix_ms)}
+    live = {each.id for each in links_in(txn) if is_live(each, asked.pool, asked.created_unix_ms)}
     if len(live) >= LINKS_MAX:
         raise RefusedError(f"there are {LINKS_MAX:,} links already; remove one first. Nothing was changed")
-    link = replace(asked, content=found.content, latest_ms=_latest_births(looking, found.entry))
-    facts = _facts_of(link, writing.clock)
-    ages = writing.table.ages(asked.created_unix_ms)  # a clock that is ahead must not delete links
+    link = replace(asked, content=found.content, latest_ms=_latest_births(txn, found.entry))
+    facts = _facts_of(link, batch.clock)
+    ages = batch.table.ages(asked.created_unix_ms)  # a clock that is ahead must not delete links
     live |= {
         each.id
-        for each in links_in(looking)
+        for each in links_in(txn)
         if each.pool == asked.pool
         and each.created_unix_ms > ages.date_before(each.expires_unix_ms - each.created_unix_ms)
     }
-    for name in sorted(looking.files_in(LINKS).keys() - live):
-        writing.delete(joined(LINKS, name))
-    writing.put(joined(LINKS, link.id), Content(Kind.FOLDER), facts)
+    for name in sorted(txn.files_in(LINKS).keys() - live):
+        batch.delete(joined(LINKS, name))
+    batch.put(joined(LINKS, link.id), Content(Kind.FOLDER), facts)
     return link
 
 
-def _latest_births(looking: ReadTransaction, entry: DirEntry) -> dict[str, int]:
+def _latest_births(txn: ReadTransaction, entry: DirEntry) -> dict[str, int]:
     query = f"SELECT max(r.born), {COLUMNS} {_SHOWN_BELOW} GROUP BY r.writer"
-    rows = [looking.table.row(row) for _, *row in looking.table.db.execute(query, {"path": entry.path}).fetchall()]
+    rows = [txn.table.row(row) for _, *row in txn.table.db.execute(query, {"path": entry.path}).fetchall()]
     return {_node_of(row): row.born for row in sorted(filter(None, [*rows, entry.row]), key=lambda row: row.born)}
 
 
@@ -133,12 +133,12 @@ def _facts_of(link: SharedLink, born: int) -> bytes:
         ) from None
 
 
-def remove_link(writing: WriteBatch, link_id: str) -> SharedLink:
+def remove_link(batch: WriteBatch, link_id: str) -> SharedLink:
     """Raises NotFoundError."""
-    link = link_with_id(ReadTransaction(writing.table), link_id)
+    link = link_with_id(ReadTransaction(batch.table), link_id)
     if link is None:
         raise NotFoundError("there is no such link; see: ralnode link list")
-    writing.delete(joined(LINKS, link_id))
+    batch.delete(joined(LINKS, link_id))
     return link
 
 
@@ -146,26 +146,26 @@ def is_live(link: SharedLink, pool: str, now_ms: int) -> bool:
     return link.pool == pool and now_ms < link.expires_unix_ms
 
 
-def find_through(looking: ReadTransaction, link: SharedLink, rest: str = "") -> Found | None:
+def find_through(txn: ReadTransaction, link: SharedLink, rest: str = "") -> Found | None:
     """Return what a link opens at the checked path `rest` below it, if anything."""
-    top = _find(looking, link.path)
+    top = _find(txn, link.path)
     if top is None or top.content != link.content:
         return None
     if top.content:
         return Found(top.entry, "/".join(filter(None, (top.rest, rest))))
-    found = _find(looking, joined(link.path, rest)) if rest else top
-    return found if found is not None and is_shared(looking, link, found.entry) else None
+    found = _find(txn, joined(link.path, rest)) if rest else top
+    return found if found is not None and is_shared(txn, link, found.entry) else None
 
 
-def is_shared(looking: ReadTransaction, link: SharedLink, entry: DirEntry) -> bool:
+def is_shared(txn: ReadTransaction, link: SharedLink, entry: DirEntry) -> bool:
     """Tell whether an entry of a linked folder, or something below it, was there when the link was made."""
     if entry.row is not None and is_shared_row(link, entry.row):
         return True
     if entry.row is not None and entry.row.content.kind is not Kind.FOLDER:
         return False
     values = {"path": entry.path, "latest": max(link.latest_ms.values(), default=0)}
-    with closing(looking.table.db.execute(f"SELECT {COLUMNS} {_SHOWN_BELOW} AND +r.born <= :latest", values)) as rows:
-        return any(is_shared_row(link, looking.table.row(row)) for row in rows)
+    with closing(txn.table.db.execute(f"SELECT {COLUMNS} {_SHOWN_BELOW} AND +r.born <= :latest", values)) as rows:
+        return any(is_shared_row(link, txn.table.row(row)) for row in rows)
 
 
 def is_shared_row(link: SharedLink, row: Row) -> bool:
@@ -173,11 +173,11 @@ def is_shared_row(link: SharedLink, row: Row) -> bool:
     return row.born <= link.latest_ms.get(_node_of(row), -1) and row.content.kind is not Kind.LINK
 
 
-def _find(looking: ReadTransaction, path: str) -> Found | None:
-    if (entry := looking.stat(path)) is not None:
+def _find(txn: ReadTransaction, path: str) -> Found | None:
+    if (entry := txn.stat(path)) is not None:
         return Found(entry)
     for folder in folders_above(path):
-        row = looking.table.shown_at(folder)
+        row = txn.table.shown_at(folder)
         if row is not None and row.content.kind is Kind.DAG:
             return Found(DirEntry(folder, row), path[len(folder) + 1 :])
     return None

@@ -36,21 +36,21 @@ class View:
     _ONCE: ClassVar[str] = ""
     """One row is shown under a name, but several may have had it at a time."""
 
-    def __init__(self, looking: ReadTransaction, time_ms: int = 0) -> None:
-        self._looking = looking
+    def __init__(self, txn: ReadTransaction, time_ms: int = 0) -> None:
+        self._txn = txn
         self._time_ms = time_ms
         self._in_stretch = f"{self._THERE} AND r.parent = :folder AND {self._NAME} > :after AND {self._NAME} <= :last"
 
     def _ask(self, columns: str, where: str, **values: str) -> list[Any]:
         query = f"SELECT {columns} FROM rows r WHERE {where}"
-        return self._looking.table.db.execute(query, {"time": self._time_ms, **values}).fetchall()
+        return self._txn.table.db.execute(query, {"time": self._time_ms, **values}).fetchall()
 
     def stretch(self, folder: str, after: str) -> Stretch:
         """Read the next names. A folder is among them only if it has a row."""
         where = f"{self._THERE} AND r.parent = :folder AND {self._NAME} > :after"
         part = f"SELECT {self._ONCE} {self._NAME} AS name FROM rows r WHERE {where} ORDER BY 1 LIMIT {self.STRETCH_NAMES_MAX}"
         values = {"time": self._time_ms, "folder": folder, "after": after}
-        (names,) = self._looking.table.db.execute(f"SELECT group_concat(name, '/') FROM ({part})", values).fetchone()
+        (names,) = self._txn.table.db.execute(f"SELECT group_concat(name, '/') FROM ({part})", values).fetchone()
         return Stretch(folder, after, sorted(names.split("/")) if names else [])
 
     def subfolder_after(self, folder: str, after: str) -> str:
@@ -74,7 +74,7 @@ class View:
         return any(self._ask("1", f"{self._THERE} AND {each} LIMIT 1", path=path) for each in ranges)
 
     def stat(self, path: str) -> DirEntry | None:
-        return self._looking.stat(path)
+        return self._txn.stat(path)
 
     def matching(self, stretch: Stretch, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
         """Yield the entries whose names match, each with the name of the stretch that it stands at."""
@@ -89,7 +89,7 @@ class View:
             where += f" AND substr(r.name, 1, {len(HIDDEN)}) != '{HIDDEN}'"
         files = f"SELECT {self._ONCE} {self._NAME}, r.root, r.size FROM rows r WHERE {where}"
         query, values = f"SELECT count(*), total(size) FROM ({files})", {"time": self._time_ms, **stretch.values}
-        count, size_bytes = self._looking.table.db.execute(query, values).fetchone()
+        count, size_bytes = self._txn.table.db.execute(query, values).fetchone()
         return count, int(size_bytes)
 
     def folder_rows(self, stretch: Stretch) -> list[tuple[str, int, int]]:
@@ -111,12 +111,12 @@ class PastView(View):
     def stat(self, path: str) -> DirEntry | None:
         if not path or self.has_below(path):
             return DirEntry(path, None)
-        return next((DirEntry(path, row) for row in self._looking.at(path, self._time_ms) if row.path == path), None)
+        return next((DirEntry(path, row) for row in self._txn.at(path, self._time_ms) if row.path == path), None)
 
     def matching(self, stretch: Stretch, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
-        rows = self._looking.table.rows(f"{self._in_stretch} ORDER BY r.name", time=self._time_ms, **stretch.values)
+        rows = self._txn.table.rows(f"{self._in_stretch} ORDER BY r.name", time=self._time_ms, **stretch.values)
         for path, twins in groupby(list(rows), lambda row: row.path):
-            shown = self._looking.shown_then(list(twins), self._time_ms, self._is_taken, is_folder=self.has_below(path))
+            shown = self._txn.shown_then(list(twins), self._time_ms, self._is_taken, is_folder=self.has_below(path))
             entries = (DirEntry(row.path, row) for row in shown)
             yield from ((split(path)[1], seen) for seen in entries if pattern.matches(seen.name))
 
@@ -126,5 +126,5 @@ class PastView(View):
         return bool(self._ask("1", where, folder=folder, name=name)) or self.has_below(path)
 
 
-def view_of(looking: ReadTransaction, time_ms: int | None) -> View:
-    return View(looking) if time_ms is None else PastView(looking, time_ms)
+def view_of(txn: ReadTransaction, time_ms: int | None) -> View:
+    return View(txn) if time_ms is None else PastView(txn, time_ms)

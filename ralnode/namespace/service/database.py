@@ -101,17 +101,17 @@ class NamespaceDb:
             on_failure.callback(self._names.close)
             reader = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
             self._telling = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
-            self._looking, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
+            self._txn, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
             on_failure.pop_all()
         self.judge_ages_by(self._ages)
 
     def judge_ages_by(self, ages: Callable[[int], Ages]) -> None:
         """Set `Table.ages` for all connections, also after a repair. It is called in their threads."""
-        self._ages = self._names.table.ages = self._looking.table.ages = ages
+        self._ages = self._names.table.ages = self._txn.table.ages = ages
 
     def _close_all(self) -> None:
         self._names.close()
-        self._looking.table.close()
+        self._txn.table.close()
         self._telling.close()
         if self._descriptor is not None:
             os.close(self._descriptor)
@@ -373,7 +373,7 @@ class NamespaceDb:
     async def look(self, question: Callable[[ReadTransaction], T]) -> T:
         """Beside changes that are under way, and with all that were answered."""
         async with self._monitor.unless_stalled(_READER):
-            return await self._reading(self._reader, lambda: question(self._looking))
+            return await self._reading(self._reader, lambda: question(self._txn))
 
     async def _reading(self, thread: Workers, work: Callable[[], T]) -> T:
         while not self._is_readable.is_set():

@@ -81,7 +81,7 @@ class FolderDags:
     async def roots(self) -> Sequence[Root]:
         """Of the folders that were made here and can be made again."""
         return await self._namespace_db.look(
-            lambda looking: [r for (r,) in looking.table.db.execute("SELECT DISTINCT root FROM folders")]
+            lambda txn: [r for (r,) in txn.table.db.execute("SELECT DISTINCT root FROM folders")]
         )
 
     # --- for those who ask for blocks -------------------------------------------------------------------------------
@@ -134,25 +134,25 @@ class FolderDags:
 # --- what is in a folder ----------------------------------------------------------------------------------------------
 
 
-def _now(looking: ReadTransaction, path: str) -> tuple[int, list[_Entry]]:
+def _now(txn: ReadTransaction, path: str) -> tuple[int, list[_Entry]]:
     """(the time in the table's clock, what is there)."""
-    looking.table.db.execute("BEGIN")  # both of one moment
+    txn.table.db.execute("BEGIN")  # both of one moment
     try:
-        return looking.table.value("clock"), _entries(looking, path, "r.shown", "r.shown IS NOT NULL")
+        return txn.table.value("clock"), _entries(txn, path, "r.shown", "r.shown IS NOT NULL")
     finally:
-        looking.table.db.execute("COMMIT")
+        txn.table.db.execute("COMMIT")
 
 
-def _then(looking: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[_Entry]]:
-    found = _entries(looking, path, "r.name", f"r.born <= {time_ms} AND r.ended > {time_ms}")
+def _then(txn: ReadTransaction, path: str, time_ms: int) -> tuple[int, list[_Entry]]:
+    found = _entries(txn, path, "r.name", f"r.born <= {time_ms} AND r.ended > {time_ms}")
     return time_ms, list({(entry.parent, entry.name): entry for entry in found}.values())
 
 
-def _entries(looking: ReadTransaction, path: str, name: str, condition: str) -> list[_Entry]:
+def _entries(txn: ReadTransaction, path: str, name: str, condition: str) -> list[_Entry]:
     """Everything in a folder, at any depth; the oldest first."""
     where = f"{condition} AND {BELOW if path else EVERYWHERE} ORDER BY r.born"
     query = f"SELECT {INTACT}, r.parent, {name}, {_COLUMNS} FROM rows r WHERE {where}"
-    rows = looking.table.db.execute(query, {"path": path})
+    rows = txn.table.db.execute(query, {"path": path})
     return [_Entry(*row) for _, *row in rows if path or not joined(row[0], row[1]).startswith(HIDDEN)]
 
 
@@ -185,27 +185,27 @@ def _build(path: str, entries: Sequence[_Entry], profile: Profile = V1_2025) -> 
 # --- what is remembered -----------------------------------------------------------------------------------------------
 
 
-def _remembered(looking: ReadTransaction) -> Keys:
-    found = looking.table.db.execute("SELECT key FROM folder_blocks").fetchall()
+def _remembered(txn: ReadTransaction) -> Keys:
+    found = txn.table.db.execute("SELECT key FROM folder_blocks").fetchall()
     return np.sort(np.array([key for (key,) in found], np.int64).view(np.uint64))
 
 
-def _places_of(looking: ReadTransaction, keys: Keys) -> list[tuple[str, int]]:
+def _places_of(txn: ReadTransaction, keys: Keys) -> list[tuple[str, int]]:
     """Path and time of the folders that these blocks are of."""
     query = "SELECT path, time FROM folder_blocks JOIN folders ON id = folder WHERE key = ?"
-    return list({place: None for key in _signed(keys) for place in looking.table.db.execute(query, key)})
+    return list({place: None for key in _signed(keys) for place in txn.table.db.execute(query, key)})
 
 
-def _remember(writing: WriteBatch, path: str, time_ms: int, root: Root, keys: Keys) -> None:
+def _remember(batch: WriteBatch, path: str, time_ms: int, root: Root, keys: Keys) -> None:
     """Blocks that older folders have, too, are made as part of this one from now on."""
-    db = writing.table.db
+    db = batch.table.db
     folder = db.execute("INSERT INTO folders VALUES(NULL, ?, ?, ?)", (path, time_ms, root)).lastrowid
     db.executemany(f"INSERT OR REPLACE INTO folder_blocks VALUES(?, {folder})", _signed(keys))
     db.execute("DELETE FROM folders WHERE id NOT IN (SELECT folder FROM folder_blocks)")
 
 
-def _forget(writing: WriteBatch, keys: Keys) -> None:
-    writing.table.db.executemany("DELETE FROM folder_blocks WHERE key = ?", _signed(keys))
+def _forget(batch: WriteBatch, keys: Keys) -> None:
+    batch.table.db.executemany("DELETE FROM folder_blocks WHERE key = ?", _signed(keys))
 
 
 def _signed(keys: Keys) -> list[tuple[int]]:

@@ -327,17 +327,17 @@ def _runs(value: Any) -> list[tuple[int, int]]:
 # --- taking it in -----------------------------------------------------------------------------------------------------
 
 
-def merge(writing: WriteBatch, news: Delta, room: NamespaceQuota | None = None) -> None:
+def merge(batch: WriteBatch, news: Delta, room: NamespaceQuota | None = None) -> None:
     """All that either has, less what one of them has let go. Raises NamesTooLargeError if new files exceed `room`."""
-    _Merge(writing, news).run(room)
+    _Merge(batch, news).run(room)
 
 
-def merge_whole(writing: WriteBatch, news: Delta, holes: RowSet | None, room: NamespaceQuota | None = None) -> int:
+def merge_whole(batch: WriteBatch, news: Delta, holes: RowSet | None, room: NamespaceQuota | None = None) -> int:
     """Merge news that hold every row of their sender. They fill `holes`, and settle what differs without a change.
 
     Returns how many files differed in that way.
     """
-    merging = _WholeMerge(writing, news, holes)
+    merging = _WholeMerge(batch, news, holes)
     merging.run(room)
     return merging.differing_count
 
@@ -354,22 +354,22 @@ class _Portion:
 
 
 class _Merge:
-    def __init__(self, writing: WriteBatch, news: Delta) -> None:
-        self._writing = writing
-        self._table = writing.table
+    def __init__(self, batch: WriteBatch, news: Delta) -> None:
+        self._writing = batch
+        self._table = batch.table
         self._news = news
         self._latest = max(self._table.value("clock"), news.latest)
         """Never from this machine's own clock, which may be wrong."""
-        writing.rows.clock = self._latest
-        writing.rows.expired = max(writing.rows.expired, news.expired)
-        self._now_ms = max(self._latest, writing.rows.expired)
+        batch.rows.clock = self._latest
+        batch.rows.expired = max(batch.rows.expired, news.expired)
+        self._now_ms = max(self._latest, batch.rows.expired)
         """The date as the pool has it."""
         self._seen = self._table.seen()
         self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in news.writers]
         self._lost: list[Row] = []
         """Live here until now."""
         self._revival = AddWinsResolver(
-            writing, {writer: seen for writer, _, seen, _ in news.writers}, (row for row, _ in news.rows(ADDED))
+            batch, {writer: seen for writer, _, seen, _ in news.writers}, (row for row, _ in news.rows(ADDED))
         )
         self._portion = _Portion()
         self._policy_paths: set[str] = set()
@@ -385,9 +385,9 @@ class _Merge:
         self._take_options()
         for path in self._policy_paths:
             self._touch_known(*within(path))
-        writing = self._writing
+        batch = self._writing
         revived = self._revival.finish()
-        writing.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
+        batch.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
         self._table.db.executemany(
             "UPDATE writers SET seen = max(seen, ?), gone = max(gone, ?) WHERE id = ? AND (seen < ? OR gone < ?)",
             [
@@ -395,11 +395,11 @@ class _Merge:
                 for place, (_, _, seen, gone) in zip(self._places, self._news.writers, strict=True)
             ],
         )
-        writing.rows.expire(writing.rows.expired)
+        batch.rows.expire(batch.rows.expired)
         self._table.set_value("clock", self._latest)
-        writing.touched.add_roots(resolve_noted(self._table))
+        batch.touched.add_roots(resolve_noted(self._table))
         if self._policy_paths:
-            writing.policy_changed(())
+            batch.policy_changed(())
 
     def _held(self) -> Sequence[Sequence[tuple[int, int]]] | None:
         return self._news.held
@@ -448,14 +448,14 @@ class _Merge:
             self._portion.changes.append((self._places[changer], number, *key))
 
     def _alter(self, key: tuple[int, int], mine: Row, row: Row) -> None:
-        writing = self._writing
-        is_out_of_sight = row.ended < self._now_ms - STALE_MS or row.until <= writing.rows.expired
+        batch = self._writing
+        is_out_of_sight = row.ended < self._now_ms - STALE_MS or row.until <= batch.rows.expired
         if mine.ended == NEVER and is_out_of_sight and mine.content.root == row.content.root and _is_file(mine):
             self._lost.append(mine)
         is_erased = bool(mine.content.root) and not row.content.root
         if is_erased and not row.is_conflict_copy and not mine.path.startswith(HIDDEN):  # see `Row.is_conflict_copy`
-            writing.touched.erased.add(mine.content.root)
-        writing.rows.touch(row.path, mine.content.root)
+            batch.touched.erased.add(mine.content.root)
+        batch.rows.touch(row.path, mine.content.root)
         self._portion.joined.append((*key, row.born, row.ended, row.until, int(row.is_conflict_copy), int(is_erased)))
 
     def _flush(self) -> None:
@@ -492,7 +492,7 @@ class _Merge:
 
     def _take_options(self) -> None:
         """Take the later default options of each top-level name. Of two written at once, the larger copy count wins."""
-        table, writing = self._table, self._writing
+        table, batch = self._table, self._writing
         their_seen = {place: each[2] for place, each in zip(self._places, self._news.writers, strict=True)}
         for name, copies, priority, origin, said, place, number in self._news.entries:
             options = [copies, priority, origin]
@@ -505,20 +505,20 @@ class _Merge:
                     "UPDATE entries SET copies = ?, priority = ?, origin = ?, said = ?, writer = ?, number = ? WHERE id = ?",
                     (*options, said, self._places[place], number, entry),
                 )
-                writing.touched.entries.add(entry)
+                batch.touched.entries.add(entry)
                 if mine[:2] != options[:2]:
                     self._touch_known("r.entry = :entry", {"entry": entry})
             winner: list[Any] = options if is_later else mine
             most = max(mine[0], copies)
             is_concurrent = my_number > their_seen.get(my_writer, 0) and number > self._seen.get(writer, 0)
             if is_concurrent and most > winner[0]:  # as a change of its own, which earlier releases follow too
-                writing.set_options(name, most, winner[1], winner[2])
+                batch.set_options(name, most, winner[1], winner[2])
 
 
 class _WholeMerge(_Merge):
-    def __init__(self, writing: WriteBatch, news: Delta, holes: RowSet | None) -> None:
-        self._is_level = news.is_level_with(writing.table)
-        super().__init__(writing, news)
+    def __init__(self, batch: WriteBatch, news: Delta, holes: RowSet | None) -> None:
+        self._is_level = news.is_level_with(batch.table)
+        super().__init__(batch, news)
         self.differing_count = 0
         self._holes = holes
         self._runs: dict[Writer, list[tuple[int, int]]] = {}

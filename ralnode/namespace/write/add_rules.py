@@ -66,22 +66,22 @@ class NewFile:
     """It was not read: its content is that of a version which is there."""
 
 
-def add(writing: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
+def add(batch: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
     """Give files their paths. Raises RefusedError when something else is there, UsageError for names that cannot be."""
-    writing.check_name(place.path)
-    return _Add(writing, files, place).run()
+    batch.check_name(place.path)
+    return _Add(batch, files, place).run()
 
 
 class _Add:
     _UNRELATED_FILES_MIN = 2
     """If so many files meet a row, and none is equal, they are taken for other files and not for new versions."""
 
-    def __init__(self, writing: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
-        self._writing, self._table, self._files, self._place = writing, writing.table, files, place
+    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
+        self._writing, self._table, self._files, self._place = batch, batch.table, files, place
         self._is_single = len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
         self._path = next(filter(self._is_free, numbered_paths(place.path))) if place.keeps_both else place.path
         self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
-        self._rows = dict(writing.seen_below(self._path))
+        self._rows = dict(batch.seen_below(self._path))
         if (top := self._table.shown_at(self._path)) is not None:
             self._rows[self._path] = top
         self._before = {name: row for name, row in self._rows.items() if not folders.is_implied(row)}
@@ -93,9 +93,9 @@ class _Add:
         self._stored_as = {} if self._path == place.path else {place.path: self._path}
 
     def run(self) -> Outcome:
-        writing, place, path, counts = self._writing, self._place, self._path, self._counts
-        if path.startswith(HIDDEN) or not ("/" in path or place.asked or writing.policies.along(path)):
-            writing.claim(entry_of(path), place.copies, place.priority)
+        batch, place, path, counts = self._writing, self._place, self._path, self._counts
+        if path.startswith(HIDDEN) or not ("/" in path or place.asked or batch.policies.along(path)):
+            batch.claim(entry_of(path), place.copies, place.priority)
         self._check()
         self._clear_other_kind()
         old_origin = ReadTransaction(self._table).origin(path)
@@ -106,13 +106,13 @@ class _Add:
             self._create()
         self._settle_rest(is_other=place.replaces and "/" not in path and place.origin not in ("", old_origin))
         if "/" not in path:
-            writing.set_origin(path, old_origin if keeps_origin else place.origin)
+            batch.set_origin(path, old_origin if keeps_origin else place.origin)
         self._apply_settings()
         if place.is_explicit and self._unchanged:
             folder_rows = {
                 self._rows[name].id for name in self._wanted_folders() & self._rows.keys()
             }  # for their modes
-            note_added(writing, path, self._unchanged | folder_rows)
+            note_added(batch, path, self._unchanged | folder_rows)
         numbers = counts["new"], counts["changed"], counts["same"], counts["missing"], counts["removed"]
         return Outcome(path, *numbers, self._moved_aside, self._stored_as)
 
@@ -249,21 +249,21 @@ class _Add:
         self._writing.set_policy(self._path, self._place.asked)
 
 
-def _is_free_for(writing: WriteBatch, path: str, file: NewFile) -> bool:
+def _is_free_for(batch: WriteBatch, path: str, file: NewFile) -> bool:
     """Nothing is there, or the same content."""
-    row = writing.table.shown_at(path)
-    return not writing.table.has_below(path) if row is None else row.content.root == file.content.root
+    row = batch.table.shown_at(path)
+    return not batch.table.has_below(path) if row is None else row.content.root == file.content.root
 
 
-def _check_known(writing: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> None:
+def _check_known(batch: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> None:
     """Raises RefusedError: somebody has deleted one for good meanwhile, and its blocks are going."""
     query = "SELECT 1 FROM rows WHERE root = ? AND root != x'' LIMIT 1"
     for name, file in named:
-        if file.is_known and writing.table.db.execute(query, (file.content.root,)).fetchone() is None:
+        if file.is_known and batch.table.db.execute(query, (file.content.root,)).fetchone() is None:
             raise RefusedError(f"{name} was deleted for good while it was added. Nothing was changed. Add it again")
 
 
-def _check(writing: WriteBatch, place: Place, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]) -> None:
+def _check(batch: WriteBatch, place: Place, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]) -> None:
     if "/" in place.path:  # into a folder: only what is there already as it is, or what is new
         other = next((name for name, file in named if before.get(name, file.content.root) != file.content.root), "")
         if other:
@@ -271,7 +271,7 @@ def _check(writing: WriteBatch, place: Place, before: dict[str, bytes], named: S
                 f"{other} is there already, with other content. Nothing was changed. To replace it: --replace; to keep both: --keep-both"
             )
         return
-    origin = ReadTransaction(writing.table).origin(place.path)
+    origin = ReadTransaction(batch.table).origin(place.path)
     is_same = len(named) == len(before) and all(before.get(name) == file.content.root for name, file in named)
     if is_same or is_same_origin(origin, place.origin):
         return

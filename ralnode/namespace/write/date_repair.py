@@ -36,11 +36,11 @@ def future_rows(table: Table, limit_ms: int, nodes: Set[NodeId]) -> tuple[str, i
     return f"(r.born > {limit_ms} OR (r.ended > {limit_ms} AND r.ended < {NEVER}))", limit_ms
 
 
-def redate(writing: WriteBatch, now_ms: int, limit_ms: int, nodes: Set[NodeId]) -> None:
+def redate(batch: WriteBatch, now_ms: int, limit_ms: int, nodes: Set[NodeId]) -> None:
     """Move the dates of `future_rows` to the present. They keep their order, and the length of their stay in the trash."""
-    table, db = writing.table, writing.table.db
+    table, db = batch.table, batch.table.db
     where, limit_ms = future_rows(table, limit_ms, nodes)
-    _exempt_from_thinning(writing, where)
+    _exempt_from_thinning(batch, where)
     dates = "SELECT r.born AS date FROM rows r WHERE {0} UNION SELECT r.ended FROM rows r WHERE {0}"
     (earlier_ms,) = db.execute(f"SELECT max(date) FROM ({dates.format(1)}) WHERE date <= {limit_ms}").fetchone()
     db.execute("CREATE TEMP TABLE IF NOT EXISTS redated(old INTEGER PRIMARY KEY, new INTEGER)")
@@ -50,14 +50,14 @@ def redate(writing: WriteBatch, now_ms: int, limit_ms: int, nodes: Set[NodeId]) 
         (max(now_ms - 1, earlier_ms or 0),),
     )
     born, ended = (f"coalesce((SELECT new FROM redated WHERE old = {each}), {each})" for each in ("born", "ended"))
-    writing.rows.update_where(where, {}, f"born = {born}, ended = {ended}, until = until - (ended - {ended})")
+    batch.rows.update_where(where, {}, f"born = {born}, ended = {ended}, until = until - (ended - {ended})")
     db.execute("DELETE FROM redated")
     (latest_ms,) = db.execute(f"SELECT max(max(born, iif(ended < {NEVER}, ended, 0))) FROM rows").fetchone()
-    writing.rows.clock = max(now_ms, latest_ms or 0)
-    table.set_value("clock", writing.rows.clock)
+    batch.rows.clock = max(now_ms, latest_ms or 0)
+    table.set_value("clock", batch.rows.clock)
 
 
-def _exempt_from_thinning(writing: WriteBatch, where: str) -> None:
+def _exempt_from_thinning(batch: WriteBatch, where: str) -> None:
     """Remove the mark of a rewritten version from these rows, or versions of many days would be thinned out as those of one.
 
     A row whose successor leaves the trash before it keeps the mark, without which it would then seem deleted.
@@ -65,7 +65,7 @@ def _exempt_from_thinning(writing: WriteBatch, where: str) -> None:
     lasts = f"(s.ended = {NEVER} OR (s.until - s.ended) % 1000 != {INTERMEDIATE_MS % 1000})"
     successor = f"SELECT 1 FROM rows s WHERE s.parent = r.parent AND s.name = r.name AND s.born = r.ended AND {lasts}"
     marked = f"{where} AND (r.until - r.ended) % 1000 = {REWRITTEN_MS} AND EXISTS ({successor})"
-    writing.rows.update_where(marked, {}, f"until = until - {REWRITTEN_MS}")
+    batch.rows.update_where(marked, {}, f"until = until - {REWRITTEN_MS}")
 
 
 def count_affected(table: Table, now_ms: int, limit_ms: int, nodes: Set[NodeId]) -> tuple[int, int]:
@@ -79,12 +79,12 @@ def count_affected(table: Table, now_ms: int, limit_ms: int, nodes: Set[NodeId])
     return future_count, expiring_count
 
 
-def renew_trash(writing: WriteBatch, node: NodeId, misdated: Gap) -> None:
+def renew_trash(batch: WriteBatch, node: NodeId, misdated: Gap) -> None:
     """Give the files that a node removed within `misdated` a new, full stay in the trash, beginning now."""
-    by_node = _ENDED_BY.format(_writers_of(writing.table, {node}))
+    by_node = _ENDED_BY.format(_writers_of(batch.table, {node}))
     where = f"{ENDED} AND r.ended BETWEEN :start AND :end AND {by_node} AND NOT {HAS_PRESENT_CONTENT}"
-    found = writing.table.rows(where, start=misdated.start_ms, end=misdated.end_ms)
-    writing.keep_in_trash([row for row in found if not row.path.startswith(HIDDEN)], writing.clock)
+    found = batch.table.rows(where, start=misdated.start_ms, end=misdated.end_ms)
+    batch.keep_in_trash([row for row in found if not row.path.startswith(HIDDEN)], batch.clock)
 
 
 def _writers_of(table: Table, nodes: Set[NodeId]) -> str:

@@ -70,22 +70,22 @@ class LargeAdd:
         self._unchecked_count = 0 if "/" in place.path else sum(1 for _ in names.below(place.path))
         return True
 
-    def check(self, writing: WriteBatch, files: Sequence[NewFile], *, is_last: bool) -> None:
+    def check(self, batch: WriteBatch, files: Sequence[NewFile], *, is_last: bool) -> None:
         """Raise RefusedError if a part would replace what it must not. Changes nothing."""
         self._unchecked_count -= len(files)
-        part = _Part(writing, files, self._place)
-        if self._may_be_refused(ReadTransaction(writing.table)):
+        part = _Part(batch, files, self._place)
+        if self._may_be_refused(ReadTransaction(batch.table)):
             part.check(has_others=is_last and self._unchecked_count > 0)
         if self._place.mirrors or self._place.replaces:
             part.check_kinds()
 
-    def write(self, writing: WriteBatch, files: Sequence[NewFile], newcomers: dict[str, int]) -> Outcome:
+    def write(self, batch: WriteBatch, files: Sequence[NewFile], newcomers: dict[str, int]) -> Outcome:
         """Give the files of the next part their paths, and return what came of these. Raises as `adding.add`."""
-        is_first, names = not self.part_count, ReadTransaction(writing.table)
+        is_first, names = not self.part_count, ReadTransaction(batch.table)
         if is_first:
-            self._begin(writing)
+            self._begin(batch)
         place = replace(self._place, newcomers=newcomers)
-        part = _Part(writing, files, place)
+        part = _Part(batch, files, place)
         if self._was_there and self._may_be_refused(names) and (is_first or "/" in place.path):
             part.check(has_others=False)
         outcome = part.write(self.part_count, is_first=is_first)
@@ -94,17 +94,17 @@ class LargeAdd:
             and "/" not in place.path
             and not (self._was_there and (self._is_other or names.origin(place.path)))
         ):
-            writing.set_origin(place.path, place.origin)
+            batch.set_origin(place.path, place.origin)
         self._note(part, outcome)
         return outcome
 
-    def settle(self, writing: WriteBatch) -> bool:
+    def settle(self, batch: WriteBatch) -> bool:
         """Count or delete some of what the source does not have. Return whether that was all."""
         place, left_count = self._place, _PAGE_ENTRIES
         while self._to_visit and left_count > 0:
-            left_count -= 1 + self._visit(writing, *self._to_visit.pop())
+            left_count -= 1 + self._visit(batch, *self._to_visit.pop())
         if not self._to_visit and place.replaces and "/" not in place.path:  # last, so that another try still replaces
-            writing.set_origin(place.path, place.origin)
+            batch.set_origin(place.path, place.origin)
         return not self._to_visit
 
     def end_parts(self) -> None:
@@ -117,17 +117,17 @@ class LargeAdd:
         is_again = "/" not in place.path and is_same_origin(names.origin(place.path), place.origin)
         return not (place.replaces or place.keeps_both or is_again)
 
-    def _begin(self, writing: WriteBatch) -> None:
-        place, table = self._place, writing.table
-        writing.check_name(place.path)
+    def _begin(self, batch: WriteBatch) -> None:
+        place, table = self._place, batch.table
+        batch.check_name(place.path)
         if place.keeps_both:
             path = next(each for each in numbered_paths(place.path) if table.kind_at(each) in (None, Kind.FOLDER))
             place = self._place = replace(place, path=path)
             self._stored_as = {} if path == self._asked_path else {self._asked_path: path}
-        if not ("/" in place.path or place.asked or writing.policies.along(place.path)):
-            writing.claim(entry_of(place.path), place.copies, place.priority)
+        if not ("/" in place.path or place.asked or batch.policies.along(place.path)):
+            batch.claim(entry_of(place.path), place.copies, place.priority)
         if not table.exists(place.path):
-            writing.check_free(place.path, Kind.FOLDER, None)
+            batch.check_free(place.path, Kind.FOLDER, None)
         self._was_there = _has_rows(table, place.path)
         origin = ReadTransaction(table).origin(place.path)
         self._is_other = place.replaces and "/" not in place.path and place.origin not in ("", origin)
@@ -141,15 +141,15 @@ class LargeAdd:
             self._wanted.extend(map(hash, (*part.paths, *outcome.stored_as.values())))
             self._kept.update(outcome.moved_aside.values())
 
-    def _visit(self, writing: WriteBatch, folder: str, after: str | None) -> int:
+    def _visit(self, batch: WriteBatch, folder: str, after: str | None) -> int:
         """Settle the next page of a folder, or the folder itself. Return the number of entries."""
         place = self._place
         removes = place.mirrors or self._is_other
         if after is None:
-            if removes and folder not in self._spared_folders and writing.table.exists(folder):
-                writing.delete(folder)
+            if removes and folder not in self._spared_folders and batch.table.exists(folder):
+                batch.delete(folder)
             return 0
-        page = ReadTransaction(writing.table).page(folder, after, _PAGE_ENTRIES)
+        page = ReadTransaction(batch.table).page(folder, after, _PAGE_ENTRIES)
         if len(page) == _PAGE_ENTRIES:
             self._to_visit.append((folder, _position(page[-1])))
         for entry in (each for each in page if _position(each) != after and each.path not in self._kept):
@@ -161,7 +161,7 @@ class LargeAdd:
             elif not is_wanted:
                 self._counts.update(missing=1, removed=int(removes))
                 if removes:
-                    writing.delete(entry.path)
+                    batch.delete(entry.path)
         return len(page)
 
     def _is_wanted(self, path: str) -> bool:
@@ -174,8 +174,8 @@ class _Part(_Add):
 
     _UNRELATED_FILES_MIN = 1  # the others may be in other parts; in doubt both are kept
 
-    def __init__(self, writing: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
-        self._writing, self._table, self._files, self._place = writing, writing.table, files, place
+    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
+        self._writing, self._table, self._files, self._place = batch, batch.table, files, place
         self._is_single, self._path = False, place.path
         self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
         self._folders = self._wanted_folders()

@@ -83,8 +83,8 @@ def restore_as_of(
 
     Whatever is at one of the `skipped` paths stays as it is.
     """
-    looking = ReadTransaction(batch.table)
-    wanted = {row.path: row for row in looking.at(path, time_ms) if row.path not in skipped}
+    txn = ReadTransaction(batch.table)
+    wanted = {row.path: row for row in txn.at(path, time_ms) if row.path not in skipped}
     if not wanted:
         return Restored(())
     past = _Past(batch, path, time_ms)
@@ -95,7 +95,7 @@ def restore_as_of(
     for place in sorted(each for each in folders | wanted.keys() if is_within(each, path)):
         if not _has_other_kind(batch, place, is_folder=place in folders):
             continue
-        files = _files(looking, place)
+        files = _files(txn, place)
         if place in wanted and wanted[place].content.kind is Kind.DAG:  # it was expanded, and can only come back whole
             files = {name: row for name, row in files.items() if past.lives[row.path][0].born > wanted[place].ended}
         elif files and (not trash_later or any(row.path in remnants for row in files.values())):
@@ -109,7 +109,7 @@ def restore_as_of(
     if not wanted:
         return Restored((), taken=sorted(taken))
     _bring_back(batch, list(wanted.values()))
-    present = _files(looking, path).items()
+    present = _files(txn, path).items()
     later = {
         name: row for name, row in present if name not in wanted and skipped.isdisjoint((name, *folders_above(name)))
     }
@@ -186,8 +186,8 @@ def _bring_back(batch: WriteBatch, rows: Sequence[Row]) -> None:
             batch.set_folder_mode(folder, mode_of(last))
 
 
-def _files(looking: ReadTransaction, path: str) -> dict[str, Row]:
-    return {name: row for name, row in looking.below(path) if row.content.kind is not Kind.FOLDER}
+def _files(txn: ReadTransaction, path: str) -> dict[str, Row]:
+    return {name: row for name, row in txn.below(path) if row.content.kind is not Kind.FOLDER}
 
 
 def _has_other_kind(batch: WriteBatch, path: str, *, is_folder: bool) -> bool:

@@ -161,7 +161,7 @@ async def test_every_read_of_a_lost_version_names_the_last_whole_one(attic, cli,
     tree = attic.api.tree
     await put(attic, "a/my plan")
     for number in (1, 2):
-        await attic.namespace_db.change(lambda writing, number=number: writing.put("a/my plan", content(number)))
+        await attic.namespace_db.change(lambda batch, number=number: batch.put("a/my plan", content(number)))
     assert "added, held" in await cli("log a")
     await cli("mv a b")
     with pytest.raises(UnavailableError, match="last whole version") as by_name:

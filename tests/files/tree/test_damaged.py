@@ -79,7 +79,7 @@ async def put(node, *paths):
 
 async def lose(node, *paths):
     """Write versions whose blocks are nowhere."""
-    await node.namespace_db.change(lambda writing: [writing.put(path, content(f"lost {path}")) for path in paths])
+    await node.namespace_db.change(lambda batch: [batch.put(path, content(f"lost {path}")) for path in paths])
     await found_damaged(node, *(content(f"lost {path}").root for path in paths))
 
 
@@ -154,7 +154,7 @@ async def test_a_folder_that_came_by_cid_is_listed_once_and_saved_file_by_file(a
     lost = {list(inner["big"].blocks)[-1], inner["small"].root}
     await attic.storage.put([Block(key, data) for key, data in made.blocks.items() if key not in lost])
     dag = Content(Kind.DAG, made.root, 10_003, 0, 6, 10_003, 2, sum(map(len, made.blocks.values())) - 10_003)
-    await attic.namespace_db.change(lambda writing: writing.put("album", dag))
+    await attic.namespace_db.change(lambda batch: batch.put("album", dag))
     await found_damaged(attic, made.root)
     assert await damaged(attic, "album/big") == ["album"]
     assert "(for some of its files)" in (await cli("ls --damaged"))[0]

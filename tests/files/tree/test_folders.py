@@ -32,11 +32,11 @@ class Pool:
     async def write(self, **files: str) -> None:
         """Path with `_` for `/` -> content."""
 
-        def work(writing: WriteBatch) -> None:
+        def work(batch: WriteBatch) -> None:
             for path, text in files.items():
                 data = text.encode()
                 content = Content(Kind.FILE, cids.make(cids.RAW, data), len(data), len(data), 1, len(data))
-                writing.put(path.replace("_", "/"), content)
+                batch.put(path.replace("_", "/"), content)
 
         await self.namespace_db.change(work)
 
@@ -82,7 +82,7 @@ def key_of(root: bytes) -> Keys:
 
 
 async def test_an_empty_folder_has_the_cid_that_ipfs_gives(pool) -> None:
-    await pool.namespace_db.change(lambda writing: writing.put("empty", Content(Kind.FOLDER)))
+    await pool.namespace_db.change(lambda batch: batch.put("empty", Content(Kind.FOLDER)))
     root = await pool.folders.cid_of("empty")
     assert cids.to_text(root) == "bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354"
 
@@ -114,7 +114,7 @@ async def test_everything_is_one_folder(pool) -> None:
 async def test_links_are_kept_as_such(pool, storage) -> None:
     facts = encode_facts(Facts(target="a"))
     await pool.write(photos_a="1")
-    await pool.namespace_db.change(lambda writing: writing.put("photos/link", Content(Kind.LINK), facts))
+    await pool.namespace_db.change(lambda batch: batch.put("photos/link", Content(Kind.LINK), facts))
     (_, link) = pb.decode(await storage.get(await pool.folders.cid_of("photos"))).links
     assert b"a" in await storage.get(link.cid)
 
@@ -122,7 +122,7 @@ async def test_links_are_kept_as_such(pool, storage) -> None:
 async def test_what_was_deleted_for_good_is_in_no_folder_that_comes_back(pool) -> None:
     await pool.write(photos_a="1", photos_b="2")
     root = await pool.folders.cid_of("photos")
-    await pool.namespace_db.change(lambda writing: writing.erase("photos/a"))
+    await pool.namespace_db.change(lambda batch: batch.erase("photos/a"))
     await pool.evict()
     await pool.folders.restore(key_of(root))
     assert await pool.names_in(root) is None
@@ -132,8 +132,8 @@ async def test_what_was_deleted_for_good_is_in_no_folder_that_comes_back(pool) -
 async def test_a_folder_is_forgotten_with_the_versions_it_was_made_of(pool, storage, tmp_path) -> None:
     await pool.write(photos_a="1", kept_b="2")
     gone, kept = [await pool.folders.cid_of(name) for name in ("photos", "kept")]
-    await pool.namespace_db.change(lambda writing: writing.delete("photos"))
-    await pool.namespace_db.change(lambda writing: writing.rows.expire(NOW_MS + KEEP_MS + DAY_MS))
+    await pool.namespace_db.change(lambda batch: batch.delete("photos"))
+    await pool.namespace_db.change(lambda batch: batch.rows.expire(NOW_MS + KEEP_MS + DAY_MS))
     await pool.namespace_db.close()
     async with opened(tmp_path, storage) as again:
         assert [again.folders.can_make(key_of(root)) for root in (gone, kept)] == [False, True]

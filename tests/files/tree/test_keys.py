@@ -35,13 +35,13 @@ def meet(one: NamespaceStore, other: NamespaceStore) -> None:
 
 def test_a_key_is_known_everywhere_until_somebody_removes_it(node: Callable[[str], NamespaceStore]) -> None:
     attic, garage = node("a"), node("g")
-    _, changed = attic.change(lambda writing: add_key(writing, "restic", RESTIC), NOW)
+    _, changed = attic.change(lambda batch: add_key(batch, "restic", RESTIC), NOW)
     assert changed.keys == {"restic": RESTIC}
-    assert attic.change(lambda writing: writing.put("notes", Content(Kind.FOLDER)), NOW)[1].keys is None
+    assert attic.change(lambda batch: batch.put("notes", Content(Kind.FOLDER)), NOW)[1].keys is None
     meet(attic, garage)
     assert garage.everything().keys == {"restic": RESTIC}
     assert garage.everything().entries.keys() == {"notes"}
-    garage.change(lambda writing: remove_key(writing, "restic"), NOW)
+    garage.change(lambda batch: remove_key(batch, "restic"), NOW)
     meet(garage, attic)
     assert keys_in(attic.table) == {}
 
@@ -49,16 +49,16 @@ def test_a_key_is_known_everywhere_until_somebody_removes_it(node: Callable[[str
 def test_keys_are_bounded_and_have_names_of_their_own(node: Callable[[str], NamespaceStore]) -> None:
     attic = node("a")
 
-    def many(writing: WriteBatch) -> None:
+    def many(batch: WriteBatch) -> None:
         for number in range(KEYS_MAX):
-            add_key(writing, f"key{number}", RESTIC)
+            add_key(batch, f"key{number}", RESTIC)
 
     attic.change(many, NOW)
     for name in ("key1", "one-more"):
         with pytest.raises(RefusedError):
             attic.change(partial(add_key, name=name, key=RESTIC), NOW)
     with pytest.raises(NotFoundError):
-        attic.change(lambda writing: remove_key(writing, "nobody"), NOW)
+        attic.change(lambda batch: remove_key(batch, "nobody"), NOW)
 
 
 def test_a_key_for_one_folder_reads_and_changes_nothing_else() -> None:

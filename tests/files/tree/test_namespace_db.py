@@ -28,9 +28,9 @@ async def test_changes_that_wait_for_the_disk_become_durable_together(attic: Mac
 
 @pytest.mark.parametrize("error", [RefusedError("no"), ZeroDivisionError("a bug")])
 async def test_a_change_that_fails_leaves_nothing_behind_and_the_others_whole(attic: Machine, error: Exception) -> None:
-    def fail(writing: WriteBatch) -> None:
-        writing.delete("old")
-        writing.put("half", writing.table.shown_at("other").content)  # type: ignore[union-attr]
+    def fail(batch: WriteBatch) -> None:
+        batch.delete("old")
+        batch.put("half", batch.table.shown_at("other").content)  # type: ignore[union-attr]
         raise error
 
     await asyncio.gather(attic.put("old"), attic.put("other"))
@@ -56,9 +56,9 @@ async def test_a_disk_that_takes_nothing_is_told_and_nothing_has_changed(
     told = len(attic.told)
     attic.names.table.db.execute(f"PRAGMA {trouble}")
 
-    def many(writing: WriteBatch) -> None:
+    def many(batch: WriteBatch) -> None:
         for number in range(500):
-            writing.put(f"folder/{number}", writing.table.shown_at("before").content)  # type: ignore[union-attr]
+            batch.put(f"folder/{number}", batch.table.shown_at("before").content)  # type: ignore[union-attr]
 
     with pytest.raises(LocalError, match=rf"cannot be written: .*{says}.*\. Nothing was changed"):
         await attic.namespace_db.change(many)
@@ -97,9 +97,9 @@ async def test_what_another_node_says_is_taken_in_whole_or_refused(make_machine:
 
 async def test_names_that_are_no_text_are_refused(attic: Machine) -> None:
     with pytest.raises(UsageError, match="not valid UTF-8"):
-        await attic.namespace_db.look(lambda looking: looking.stat("\udcff"))
+        await attic.namespace_db.look(lambda txn: txn.stat("\udcff"))
     with pytest.raises(UsageError, match="not valid UTF-8"):
-        await attic.namespace_db.change(lambda writing: writing.delete("\udcff"))
+        await attic.namespace_db.change(lambda batch: batch.delete("\udcff"))
     await attic.put("good")
     assert await attic.paths() == ["good"]
 
@@ -109,7 +109,7 @@ async def test_the_engine_hears_of_a_change_whose_caller_has_gone(
 ) -> None:
     """Ctrl-C while old files go to make room."""
     await attic.put("film")
-    await attic.namespace_db.change(lambda writing: writing.delete("film"))
+    await attic.namespace_db.change(lambda batch: batch.delete("film"))
     tend, begun = attic.names.tend, threading.Event()
 
     def slow(*dates: int) -> NamesChanged:

@@ -84,14 +84,14 @@ async def test_alone_it_moves_by_running_time_and_not_by_a_single_day_more(bench
 
 
 async def test_a_clock_that_is_wrong_by_years_moves_nothing(bench: Bench) -> None:
-    await bench.machine.namespace_db.change(lambda writing: writing.delete("film"))
+    await bench.machine.namespace_db.change(lambda batch: batch.delete("film"))
     date = await bench.date()
     bench.pass_days(3650, running=0.5)
     assert await bench.date() == date
     bench.others = None
     bench.pass_days(10)
     assert await bench.date() == date, "the other machines say something else"
-    assert await bench.machine.namespace_db.look(lambda looking: len(looking.deleted("", 10))) == 1
+    assert await bench.machine.namespace_db.look(lambda txn: len(txn.deleted("", 10))) == 1
 
 
 async def test_a_jump_counts_only_when_another_machine_agrees(bench: Bench) -> None:
@@ -135,9 +135,9 @@ async def test_who_knows_others_waits_for_them_to_move_it_far(bench: Bench, make
 
 async def test_deleted_files_go_after_30_days_and_stay_for_a_week_however_short_room_is(bench: Bench) -> None:
     async def deleted() -> int:
-        return await bench.machine.namespace_db.look(lambda looking: len(looking.deleted("", 10)))
+        return await bench.machine.namespace_db.look(lambda txn: len(txn.deleted("", 10)))
 
-    await bench.machine.namespace_db.change(lambda writing: writing.delete("film"))
+    await bench.machine.namespace_db.change(lambda batch: batch.delete("film"))
     await bench.trash.make_room(1)
     assert await deleted() == 1
     bench.pass_days(6)
@@ -147,7 +147,7 @@ async def test_deleted_files_go_after_30_days_and_stay_for_a_week_however_short_
     await bench.trash.make_room(1)
     assert await deleted() == 0
     await bench.machine.put("book")
-    await bench.machine.namespace_db.change(lambda writing: writing.delete("book"))
+    await bench.machine.namespace_db.change(lambda batch: batch.delete("book"))
     bench.others = 1
     bench.pass_days(29)
     await bench.date()
@@ -161,7 +161,7 @@ async def test_what_was_deleted_long_ago_does_not_come_back_with_an_old_backup(
     bench: Bench, make_machine: MakeMachine
 ) -> None:
     backup = await bench.machine.namespace_db.delta_for({})
-    await bench.machine.namespace_db.change(lambda writing: writing.delete("film"))
+    await bench.machine.namespace_db.change(lambda batch: batch.delete("film"))
     await bench.machine.put("book")
     bench.others = 1
     bench.pass_days(40)
@@ -176,7 +176,7 @@ async def test_what_was_deleted_long_ago_does_not_come_back_with_an_old_backup(
 
 
 async def test_a_machine_whose_clock_is_wrong_makes_no_room(bench: Bench) -> None:
-    await bench.machine.namespace_db.change(lambda writing: writing.delete("film"))
+    await bench.machine.namespace_db.change(lambda batch: batch.delete("film"))
     bench.pass_days(400)
     bench.others = None
     await bench.date()
@@ -188,8 +188,8 @@ async def test_writes_that_find_the_same_shortage_at_once_free_it_once(bench: Be
     await bench.machine.put("book")
     book = next(each for each in bench.machine.files.all() if each.name == "book")
     bench.table.put(book, Leaves.of(np.full(1, 2, np.uint64), np.ones(1, np.uint32)), np.zeros(1, np.uint8))
-    await bench.machine.namespace_db.change(lambda writing: writing.delete("film"))
-    await bench.machine.namespace_db.change(lambda writing: writing.delete("book"))
+    await bench.machine.namespace_db.change(lambda batch: batch.delete("film"))
+    await bench.machine.namespace_db.change(lambda batch: batch.delete("book"))
     bench.pass_days(8)
     assert all(await asyncio.gather(bench.trash.make_room(1), bench.trash.make_room(1)))
     assert [each.name for each in bench.machine.files.all()] == ["book"]
@@ -201,13 +201,13 @@ def test_expanding_an_imported_folder_keeps_the_hold_on_the_one_before() -> None
         (node,) = pool.nodes
         node.put("site", old)
         node.put("site", new)
-        node.change(lambda writing: expander._open(writing, "site", new.root, [NewFile("index", content(1))]))
+        node.change(lambda batch: expander._open(batch, "site", new.root, [NewFile("index", content(1))]))
         node.release([row for hold in retention.holds(node.table) for row in hold.released_by(set())])
         assert [row.content for row in node.rows().values() if row.is_held] == [old]
 
 
 async def test_no_trash_goes_for_room_while_freeing_is_paused(bench: Bench) -> None:
-    await bench.machine.namespace_db.change(lambda writing: writing.delete("film"))
+    await bench.machine.namespace_db.change(lambda batch: batch.delete("film"))
     bench.others = 1
     bench.pass_days(8)
     await bench.date()

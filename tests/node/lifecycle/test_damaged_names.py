@@ -83,7 +83,7 @@ async def test_a_flipped_number_removes_nothing_on_a_node_that_returns(home: Hom
             await until(lambda: "note" in b.engine.files.entries and not problems(a) and not problems(b))
             assert photos(a) == photos(b) == COUNT
             assert await whole(a, "album/photo-036") == b"photo 36"
-            assert not await b.namespace_db.look(lambda looking: looking.deleted("", 10))
+            assert not await b.namespace_db.look(lambda txn: txn.deleted("", 10))
 
 
 async def test_damage_under_a_running_node_is_healed_when_read_and_by_verify(home: Home, album: Path) -> None:

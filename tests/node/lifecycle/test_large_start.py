@@ -141,7 +141,7 @@ async def test_while_contents_are_loaded_files_are_read_and_written_and_nothing_
     async with home.node("a") as a:
         assert await whole(a, "album/003") == content("album", 3)
         await add(a, tmp_path / "twin", profile=PROFILE)
-        await a.namespace_db.remove(lambda writing: writing.erase("twin"))
+        await a.namespace_db.remove(lambda batch: batch.erase("twin"))
         assert a.status().health is Health.CHECKING
         before = len(await a.storage.copies())
         go.set()
@@ -158,7 +158,7 @@ async def test_a_large_removal_deletes_its_blocks_alone_and_the_saved_lists_shri
             await add_album(a, tmp_path, name)
         (tmp_path / "twin").write_bytes(content("other", 5)[:128])
         await add(a, tmp_path / "twin", profile=PROFILE)
-        await a.namespace_db.remove(lambda writing: [writing.erase(name) for name in ("album", "other", "third")])
+        await a.namespace_db.remove(lambda batch: [batch.erase(name) for name in ("album", "other", "third")])
         await until(lambda: a.storage.usage().block_count == 3)
         assert await whole(a, "twin") == content("other", 5)[:128]
         await add_album(a, tmp_path, "new")

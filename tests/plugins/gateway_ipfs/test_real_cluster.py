@@ -162,7 +162,7 @@ async def test_every_holder_is_announced_with_the_address_of_its_gateway(tmp_pat
         async with asyncio.timeout(100):
             while await named() != wanted:
                 await asyncio.sleep(0.05)
-        await a.namespace.change(lambda writing: writing.erase("film"))
+        await a.namespace.change(lambda batch: batch.erase("film"))
         target = f"http://127.0.0.1:{port}/ipfs/{cids.to_text(root)}?format=raw"
         async with asyncio.timeout(100):
             while await status_of(target) != 404:  # until its blocks have gone everywhere
@@ -210,7 +210,7 @@ async def test_a_folder_that_came_by_its_cid_becomes_files_when_somebody_writes_
             return [listed.name async for listed in (await b.api.open(path)).entries()]
 
         async def row(path: str) -> Row | None:
-            return await b.namespace_db.look(lambda looking: looking.table.shown_at(path))
+            return await b.namespace_db.look(lambda txn: txn.table.shown_at(path))
 
         with pytest.raises(NotFoundError):
             await b.api.command("rm", {"path": "came/one/typo"})
