@@ -118,7 +118,7 @@ class ChaosSchedule:
 
     def _bring_back(self) -> str:
         node = self._someone_up()
-        gone = [each.path for each in node.names.names.looking.deleted("", 100)] if node else []
+        gone = [each.path for each in node.names.names.txn.deleted("", 100)] if node else []
         if node is None or not gone:
             return "nothing to bring back"
         path = self._rng.choice(gone)
