@@ -1,4 +1,4 @@
-"""Settings for every run: the tier of each test, the order of files, a private network, and the summary of skips."""
+"""Settings for every run: tiers, removed plugins, the order of files, a private network, and the summary of skips."""
 
 import gc
 import math
@@ -6,10 +6,12 @@ import os
 import signal
 from collections import Counter
 from collections.abc import Generator
+from pathlib import Path
 from typing import Any
 
 import private_network
 import pytest
+import removed_plugins
 import tiers
 from cli_process import Cli
 from hypothesis import HealthCheck, given, settings, strategies
@@ -34,9 +36,30 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="run commands in forks of one interpreter, except in `executable` tests",
     )
+    parser.addoption(
+        "--without-plugin",
+        action="append",
+        default=[],
+        choices=removed_plugins.REMOVABLE,
+        help="run in a scratch copy that lacks this bundled plugin; may be repeated",
+    )
+
+
+def pytest_cmdline_main(config: pytest.Config) -> int | None:
+    """Hand the run over to a scratch copy if a plugin that is to be absent still has its package or entry points."""
+    names = removed_plugins.ABSENT.union(config.getoption("--without-plugin"))
+    if not any(map(removed_plugins.is_installed, names)):
+        return None
+    return removed_plugins.run_pytest_without(names, config.invocation_params.args, config.invocation_params.dir)
+
+
+def pytest_ignore_collect(collection_path: Path) -> bool | None:
+    is_own_test = removed_plugins.is_in_folder_of_absent_plugin(collection_path)
+    return is_own_test or removed_plugins.file_needs_absent_plugin(collection_path) or None
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "needs_plugin(NAME, ...): deselected if one of these bundled plugins is absent")
     if getattr(config.option, "numprocesses", None) and not hasattr(config, "workerinput"):
         config.pluginmanager.register(FailuresAtOnce(config))
 
@@ -82,10 +105,13 @@ def pytest_collection() -> Generator[None, Any, Any]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, Any, Any]:
-    """Mark the tests before `-m` selects among them. Afterwards, apply `--tier` and put the longest files first."""
+    """Mark the tests before `-m` selects among them. Then deselect by plugin and tier, and put long files first."""
     table = tiers.Table.load()
     config.stash[tiers.STALE_LINES] = table.mark(items, config.args)
     result = yield
+    if unable := set(filter(removed_plugins.item_needs_absent_plugin, items)):
+        config.hook.pytest_deselected(items=list(unable))
+        items[:] = [item for item in items if item not in unable]
     if wanted := config.getoption("--tier"):
         config.hook.pytest_deselected(items=[item for item in items if tiers.tier_of(item) not in wanted])
         items[:] = [item for item in items if tiers.tier_of(item) in wanted]

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from removed_plugins import is_in_folder_of_absent_plugin
 
 TESTS = Path(__file__).parents[1]
 TIERS = ("quick", "slow", "release")
@@ -79,7 +80,7 @@ class Table:
         """Add the table's markers to the collected tests, and return the stale lines of the table.
 
         A line is stale if its file is missing or holds no such test. A file of which pytest's `arguments` pick single
-        tests is not judged.
+        tests is not judged, and neither are the tests of a plugin that has been removed.
         """
         files = defaultdict(dict)
         for item in items:
@@ -97,7 +98,7 @@ class Table:
         for item in items:
             if item.get_closest_marker("release") or _starts_the_program(item):
                 item.add_marker("slow")
-        return stale
+        return [line for line in stale if not is_in_folder_of_absent_plugin(TESTS / line.partition("::")[0])]
 
 
 def tier_of(item):
