@@ -8,11 +8,21 @@ import shutil
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from ralnode.api import LocalError
 from ralnode.cli import system
 from ralnode_install.layout import USER, Layout
-from ralnode_install.relocation import Owner
+
+
+class Owner(NamedTuple):
+    uid: int
+    gid: int
+
+    @classmethod
+    def of(cls, path: Path) -> Owner:
+        found = path.stat()
+        return cls(found.st_uid, found.st_gid)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.control.protocol.socket_path import FILE_NAME
-from ralnode_watch.reader.grants import SUFFIX
 
 USER: Final = "ralnode"
+GRANTS_SUFFIX: Final = ".grants"
 DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
 """The first line of a configuration whose unit is started and purged with the main one."""
 
@@ -86,7 +86,7 @@ class Layout:
 
     def reader_grants(self, config: Path) -> Path:
         """Return the file with the folders that the reader opens for a unit."""
-        return self.config_dir / f"{self.unit_of(config)}{SUFFIX}"
+        return self.config_dir / f"{self.unit_of(config)}{GRANTS_SUFFIX}"
 
     def drop_in_dir(self, unit: str) -> Path:
         return self.at(f"/etc/systemd/system/{unit}.service.d")

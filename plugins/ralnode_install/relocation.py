@@ -18,7 +18,7 @@ import stat
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UnavailableError
 from ralnode.api.ballast import BALLAST_FILES
@@ -31,6 +31,7 @@ from ralnode.identity.held_folder import hold_folder
 from ralnode.identity.identity import KEY_FILE, open_identity, stored_id
 from ralnode.identity.move_marker import PENDING_KEY_FILE, MoveMarker, has_moved_to, locate, node_id, read_marker
 from ralnode.identity.suitability import find_flaw
+from ralnode_install.account import Owner
 from ralnode_install.sparse_copy import copy_sparse, data_bytes, open_no_follow
 
 _SPARE_FILES: Final = (RESERVE_FILE, *BALLAST_FILES)
@@ -46,16 +47,6 @@ _NODE_ENTRIES: Final = (
 _TEMPORARY_PREFIX: Final = ".ralnode-"
 _MARGIN_BYTES: Final = 16 * MIB
 """For the file system's metadata, and for the node to open its databases."""
-
-
-class Owner(NamedTuple):
-    uid: int
-    gid: int
-
-    @classmethod
-    def of(cls, path: Path) -> Owner:
-        found = path.stat()
-        return cls(found.st_uid, found.st_gid)
 
 
 def move_node(source: Path, target: Path, service: Owner | None = None) -> None:
