@@ -7,9 +7,9 @@ from ipaddress import ip_network
 
 from ralnode.api.lan import Ip, own_addresses
 from ralnode.core.process.address_filter import lift_command
+from ralnode.internal import units
+from ralnode.internal.layout import Layout
 from ralnode_doctor.finding import Finding, Target, ok, warning
-from ralnode_install import units
-from ralnode_install.layout import Layout
 
 
 def look(target: Target) -> Iterator[Finding]:

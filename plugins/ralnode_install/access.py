@@ -14,9 +14,9 @@ from ralnode.api import ConfigError
 from ralnode.api.files import atomic_write
 from ralnode.cli import system
 from ralnode.identity.data_dir import NODE_FILE
-from ralnode_install import account
+from ralnode.internal import account
+from ralnode.internal.layout import USER, Layout
 from ralnode_install.config_file import read_settings
-from ralnode_install.layout import USER, Layout
 from ralnode_watch.reader.grants import read_grants
 
 _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108

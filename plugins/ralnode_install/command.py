@@ -15,10 +15,10 @@ from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
-from ralnode_install import account
+from ralnode.internal import account
+from ralnode.internal.layout import Layout
 from ralnode_install.access import unreadable_notes
 from ralnode_install.install_steps import beside_package, check, placing
-from ralnode_install.layout import Layout
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
 from ralnode_install.program import Program, build_of, this_program
 from ralnode_install.step import Plan, Report, carry_out

@@ -15,8 +15,8 @@ from ralnode.api import ConfigError
 from ralnode.api.files import atomic_write
 from ralnode.api.typed_text import decode_text
 from ralnode.core.config.toml_file import parse_toml
-from ralnode_install import account
-from ralnode_install.layout import Layout
+from ralnode.internal import account
+from ralnode.internal.layout import Layout
 
 Key: TypeAlias = tuple[str, ...]
 """Tables and name: `("ui", "web", "hosts")`."""

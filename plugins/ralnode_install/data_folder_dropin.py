@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from ralnode.internal.layout import Layout
 from ralnode_install.access import configured_path, is_hidden, read_acl_grants, watched_paths
-from ralnode_install.layout import Layout
 from ralnode_install.step import Step, writing
 
 DROP_IN: Final = "50-data-folder.conf"

@@ -24,7 +24,8 @@ from ralnode.identity.join_code import JoinCode
 from ralnode.identity.move_marker import is_occupied, node_id, refuse_if_moved
 from ralnode.identity.secret_file import read_secret
 from ralnode.identity.suitability import find_flaw, flaw_of_type
-from ralnode_install import access, account, data_folder_dropin, disk_settings, node_migration, units
+from ralnode.internal import account, units
+from ralnode_install import access, data_folder_dropin, disk_settings, node_migration
 from ralnode_install.config_file import Key, read_settings, share_with_service, write_config
 from ralnode_install.devices import mount_of
 from ralnode_install.disks import MAIN, UP, Disk, wait_until

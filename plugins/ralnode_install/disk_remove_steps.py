@@ -20,7 +20,8 @@ from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ChangePreview, DrainAnswer
 from ralnode.identity.data_dir_record import FOLDER
 from ralnode.identity.move_marker import is_occupied
-from ralnode_install import access, data_folder_dropin, units
+from ralnode.internal import units
+from ralnode_install import access, data_folder_dropin
 from ralnode_install.disks import LOOK_SECONDS, UP, Disk, wait_until
 from ralnode_install.step import Plan, Step, never
 

@@ -17,8 +17,8 @@ from ralnode.control.protocol.answers import NodesAnswer
 from ralnode.control.protocol.socket_path import FILE_NAME
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.config.schema import NodeOptions
-from ralnode_install import units
-from ralnode_install.layout import Layout
+from ralnode.internal import units
+from ralnode.internal.layout import Layout
 
 MAIN: Final = "ralnode"
 UP: Final = (Liveness.ALIVE, Liveness.SUSPECT)

@@ -9,9 +9,10 @@ from functools import partial
 from pathlib import Path
 
 from ralnode.api import RefusedError
-from ralnode_install import account, data_folder_dropin, units
+from ralnode.internal import account, units
+from ralnode.internal.layout import USER, Layout
+from ralnode_install import data_folder_dropin
 from ralnode_install.config_file import write_config
-from ralnode_install.layout import USER, Layout
 from ralnode_install.program import Program, build_of
 from ralnode_install.step import Plan, Step, never, writing
 

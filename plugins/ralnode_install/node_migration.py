@@ -27,8 +27,9 @@ from ralnode.identity.last_start import (
     service_folders,
 )
 from ralnode.identity.move_marker import is_occupied, locate, read_marker
-from ralnode_install import access, account, data_folder_dropin, units, user_nodes
-from ralnode_install.layout import USER, Layout
+from ralnode.internal import account, units
+from ralnode.internal.layout import USER, Layout
+from ralnode_install import access, data_folder_dropin, user_nodes
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
 from ralnode_install.step import Plan, Step, never
 from ralnode_install.user_nodes import UserNode

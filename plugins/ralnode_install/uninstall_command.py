@@ -15,8 +15,8 @@ from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
+from ralnode.internal.layout import Layout
 from ralnode_install.command import IN_WORDS, refuse_without_root
-from ralnode_install.layout import Layout
 from ralnode_install.step import carry_out
 from ralnode_install.uninstall_steps import check, purged_folders, removing, what_stays
 

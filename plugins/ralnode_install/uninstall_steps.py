@@ -9,10 +9,11 @@ import typer
 
 from ralnode.api import LocalError, RefusedError
 from ralnode.identity.move_marker import is_occupied
-from ralnode_install import data_folder_dropin, units
+from ralnode.internal import units
+from ralnode.internal.layout import USER, Layout
+from ralnode_install import data_folder_dropin
 from ralnode_install.access import configured_path, read_acl_grants
 from ralnode_install.acl_upgrade import remove_acls
-from ralnode_install.layout import USER, Layout
 from ralnode_install.step import Step, never
 from ralnode_watch.granting import Service
 

@@ -11,9 +11,10 @@ from typing import Any, Final
 from ralnode.api import RefusedError
 from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.typed_text import decode_text
-from ralnode_install import access, account
+from ralnode.internal import account
+from ralnode.internal.layout import Layout
+from ralnode_install import access
 from ralnode_install.config_file import Key, canonical, read_settings, with_settings
-from ralnode_install.layout import Layout
 from ralnode_install.step import Plan, Step, never
 from ralnode_install.user_nodes import UserNode
 from ralnode_watch.folder_list import read_folders

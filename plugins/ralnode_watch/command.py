@@ -24,8 +24,9 @@ from ralnode.cli.output import grid, plain, show
 from ralnode.cli.path_arguments import local_path
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.jsonable import from_jsonable
-from ralnode_install import access, acl_upgrade, units
-from ralnode_install.layout import Layout
+from ralnode.internal import units
+from ralnode.internal.layout import Layout
+from ralnode_install import access, acl_upgrade
 from ralnode_watch import left_out_command
 from ralnode_watch.granting import Service
 from ralnode_watch.messages import FolderLine, FoldersAnswer, UnwatchParams, WatchParams

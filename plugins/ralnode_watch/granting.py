@@ -16,8 +16,9 @@ from typing import Final
 from ralnode.api import LocalError
 from ralnode.api.filesystem import mounts
 from ralnode.identity.held_folder import hold_folder
-from ralnode_install import access, account, units
-from ralnode_install.layout import Layout
+from ralnode.internal import account, units
+from ralnode.internal.layout import Layout
+from ralnode_install import access
 from ralnode_watch.files import MissingError
 from ralnode_watch.reader.client import ReaderAddress, ReaderConnection
 from ralnode_watch.reader.grants import Grant, read_grants, write_grants

@@ -13,7 +13,7 @@ from ralnode.api.limits import STOP_SECONDS
 from ralnode.cli.main import READER_FLAG
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
 from ralnode.identity.join_source import CREDENTIAL
-from ralnode_install.layout import Layout
+from ralnode.internal.layout import Layout
 from ralnode_service_notify.relay import RELAY_VARIABLE
 from ralnode_watch.reader.client import GRANTS_VARIABLE, SOCKET_VARIABLE
 

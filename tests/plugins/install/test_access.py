@@ -4,8 +4,8 @@ import os
 
 import pytest
 
+from ralnode.internal.layout import Layout
 from ralnode_install import access
-from ralnode_install.layout import Layout
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 

@@ -14,12 +14,13 @@ from ralnode.core.config.effective import load
 from ralnode.dag import cid
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import open_identity, store_secret
-from ralnode_install import disk_settings, units
+from ralnode.internal import units
+from ralnode.internal.layout import DISK_HEAD, Layout
+from ralnode_install import disk_settings
 from ralnode_install.config_file import read_settings
 from ralnode_install.devices import disks_below, mount_of
 from ralnode_install.disk_add_steps import check_folder, data_folder
 from ralnode_install.disks import Disk, all_disks, find_disk
-from ralnode_install.layout import DISK_HEAD, Layout
 from ralnode_install.step import carry_out
 from ralnode_install.uninstall_steps import removing, what_stays
 

@@ -10,10 +10,10 @@ from reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
 from released_acls import grant, grant_tree
 
 from ralnode.api import LocalError
+from ralnode.internal.layout import Layout
 from ralnode.localfs.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, read_acl, write_acl
 from ralnode.localfs.walk import scan
 from ralnode_install import access, acl, acl_upgrade, data_folder_dropin
-from ralnode_install.layout import Layout
 from ralnode_watch import command
 from ralnode_watch.granting import Service
 from ralnode_watch.messages import FolderLine, FoldersAnswer, WatchParams

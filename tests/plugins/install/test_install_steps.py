@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 from ralnode.api import RefusedError
+from ralnode.internal.account import make
+from ralnode.internal.layout import Layout
 from ralnode_install import uninstall_steps
-from ralnode_install.account import make
 from ralnode_install.install_steps import beside_package, check, placing
-from ralnode_install.layout import Layout
 from ralnode_install.program import Program
 from ralnode_install.step import Plan, Report, carry_out
 

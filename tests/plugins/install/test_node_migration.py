@@ -13,9 +13,9 @@ from ralnode.core.config.effective import load
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import open_identity, stored_id
 from ralnode.identity.last_start import check_data_dir, record_start
+from ralnode.internal.layout import Layout
 from ralnode_install import access, data_folder_dropin
 from ralnode_install.install_steps import placing
-from ralnode_install.layout import Layout
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
 from ralnode_install.program import Program
 from ralnode_install.step import carry_out

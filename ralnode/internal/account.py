@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from ralnode.api import LocalError
 from ralnode.cli import system
-from ralnode_install.layout import USER, Layout
+from ralnode.internal.layout import USER, Layout
 
 
 class Owner(NamedTuple):
