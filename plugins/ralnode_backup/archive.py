@@ -34,7 +34,7 @@ elsewhere."""
 NUMBER_MAX: Final = 1 << 47
 """Milliseconds up to the year 6429."""
 
-_ABOUT: Final = "backup.json"
+_MANIFEST: Final = "backup.json"
 _CONFIG: Final = "ralnode.toml"
 _STATE: Final = "state"
 _NAMES: Final = "names"
@@ -42,7 +42,7 @@ _DATA: Final = "data/"
 
 
 @dataclass(frozen=True, slots=True)
-class About:
+class Manifest:
     """Whose backup it is. All of it may be shown to people; nothing of it is secret."""
 
     node: str
@@ -59,7 +59,7 @@ class About:
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    about: About
+    about: Manifest
     files: Mapping[str, bytes]
     state: Mapping[bytes, bytes]
     config: bytes = b""
@@ -86,7 +86,7 @@ def pack(contents: Contents) -> bytes:
     about = {"format": FORMAT, **asdict(contents.about), "sha256": digests}
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.PAX_FORMAT) as tar:
-        for name, data in ((_ABOUT, json.dumps(about, indent=1).encode() + b"\n"), *members.items()):
+        for name, data in ((_MANIFEST, json.dumps(about, indent=1).encode() + b"\n"), *members.items()):
             tar.addfile(_member(name, data, contents.about.made_unix_ms // 1000), io.BytesIO(data))
     return out.getvalue()
 
@@ -101,9 +101,9 @@ def unpack(archive: bytes) -> Contents:
     """Raises UsageError for anything but a whole, undamaged backup of a format that is known here."""
     try:
         members = _read(archive)
-        about = json.loads(members.pop(_ABOUT, b""))
+        about = json.loads(members.pop(_MANIFEST, b""))
         _check_format(about)
-        return _checked(about, members)
+        return _verify_contents(about, members)
     except (tarfile.TarError, ValueError, KeyError, TypeError, EOFError, RecursionError) as error:
         raise UsageError(f"this is not a ralnode backup, or it is damaged: {error}. Nothing was changed") from error
 
@@ -133,7 +133,7 @@ def _check_format(about: Any) -> None:
         )
 
 
-def _checked(about: dict[str, Any], members: Mapping[str, bytes]) -> Contents:
+def _verify_contents(about: dict[str, Any], members: Mapping[str, bytes]) -> Contents:
     if about["sha256"] != {name: hashlib.sha256(data).hexdigest() for name, data in members.items()}:
         raise ValueError("its members do not have the digests that it names")
     files = {name.removeprefix(_DATA): data for name, data in members.items() if name.startswith(_DATA)}
@@ -142,13 +142,13 @@ def _checked(about: dict[str, Any], members: Mapping[str, bytes]) -> Contents:
             raise ValueError(f"unexpected member {name[:80]!r}")
     if about["format"] == 1:
         about, members = {**about, "file_count": about["source_count"]}, {**members, _NAMES: b""}
-    known = {each.name: about[each.name] for each in fields(About)}
-    for each in fields(About):
+    known = {each.name: about[each.name] for each in fields(Manifest)}
+    for each in fields(Manifest):
         value = known[each.name]
         if not (isinstance(value, str) if each.type == "str" else type(value) is int and 0 <= value < NUMBER_MAX):
             raise ValueError(f"what it says about itself makes no sense: {each.name}")
     return Contents(
-        About(**known), files, dict(_documents(members[_STATE])), members.get(_CONFIG, b""), members[_NAMES]
+        Manifest(**known), files, dict(_documents(members[_STATE])), members.get(_CONFIG, b""), members[_NAMES]
     )
 
 

@@ -21,7 +21,7 @@ from ralnode.namespace.model.table import FILE, MEMORY
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.merge import file_count
 from ralnode.node.offline_store import store_alone
-from ralnode_backup.archive import FILE_BYTES_MAX, FILES_MAX, NAME, About, Contents
+from ralnode_backup.archive import FILE_BYTES_MAX, FILES_MAX, NAME, Contents, Manifest
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,11 +70,11 @@ def incomplete_names() -> RefusedError:
     )
 
 
-def _about(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> About:
+def _about(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> Manifest:
     catalogue = Catalogue(origin.identity.id, origin.identity)
     catalogue.load(state)
     old = read_catalogue(state, origin.identity)
-    return About(
+    return Manifest(
         node=cid.peer_id(origin.identity.id),
         name=origin.config.node.name,
         group=origin.config.node.group,

@@ -94,7 +94,7 @@ def _archive(ctx: typer.Context, data: Path | None) -> tuple[bytes, bool]:
     """(the archive, whether a running node made it)."""
     if data is None:
         try:
-            return _of_running(node_client(ctx)), True
+            return _download_archive(node_client(ctx)), True
         except UnavailableError:
             if global_options(ctx).socket or global_options(ctx).node:
                 raise
@@ -106,7 +106,7 @@ def _archive(ctx: typer.Context, data: Path | None) -> tuple[bytes, bool]:
     return archive, False
 
 
-def _of_running(client: NodeClient) -> bytes:
+def _download_archive(client: NodeClient) -> bytes:
     return b"".join(frame.payload for frame in client.frames("/v1/backup") if frame.tag == Tag.DATA)
 
 

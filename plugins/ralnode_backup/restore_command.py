@@ -24,7 +24,7 @@ from ralnode.compat.cli.backup import backup_keys
 from ralnode_backup.passphrase import read_passphrase
 
 if TYPE_CHECKING:
-    from ralnode_backup.archive import About, Contents
+    from ralnode_backup.archive import Contents, Manifest
     from ralnode_backup.restore import Restored
 
 _FILE_BYTES_MAX: Final = GIB + 65_536
@@ -66,7 +66,7 @@ def command(
     show(
         ctx,
         {**asdict(contents.about), **asdict(done), **backup_keys(ctx, contents)},
-        lambda _: _shown(contents.about, done),
+        lambda _: _format(contents.about, done),
     )
 
 
@@ -97,7 +97,7 @@ def _read(file: Path) -> bytes:
     return raw
 
 
-def _shown(about: About, done: Restored) -> Text:
+def _format(about: Manifest, done: Restored) -> Text:
     made = datetime.fromtimestamp(about.made_unix_ms / 1000).astimezone()
     text = Text(
         f"restored {clean(about.name)} ({about.node}) to {clean(done.data_dir)}, as of {made:%Y-%m-%d %H:%M}: "

@@ -25,11 +25,11 @@ from ralnode.core.plugins.selection import choose, effective
 from ralnode_doctor import announcements, clock, disk, peers, ports, problems, service, software, wording
 from ralnode_doctor.finding import Diagnosis, Finding, Level, Target, bad, ok, warning
 
-PARTS: Final = (software, disk, service, ports, peers, announcements, clock, problems)
+CHECK_MODULES: Final = (software, disk, service, ports, peers, announcements, clock, problems)
 """In the order of the report. Each has `look(target)`."""
 _USING_DATA_FOLDER: Final = (disk, peers, announcements)
 
-_LOOKS = {Level.OK: ("✓", "green"), Level.WARNING: ("!", "yellow"), Level.BAD: ("✗", "bold red")}
+_LEVEL_STYLES = {Level.OK: ("✓", "green"), Level.WARNING: ("!", "yellow"), Level.BAD: ("✗", "bold red")}
 
 
 def command(
@@ -63,13 +63,13 @@ def _examine(ctx: typer.Context) -> Diagnosis:
     status, running = _running(client)
     target = Target(config, client, status)
     findings = [*_configuration(config, is_running=status is not None)]
-    parts = list(PARTS)
+    parts = list(CHECK_MODULES)
     if _may_disk_hang(status):
         parts = [part for part in parts if part not in _USING_DATA_FOLDER]
         skipped = "its disk fails, so the folder and the connections to other machines were not checked"
         findings.append(warning("data folder", skipped, "run ralnode doctor again when the disk works"))
     with ThreadPoolExecutor(len(parts)) as pool:  # several of them wait for the network
-        for found in pool.map(lambda part: _looked(part.look, target), parts):
+        for found in pool.map(lambda part: _run_check(part.look, target), parts):
             findings += found
     rows = running.rows if running else _local_rows(config)
     return Diagnosis(tuple(findings), rows, is_running=status is not None)
@@ -81,7 +81,7 @@ def _may_disk_hang(status: ClusterStatus | None) -> bool:
     return not kinds.isdisjoint((UNREADABLE, READ_ONLY, FILE_FAILING))
 
 
-def _looked(look: Callable[[Target], Iterable[Finding]], target: Target) -> list[Finding]:
+def _run_check(look: Callable[[Target], Iterable[Finding]], target: Target) -> list[Finding]:
     try:
         return list(look(target))
     except OSError as error:
@@ -130,7 +130,7 @@ def _format(diagnosis: Diagnosis) -> RenderableType:
             made.add_row(name, clean(value), clean(row.origin), style="dim" if row.origin.startswith("default") else "")
         parts += [made, Text()]
     for each in diagnosis.findings:
-        sign, style = _LOOKS[each.level]
+        sign, style = _LEVEL_STYLES[each.level]
         parts.append(Text.assemble((sign, style), f" {wording.topic(each.about)}: {clean(each.found)}"))
         if each.remedy:
             parts.append(Text(f"  → {clean(each.remedy)}", style="dim"))

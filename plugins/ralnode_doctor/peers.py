@@ -34,7 +34,7 @@ def look(target: Target) -> Iterator[Finding]:
     if target.status is not None:
         live = (Liveness.ALIVE, Liveness.SUSPECT)
         heard = {node.id for node in target.status.nodes if node.is_me or node.liveness in live}
-        yield _heard(target.status, heard)
+        yield _judge_online_peers(target.status, heard)
     identity = identity_of(target)
     addresses = list(dict.fromkeys(_addresses(target)))[:DIALLED_MAX]
     if identity is not None and addresses:
@@ -42,7 +42,7 @@ def look(target: Target) -> Iterator[Finding]:
             yield from pool.map(lambda address: dial(address, identity, heard), addresses)
 
 
-def _heard(status: ClusterStatus, heard: Set[str]) -> Finding:
+def _judge_online_peers(status: ClusterStatus, heard: Set[str]) -> Finding:
     unit = "node" if unit_of_copies(status.nodes) == "node" else "machine"
     others = [machine for machine in listed(status.nodes) if not machine.is_me]
     if heard_count := sum(any(node.id in heard for node in machine.nodes) for machine in others):

@@ -18,18 +18,18 @@ from ralnode.cli.text import clean
 from ralnode.internal import account
 from ralnode.internal.layout import Layout
 from ralnode_install.access import unreadable_notes
-from ralnode_install.install_steps import beside_package, check, placing
+from ralnode_install.install_steps import check, install_steps, packaged_install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
 from ralnode_install.program import Program, build_of, this_program
-from ralnode_install.step import Plan, Report, carry_out
+from ralnode_install.step import Plan, StepReport, carry_out
 
-IN_WORDS = {"done": "done: ", "kept": "already done: ", "would": "would "}
+STATE_PREFIXES = {"done": "done: ", "kept": "already done: ", "would": "would "}
 
 
 @dataclass(frozen=True, slots=True)
 class Installed:
     build: str
-    steps: list[Report]
+    steps: list[StepReport]
     notes: list[str]
 
 
@@ -70,7 +70,7 @@ def command(
     layout, program, is_json = Layout(root.absolute()), this_program(), global_options(ctx).json
     if source and (new_node or layout != Layout()):
         raise UsageError("--from cannot be combined with --new-node or --root. Nothing was changed")
-    if not (is_packaged := _is_the_packages(layout, program)):
+    if not (is_packaged := _is_packaged_program(layout, program)):
         check(layout, program)
     if not dry_run:
         refuse_without_root("installing", "install")
@@ -79,12 +79,16 @@ def command(
             typer.echo(f"ralnode: found a node in {clean(str(folder))}; the service waits for it to be carried over")
         return
     nodes = _plan(layout, Choice(account.invoker(), source, is_new=new_node))
-    steps = beside_package(layout, nodes, start=now) if is_packaged else placing(layout, program, nodes, start=now)
+    steps = (
+        packaged_install_steps(layout, nodes, start=now)
+        if is_packaged
+        else install_steps(layout, program, nodes, start=now)
+    )
     reports = []
     for report in carry_out(steps, dry_run=dry_run):
         reports.append(report)
         if not is_json:
-            typer.echo(IN_WORDS[report.state] + clean(report.what))
+            typer.echo(STATE_PREFIXES[report.state] + clean(report.what))
     if layout == Layout() and os.geteuid() == 0 and account.exists(layout):
         nodes.notes += unreadable_notes(layout)
     if is_json:
@@ -111,7 +115,7 @@ def _plan(layout: Layout, choice: Choice) -> Plan:
         raise LocalError(f"cannot look for this machine's nodes: {error}. Nothing was changed") from error
 
 
-def _is_the_packages(layout: Layout, program: Program) -> bool:
+def _is_packaged_program(layout: Layout, program: Program) -> bool:
     return bool(program.build) and layout.debian_program.exists() and build_of(layout.debian_papers) == program.build
 
 

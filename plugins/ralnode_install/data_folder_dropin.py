@@ -9,7 +9,7 @@ from typing import Final
 
 from ralnode.internal.layout import Layout
 from ralnode_install.access import configured_path, is_hidden, read_acl_grants, watched_paths
-from ralnode_install.step import Step, writing
+from ralnode_install.step import Step, write_step
 
 DROP_IN: Final = "50-data-folder.conf"
 _GRANTS_DROP_IN: Final = "51-watched-folders.conf"
@@ -24,7 +24,7 @@ def steps(layout: Layout) -> Iterator[tuple[str, Step]]:
         if lines := _lines(layout, config):
             place, head = layout.drop_in_dir(unit) / DROP_IN, _HEAD.format(config=config.relative_to(layout.root))
             stale = [each for each in stale if each != place]
-            yield unit, writing(place, "\n".join([head, *lines, ""]))
+            yield unit, write_step(place, "\n".join([head, *lines, ""]))
         if any(map(is_hidden, read_acl_grants(config))):
             stale = [each for each in stale if each != layout.drop_in_dir(unit) / _GRANTS_DROP_IN]
             yield unit, grants_step(layout, config)
@@ -37,7 +37,7 @@ def grants_step(layout: Layout, config: Path) -> Step:
     place = layout.drop_in_dir(layout.unit_of(config)) / _GRANTS_DROP_IN
     binds = _read_only_binds(read_acl_grants(config))
     lines = ["# Made by `ralnode watch`, which writes it again.", "[Service]", "ProtectHome=tmpfs", *binds, ""]
-    return writing(place, "\n".join(lines)) if binds else removing(place)
+    return write_step(place, "\n".join(lines)) if binds else removing(place)
 
 
 def made(layout: Layout) -> list[Path]:

@@ -66,9 +66,9 @@ def plan_adding(disks: list[Disk], request: Request) -> tuple[Disk, Plan]:
         disk = _plan_new(disks, pool, folder, request, plan)
     else:
         _plan_known(disk, pool, request, plan)
-    plan.steps += _starting(disk, pool)
+    plan.steps += _start_steps(disk, pool)
     if size := request.capacity_bytes:
-        plan.steps += [_resizing(disk, size)] if has_run or disk in disks else []
+        plan.steps += [_resize_step(disk, size)] if has_run or disk in disks else []
     point = mount_of(folder).point
     if point != Path("/") and not units.show(str(point), "FragmentPath"):
         plan.notes.append(f"{point} is not in /etc/fstab. After a reboot this disk is used only if it is mounted")
@@ -213,7 +213,7 @@ def _plan_known(disk: Disk, pool: _Pool, request: Request, plan: Plan) -> None:
     plan.steps.append(Step(f"give {disk.options.name} the pool's new secret", never, renew))
 
 
-def _starting(disk: Disk, pool: _Pool) -> list[Step]:
+def _start_steps(disk: Disk, pool: _Pool) -> list[Step]:
     layout, unit = disk.layout, disk.unit
 
     def start() -> None:
@@ -252,7 +252,7 @@ def _addresses(pool: _Pool) -> list[Address]:
     return [*([Address(host, options.transport_port)] if options.transport_port else []), *pool.code.addresses]
 
 
-def _resizing(disk: Disk, size_bytes: int) -> Step:
+def _resize_step(disk: Disk, size_bytes: int) -> Step:
     def resize() -> None:
         disk.client.command("capacity", {"capacity_bytes": size_bytes})
 

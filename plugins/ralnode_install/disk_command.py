@@ -25,11 +25,11 @@ from ralnode.cli.path_arguments import file_path
 from ralnode.cli.render.nodes import usage
 from ralnode.cli.text import clean
 from ralnode.internal.layout import Layout
-from ralnode_install.command import IN_WORDS
+from ralnode_install.command import STATE_PREFIXES
 from ralnode_install.disk_add_steps import Request, plan_adding
 from ralnode_install.disk_remove_steps import plan_removing
 from ralnode_install.disks import Disk, DiskLine, all_disks, describe, find_disk
-from ralnode_install.step import Plan, Report, carry_out
+from ralnode_install.step import Plan, StepReport, carry_out
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 
@@ -47,7 +47,7 @@ class Changed:
     node: str
     unit: str
     data_dir: str
-    steps: list[Report]
+    steps: list[StepReport]
     notes: list[str]
 
 
@@ -192,7 +192,7 @@ def _carry_out(ctx: typer.Context, disk: Disk, plan: Plan, *, dry_run: bool) -> 
     for report in carry_out(plan.steps, dry_run=dry_run):
         reports.append(report)
         if not is_json:
-            typer.echo(IN_WORDS[report.state] + clean(report.what))
+            typer.echo(STATE_PREFIXES[report.state] + clean(report.what))
     if is_json:
         show_json(Changed(disk.name, disk.options.name, disk.unit, str(disk.folder), reports, plan.notes))
     for note in () if is_json else plan.notes:

@@ -22,7 +22,7 @@ from ralnode.identity.data_dir_record import FOLDER
 from ralnode.identity.move_marker import is_occupied
 from ralnode.internal import units
 from ralnode_install import access, data_folder_dropin
-from ralnode_install.disks import LOOK_SECONDS, UP, Disk, wait_until
+from ralnode_install.disks import POLL_SECONDS, UP, Disk, wait_until
 from ralnode_install.step import Plan, Step, never
 
 _PROGRESS_SECONDS: Final = 10.0
@@ -106,7 +106,7 @@ def _drain(disk: Disk, *, one_copy: bool) -> None:
             offline = ", ".join(node.name for node in disk.nodes() if node.liveness not in UP)
             left = f"{format_size(state.waiting_bytes)} still to be copied"
             typer.echo(clean(f"{left}; offline: {offline}" if offline else left), err=True)
-        time.sleep(LOOK_SECONDS)
+        time.sleep(POLL_SECONDS)
         state = disk.client.ask(DrainAnswer, "drain", {})
 
 

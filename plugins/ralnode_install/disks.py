@@ -22,8 +22,8 @@ from ralnode.internal.layout import Layout
 
 MAIN: Final = "ralnode"
 UP: Final = (Liveness.ALIVE, Liveness.SUSPECT)
-LOOK_SECONDS: Final = 0.5
-_PATIENCE_SECONDS: Final = 90.0
+POLL_SECONDS: Final = 0.5
+_WAIT_SECONDS_MAX: Final = 90.0
 """For the main node to notice that another has come or gone. It takes seconds on an idle machine."""
 
 
@@ -129,8 +129,8 @@ def describe(disk: Disk, main: NodeStatus | None) -> DiskLine:
 
 def wait_until(condition: Callable[[], bool], failure: str) -> None:
     """Wait for what the nodes do by themselves. Raises UnavailableError with `failure`."""
-    end = time.monotonic() + _PATIENCE_SECONDS
+    end = time.monotonic() + _WAIT_SECONDS_MAX
     while not condition():
         if time.monotonic() > end:
-            raise UnavailableError(f"{failure} within {_PATIENCE_SECONDS:.0f} s. Run this again to go on")
-        time.sleep(LOOK_SECONDS)
+            raise UnavailableError(f"{failure} within {_WAIT_SECONDS_MAX:.0f} s. Run this again to go on")
+        time.sleep(POLL_SECONDS)

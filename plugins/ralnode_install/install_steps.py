@@ -14,7 +14,7 @@ from ralnode.internal.layout import USER, Layout
 from ralnode_install import data_folder_dropin
 from ralnode_install.config_file import write_config
 from ralnode_install.program import Program, build_of
-from ralnode_install.step import Plan, Step, never, writing
+from ralnode_install.step import Plan, Step, never, write_step
 
 PACKAGED_PROGRAM = "/usr/bin/ralnode"
 PROGRAM = "/opt/ralnode/ralnode"
@@ -38,7 +38,7 @@ def _is_ours(link: Path) -> bool:
     return link.is_symlink() and str(link.readlink()) == PROGRAM
 
 
-def placing(layout: Layout, program: Program, nodes: Plan, *, start: bool) -> Iterator[Step]:
+def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool) -> Iterator[Step]:
     """Yield the steps of an installation; each is made after the one before it was carried out."""
     papers = program.papers
     is_same = build_of(layout.installed_papers) == program.build and layout.program.exists()
@@ -58,7 +58,7 @@ def placing(layout: Layout, program: Program, nodes: Plan, *, start: bool) -> It
     yield from _unit_steps(layout, nodes, running, is_upgrade=not is_same, start=start)
 
 
-def beside_package(layout: Layout, nodes: Plan, *, start: bool) -> Iterator[Step]:
+def packaged_install_steps(layout: Layout, nodes: Plan, *, start: bool) -> Iterator[Step]:
     """Yield the steps that the Debian package leaves to `install`: moving nodes and opening their folders."""
     if nodes.steps or start or any(data_folder_dropin.steps(layout)):
         running = units.running() if layout.is_running_system else []
@@ -139,4 +139,4 @@ def _configuration(layout: Layout, paper: Path) -> Step:
 
 
 def _text(paper: Path, place: Path) -> Step:
-    return writing(place, paper.read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))
+    return write_step(place, paper.read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))

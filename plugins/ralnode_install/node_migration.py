@@ -75,7 +75,7 @@ def plan_nodes(layout: Layout, choice: Choice) -> Plan:
             carry_settings(layout, node, target, plan)
         if found is None:
             _plan_new_folder(layout, unit, target, plan)
-        elif found != target or not _is_services(layout, found):
+        elif found != target or not _is_service_owned(layout, found):
             _plan_move(layout, unit, found, target, plan)
     waiting = record_path(layout.state_dir("ralnode"), WAITING_SLOT)
     if waiting.exists() and (plan.moved or choice.is_new or not user_nodes.find_all(layout)):
@@ -151,7 +151,7 @@ def _find_service_node(layout: Layout, config: Path) -> tuple[Path, Path | None]
 
 def _choose_user_node(layout: Layout, found: Path | None, choice: Choice, plan: Plan) -> UserNode | None:
     """Choose the user's node that the service takes over; `found` is where the service already has one."""
-    nodes = [node for node in user_nodes.find_all(layout) if not _is_services(layout, node.folder)]
+    nodes = [node for node in user_nodes.find_all(layout) if not _is_service_owned(layout, node.folder)]
     named = user_nodes.in_folder(choice.folder, nodes) if choice.folder else None
     if found is None:
         chosen = None if choice.is_new else named or user_nodes.choose(nodes, choice.invoker)
@@ -161,7 +161,7 @@ def _choose_user_node(layout: Layout, found: Path | None, choice: Choice, plan: 
             f"sudo systemctl stop ralnode && sudo mv {shlex.quote(str(found))} {shlex.quote(f'{found}.old')}"
         )
     else:
-        chosen = None if _is_services(layout, found) or read_marker(found) else user_nodes.in_folder(found, nodes)
+        chosen = None if _is_service_owned(layout, found) or read_marker(found) else user_nodes.in_folder(found, nodes)
     if chosen and chosen.fault:
         raise RefusedError(f"{chosen.fault}. To install with an empty node instead, add --new-node")
     plan.notes += [
@@ -176,7 +176,7 @@ def _is_in_home(node: UserNode) -> bool:
     return access.is_hidden(node.folder) or node.user.home.resolve() in node.folder.parents
 
 
-def _is_services(layout: Layout, folder: Path) -> bool:
+def _is_service_owned(layout: Layout, folder: Path) -> bool:
     """Tell whether the folder holds a node that the service's user can run."""
     if not account.exists(layout) or not folder.exists() or read_marker(folder):
         return False
@@ -189,7 +189,7 @@ def _plan_new_folder(layout: Layout, unit: str, target: Path, plan: Plan) -> Non
         _check_reachable(layout, target)
         make_data_folder(target, account.owner(layout))
 
-    if target == layout.state_dir(unit).resolve() or _is_services(layout, target):
+    if target == layout.state_dir(unit).resolve() or _is_service_owned(layout, target):
         return
     if target.exists() and any(path.name != "lost+found" for path in target.iterdir()):
         plan.notes.append(f"{target} has other files, so it was not given to {unit}. Set data_dir to a folder in it")
@@ -199,7 +199,7 @@ def _plan_new_folder(layout: Layout, unit: str, target: Path, plan: Plan) -> Non
 
 def _plan_move(layout: Layout, unit: str, source: Path, target: Path, plan: Plan) -> None:
     is_running = layout.is_running_system and f"{unit}.service" in units.running()
-    if not (is_running and _is_services(layout, source)):
+    if not (is_running and _is_service_owned(layout, source)):
         check_stopped(source)
     check_move(source, target)
 

@@ -67,7 +67,7 @@ def move_node(source: Path, target: Path, service: Owner | None = None) -> None:
             _finish(found, owner)
             check_move(found, target)
             if found == target:
-                _give(target, owner)
+                _change_owner(target, owner)
                 return
             make_data_folder(target, owner)
             with _locked(target):
@@ -166,7 +166,7 @@ def _copy_and_commit(source: Path, target: Path, *, is_service: bool) -> None:
             open_identity(held)
         _chown(source / KEY_FILE, Owner.of(source))
     node = node_id(source)
-    _mark(target, MoveMarker(node, source, is_incoming=True, is_service=is_service))
+    _write_marker(target, MoveMarker(node, source, is_incoming=True, is_service=is_service))
     for left in _entries(target):
         _remove(left)
     _copy_tree(source, target)
@@ -175,7 +175,7 @@ def _copy_and_commit(source: Path, target: Path, *, is_service: bool) -> None:
             atomic_write(new / PENDING_KEY_FILE, key.read())
         for name in _SPARE_FILES:  # room for the marker on a full disk; the node makes them again
             (old / name).unlink(missing_ok=True)
-    _mark(source, MoveMarker(node, target, is_incoming=False, is_service=is_service))
+    _write_marker(source, MoveMarker(node, target, is_incoming=False, is_service=is_service))
 
 
 def _copy_tree(source: Path, target: Path) -> None:
@@ -221,7 +221,7 @@ def _finish(target: Path, owner: Owner) -> None:
         if (target / path.name).exists() or path.is_socket():
             _remove(path)
     sync_folder(source)
-    _give(target, owner)
+    _change_owner(target, owner)
     with hold_folder(target) as held:
         (held / PENDING_KEY_FILE).replace(held / KEY_FILE)
     sync_folder(target)
@@ -242,7 +242,7 @@ def _check_committed(source: Path, target: Path, node: str) -> None:
     _check_only_node(target)
 
 
-def _give(folder: Path, owner: Owner) -> None:
+def _change_owner(folder: Path, owner: Owner) -> None:
     """Change the owner of a data folder; the key comes last, so its owner tells whether this is complete."""
     sockets = filter(Path.is_socket, _entries(folder))
     staying = (folder / name for name in (data_dir_record.FOLDER, *_SPARE_FILES, LOCK_FILE, KEY_FILE))
@@ -257,7 +257,7 @@ def _chown(path: Path, owner: Owner) -> None:
             os.chown(held / path.name, *owner, follow_symlinks=False)
 
 
-def _mark(folder: Path, marker: MoveMarker) -> None:
+def _write_marker(folder: Path, marker: MoveMarker) -> None:
     with hold_folder(folder) as held:
         atomic_write(held / KEY_FILE, marker.encode())
     _chown(folder / KEY_FILE, Owner.of(folder))

@@ -35,24 +35,24 @@ class Plan:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class StepReport:
     what: str
     state: str
     """`done`, `kept` (nothing to do), or `would`."""
 
 
-def carry_out(steps: Iterable[Step], *, dry_run: bool) -> Iterator[Report]:
+def carry_out(steps: Iterable[Step], *, dry_run: bool) -> Iterator[StepReport]:
     """One report per step, after it. What fails ends it with its own error; running it again goes on from there."""
     for step in steps:
         if step.is_done():
-            yield Report(step.what, "kept")
+            yield StepReport(step.what, "kept")
         elif dry_run:
-            yield Report(step.what, "would")
+            yield StepReport(step.what, "would")
         else:
             if step.is_slow:
                 typer.echo(f"next: {step.what}; between disks that takes a while", err=True)
             step.do()
-            yield Report(step.what, "done")
+            yield StepReport(step.what, "done")
 
 
 def never() -> bool:
@@ -60,7 +60,7 @@ def never() -> bool:
     return False
 
 
-def writing(place: Path, text: str) -> Step:
+def write_step(place: Path, text: str) -> Step:
     """A file that all users may read."""
 
     def write() -> None:

@@ -16,9 +16,9 @@ from ralnode.cli.output import show_json
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.text import clean
 from ralnode.internal.layout import Layout
-from ralnode_install.command import IN_WORDS, refuse_without_root
+from ralnode_install.command import STATE_PREFIXES, refuse_without_root
 from ralnode_install.step import carry_out
-from ralnode_install.uninstall_steps import check, purged_folders, removing, what_stays
+from ralnode_install.uninstall_steps import check, kept_folders, purged_folders, uninstall_steps
 
 
 def command(
@@ -53,13 +53,13 @@ def command(
         refuse_without_root("uninstalling", "uninstall")
         if purge_data:
             _ask_for_the_name(layout, confirm)
-    stays = what_stays(layout, purge_data=purge_data)
+    stays = kept_folders(layout, purge_data=purge_data)
     is_json = global_options(ctx).json
     reports = []
-    for report in carry_out(removing(layout, purge_data=purge_data), dry_run=dry_run):
+    for report in carry_out(uninstall_steps(layout, purge_data=purge_data), dry_run=dry_run):
         reports.append(report)
         if not is_json:
-            typer.echo(IN_WORDS[report.state] + clean(report.what))
+            typer.echo(STATE_PREFIXES[report.state] + clean(report.what))
     if is_json:
         show_json({"steps": reports, "stays": [str(each) for each in stays]})
     elif stays:

@@ -29,7 +29,7 @@ def check(layout: Layout) -> None:
     raise RefusedError(f"`ralnode install` was not used here (there is no {layout.program_dir}); nothing was changed")
 
 
-def removing(layout: Layout, *, purge_data: bool) -> list[Step]:
+def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
     steps = []
     if layout.is_running_system:
         steps.append(Step("stop the off-site copy and its timer", never, units.stop_offsite))
@@ -41,7 +41,7 @@ def removing(layout: Layout, *, purge_data: bool) -> list[Step]:
         steps.append(Step("reload systemd", never, units.reload_units))
     if purge_data:
         steps += [
-            _revoking(Service(layout, each), folder) for each in layout.configs for folder in read_acl_grants(each)
+            _revoke_step(Service(layout, each), folder) for each in layout.configs for folder in read_acl_grants(each)
         ]
         steps += [_folder(folder) for folder in purged_folders(layout)]
         steps.append(_folder(layout.at("/var/cache/ralnode-offsite")))
@@ -49,7 +49,7 @@ def removing(layout: Layout, *, purge_data: bool) -> list[Step]:
     return [*steps, _folder(layout.program_dir)]
 
 
-def _revoking(service: Service, folder: Path) -> Step:
+def _revoke_step(service: Service, folder: Path) -> Step:
     def revoke() -> None:
         try:
             notes = remove_acls(service, folder)
@@ -76,7 +76,7 @@ def purged_folders(layout: Layout) -> list[Path]:
     return [folder for folder in dict.fromkeys((*own, *layout.data_dirs, layout.config_dir)) if folder.exists()]
 
 
-def what_stays(layout: Layout, *, purge_data: bool = False) -> list[Path]:
+def kept_folders(layout: Layout, *, purge_data: bool = False) -> list[Path]:
     """List the folders with data or settings that are left, also on disks that are not mounted."""
     purged = purged_folders(layout)
     others = [each for each in _data_dirs(layout, layout.configs) if not any(map(each.is_relative_to, purged))]

@@ -36,7 +36,7 @@ def overview(ctx: typer.Context) -> None:
       ralnode offsite expect 3d
     """
     if ctx.invoked_subcommand is None:
-        show(ctx, node_client(ctx).ask(OffsiteStatus, "offsite"), _state)
+        show(ctx, node_client(ctx).ask(OffsiteStatus, "offsite"), _format_status)
 
 
 @app.command("run")
@@ -61,7 +61,7 @@ def run(
     places = (("--socket", options.socket), ("--config", options.config))
     ralnode = [*program(), *(word for flag, path in places if path for word in (flag, str(path)))]
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    show(ctx, copy_pool(node_client(ctx), ralnode, read_all=read_all), _made)
+    show(ctx, copy_pool(node_client(ctx), ralnode, read_all=read_all), _format_snapshot)
 
 
 @app.command("expect")
@@ -81,7 +81,7 @@ def expect(
         params = {"action": "expect", "within_seconds": round(parse_duration(within, may_be_months=True))}
     except ValueError as error:
         raise UsageError(str(error)) from error
-    show(ctx, node_client(ctx).ask(OffsiteStatus, "offsite", params), _state)
+    show(ctx, node_client(ctx).ask(OffsiteStatus, "offsite", params), _format_status)
 
 
 @app.command("off")
@@ -94,10 +94,10 @@ def off(ctx: typer.Context) -> None:
     Example:
       ralnode offsite off
     """
-    show(ctx, node_client(ctx).ask(OffsiteStatus, "offsite", {"action": "off"}), _state)
+    show(ctx, node_client(ctx).ask(OffsiteStatus, "offsite", {"action": "off"}), _format_status)
 
 
-def _state(copy: OffsiteStatus) -> Text:
+def _format_status(copy: OffsiteStatus) -> Text:
     now_ms = time.time_ns() // 1_000_000
     if not copy.within_seconds:
         rule = "None is expected, so nothing warns."
@@ -108,7 +108,7 @@ def _state(copy: OffsiteStatus) -> Text:
     return Text(f"{clean(copy.describe(now_ms))}\n{rule}")
 
 
-def _made(snapshot: Snapshot) -> Text:
+def _format_snapshot(snapshot: Snapshot) -> Text:
     return Text(
         f"Snapshot {snapshot.id} is complete: {count(snapshot.file_count, 'file')}, {format_size(snapshot.size_bytes)}. "
         f"Read {count(snapshot.read_count, 'file')}, and added {format_size(snapshot.added_bytes)}."

@@ -45,7 +45,7 @@ _REASONS: Final = {
 LOCK_WAIT_SECONDS: Final = 6 * 3600.0
 """How long a finished snapshot waits for its tag, which needs the repository to itself. Another backup may take hours."""
 _LOCK_PAUSE_SECONDS_MAX: Final = 300.0
-_LAST_WORDS_SECONDS: Final = 5.0
+_STDERR_DRAIN_SECONDS: Final = 5.0
 """A program that restic started, such as ssh, may keep its stderr open for good."""
 
 
@@ -121,7 +121,7 @@ def _run(*words: str, cwd: Path | None = None) -> list[dict[str, Any]]:
     command = ["restic", *words, "--json", "--quiet"]
     reasons: list[str] = []
     with (
-        _overheard(reasons) as stderr,
+        _relay_stderr(reasons) as stderr,
         subprocess.Popen(
             command, cwd=cwd, env=environ, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr
         ) as process,
@@ -142,7 +142,7 @@ def _run(*words: str, cwd: Path | None = None) -> list[dict[str, Any]]:
 
 
 @contextmanager
-def _overheard(reasons: list[str]) -> Iterator[int]:
+def _relay_stderr(reasons: list[str]) -> Iterator[int]:
     """Yield a descriptor that leads to our stderr, and keep the last known reason that passes through it."""
     source, sink = os.pipe()
 
@@ -159,7 +159,7 @@ def _overheard(reasons: list[str]) -> Iterator[int]:
         yield sink
     finally:
         os.close(sink)
-        thread.join(_LAST_WORDS_SECONDS)
+        thread.join(_STDERR_DRAIN_SECONDS)
 
 
 def _objects(line: bytes) -> list[dict[str, Any]]:

@@ -26,7 +26,7 @@ _CHECKING_SECONDS_MAX: Final = 60.0
 """A node checks for a moment after a start or a large change."""
 _MOUNT_SECONDS_MAX: Final = 120.0
 """`ralnode mount` gives up sooner."""
-_LOOK_SECONDS: Final = 0.2
+_POLL_SECONDS: Final = 0.2
 
 
 def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> restic.Snapshot:
@@ -34,7 +34,7 @@ def copy_pool(client: NodeClient, ralnode: Sequence[str], *, read_all: bool) -> 
     place = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "ralnode" / "offsite"
     parent = os.environ.get(_MOUNT_VARIABLE)
     mount_point = Path(parent, "ralnode-offsite").absolute() if parent else place / "pool"
-    with _alone(place) as lock:
+    with _exclusive_lock(place) as lock:
         last = client.ask(OffsiteStatus, "offsite", {"action": "begin"})
         try:
             restic.prepare()
@@ -72,7 +72,7 @@ def _settled_status(client: NodeClient) -> ClusterStatus:
 
 
 @contextmanager
-def _alone(place: Path) -> Iterator[int]:
+def _exclusive_lock(place: Path) -> Iterator[int]:
     """Yield the descriptor that holds the lock."""
     try:
         place.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -110,7 +110,7 @@ def _mounted(ralnode: Sequence[str], folder: Path, lock: int) -> Iterator[None]:
             while not is_up():
                 if mount.poll() is not None or time.monotonic() > deadline:
                     raise LocalError("the pool could not be mounted")
-                time.sleep(_LOOK_SECONDS)
+                time.sleep(_POLL_SECONDS)
             yield
             if not is_up():
                 raise LocalError("the mount ended before the copy did")

@@ -13,11 +13,11 @@ import pytest
 
 from ralnode.api import UsageError
 from ralnode.engine.encoding import dagcbor
-from ralnode_backup.archive import About, Contents, pack, unpack
+from ralnode_backup.archive import Contents, Manifest, pack, unpack
 from ralnode_backup.encryption import MAGIC, is_sealed, seal, unseal
 
 CONTENTS = Contents(
-    About("12D3KooWx", "attic", "home", 1_800_000_000_000, "1.0", 3, 2, "/etc/ralnode/ralnode.toml"),
+    Manifest("12D3KooWx", "attic", "home", 1_800_000_000_000, "1.0", 3, 2, "/etc/ralnode/ralnode.toml"),
     {"identity.key": bytes(32), "cluster.secret": b"s" * 32, "node.json": b"{}"},
     {b"catalogue/node/x": bytes(300)},
     b"[node]\nname = 'attic'\n",

@@ -29,7 +29,7 @@ def test_doctor_does_not_touch_a_disk_that_may_hang(kind, tmp_path, monkeypatch)
     monkeypatch.setattr(secret_file, "read_secret", lambda path, _size: touched.append(path))
     monkeypatch.setattr(command, "load_config", lambda _: load({}, {"node.data_dir": str(tmp_path)}, is_root=False))
     monkeypatch.setattr(command, "node_client", lambda _: NodeClient([tmp_path / "no socket"]))
-    monkeypatch.setattr(command, "PARTS", (disk, peers, problems))
+    monkeypatch.setattr(command, "CHECK_MODULES", (disk, peers, problems))
     findings = command._examine(None).findings
     assert not touched
     assert any(each.level is Level.BAD and "it hangs" in each.found for each in findings)

@@ -22,7 +22,7 @@ from ralnode_install.devices import disks_below, mount_of
 from ralnode_install.disk_add_steps import check_folder, data_folder
 from ralnode_install.disks import Disk, all_disks, find_disk
 from ralnode_install.step import carry_out
-from ralnode_install.uninstall_steps import removing, what_stays
+from ralnode_install.uninstall_steps import kept_folders, uninstall_steps
 
 SECRET, GB = b"s" * 32, 10**9
 
@@ -187,7 +187,7 @@ def test_a_purge_deletes_added_disks_and_names_every_folder_that_it_leaves(layou
     make_node(main)
     make_node(red)
     (red.parent / "photo").touch()
-    assert set(what_stays(layout)) == {main, red, unplugged, layout.config_dir}
-    assert what_stays(layout, purge_data=True) == [main, unplugged]
-    list(carry_out(removing(layout, purge_data=True), dry_run=False))
+    assert set(kept_folders(layout)) == {main, red, unplugged, layout.config_dir}
+    assert kept_folders(layout, purge_data=True) == [main, unplugged]
+    list(carry_out(uninstall_steps(layout, purge_data=True), dry_run=False))
     assert (main.exists(), red.exists(), (red.parent / "photo").exists()) == (True, False, True)

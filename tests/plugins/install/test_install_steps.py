@@ -16,9 +16,9 @@ from ralnode.api import RefusedError
 from ralnode.internal.account import make
 from ralnode.internal.layout import Layout
 from ralnode_install import uninstall_steps
-from ralnode_install.install_steps import beside_package, check, placing
+from ralnode_install.install_steps import check, install_steps, packaged_install_steps
 from ralnode_install.program import Program
-from ralnode_install.step import Plan, Report, carry_out
+from ralnode_install.step import Plan, StepReport, carry_out
 
 Make = Callable[..., Program]
 
@@ -33,17 +33,17 @@ def another(tmp_path: Path) -> Make:
     return lambda build, **options: module.make_program(tmp_path / build.replace(" ", "_"), build, **options)
 
 
-def install(layout: Layout, program: Program, *, dry_run: bool = False) -> list[Report]:
+def install(layout: Layout, program: Program, *, dry_run: bool = False) -> list[StepReport]:
     check(layout, program)
-    return list(carry_out(placing(layout, program, Plan(), start=False), dry_run=dry_run))
+    return list(carry_out(install_steps(layout, program, Plan(), start=False), dry_run=dry_run))
 
 
-def uninstall(layout: Layout, *, purge_data: bool = False) -> list[Report]:
+def uninstall(layout: Layout, *, purge_data: bool = False) -> list[StepReport]:
     uninstall_steps.check(layout)
-    return list(carry_out(uninstall_steps.removing(layout, purge_data=purge_data), dry_run=False))
+    return list(carry_out(uninstall_steps.uninstall_steps(layout, purge_data=purge_data), dry_run=False))
 
 
-def states(reports: list[Report]) -> set[str]:
+def states(reports: list[StepReport]) -> set[str]:
     return {report.state for report in reports}
 
 
@@ -102,7 +102,7 @@ def test_a_dry_run_writes_nothing_and_names_everything(layout: Layout, program: 
 
 
 def test_an_interrupted_installation_is_completed(layout: Layout, program: Program) -> None:
-    for _ in zip(range(3), carry_out(placing(layout, program, Plan(), start=False), dry_run=False), strict=False):
+    for _ in zip(range(3), carry_out(install_steps(layout, program, Plan(), start=False), dry_run=False), strict=False):
         pass
     (layout.program_dir.parent / ".ralnode-new").mkdir(parents=True, exist_ok=True)
     install(layout, program)
@@ -253,11 +253,11 @@ def test_beside_the_debian_package_only_the_data_folder_is_left_to_do(layout: La
     layout.config_dir.mkdir(parents=True)
     layout.config.write_text("[node]\n")
     before = set(files(layout))
-    assert list(beside_package(layout, Plan(), start=False)) == [], "nothing to do"
+    assert list(packaged_install_steps(layout, Plan(), start=False)) == [], "nothing to do"
     layout.config.write_text('[node]\ndata_dir = "/mnt/disk1/ralnode"\n')
     for state in ("done", "kept"):
-        assert states(list(carry_out(beside_package(layout, Plan(), start=False), dry_run=False))) == {state}
+        assert states(list(carry_out(packaged_install_steps(layout, Plan(), start=False), dry_run=False))) == {state}
     assert set(files(layout)) == before | {str(drop_in(layout, "ralnode"))}
     layout.config.write_text("[node]\n")
-    list(carry_out(beside_package(layout, Plan(), start=False), dry_run=False))
+    list(carry_out(packaged_install_steps(layout, Plan(), start=False), dry_run=False))
     assert set(files(layout)) == before

@@ -15,7 +15,7 @@ from ralnode.identity.identity import open_identity, stored_id
 from ralnode.identity.last_start import check_data_dir, record_start
 from ralnode.internal.layout import Layout
 from ralnode_install import access, data_folder_dropin
-from ralnode_install.install_steps import placing
+from ralnode_install.install_steps import install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
 from ralnode_install.program import Program
 from ralnode_install.step import carry_out
@@ -50,7 +50,7 @@ class Machine:
     def install(self, choice: Choice = ANNA, *, steps: int = 99, dry_run: bool = False) -> str:
         """Carry out at most so many steps, and return the notes and faults."""
         plan = plan_nodes(self.layout, choice)
-        reports = carry_out(placing(self.layout, self._program, plan, start=False), dry_run=dry_run)
+        reports = carry_out(install_steps(self.layout, self._program, plan, start=False), dry_run=dry_run)
         list(zip(range(steps), reports, strict=False))
         return "\n".join([*plan.notes, *map(str, plan.faults.values())])
 

@@ -20,8 +20,9 @@ from ralnode.api.limits import MIB
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import open_identity, store_secret, stored_id
 from ralnode.identity.move_marker import refuse_if_moved
+from ralnode.internal.account import Owner
 from ralnode_install import relocation
-from ralnode_install.relocation import Owner, move_node
+from ralnode_install.relocation import move_node
 
 FILES = {"segments/000001.car": b"blocks", "index.db-wal": b"log", "pins.sqlite": b""}
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
