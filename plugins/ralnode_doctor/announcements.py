@@ -25,7 +25,7 @@ _LOOKUP_MILLISECONDS: Final = 500
 _REMEDY: Final = "allow UDP 5353 in its firewall; in a container use the host's network; or set [node] known_peers"
 
 
-def look(target: Target) -> Iterator[Finding]:
+def check(target: Target) -> Iterator[Finding]:
     chosen = target.config.use.discovery
     if chosen is not None and "mdns" not in chosen:
         return

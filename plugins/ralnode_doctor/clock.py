@@ -22,7 +22,7 @@ PEERS_ASKED_MAX: Final = 4
 _REMEDY: Final = "set the clock, best with a time server: timedatectl set-ntp true"
 
 
-def look(target: Target) -> Iterator[Finding]:
+def check(target: Target) -> Iterator[Finding]:
     if shutil.which("timedatectl"):
         asked = ["timedatectl", "show", "--property=NTPSynchronized", "--value"]
         if system.run(asked).stdout.strip() == "no":

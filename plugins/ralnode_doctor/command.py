@@ -26,7 +26,7 @@ from ralnode_doctor import announcements, clock, disk, peers, ports, problems, s
 from ralnode_doctor.finding import Diagnosis, Finding, Level, Target, bad, ok, warning
 
 CHECK_MODULES: Final = (software, disk, service, ports, peers, announcements, clock, problems)
-"""In the order of the report. Each has `look(target)`."""
+"""In the order of the report. Each has `check(target)`."""
 _USING_DATA_FOLDER: Final = (disk, peers, announcements)
 
 _LEVEL_STYLES = {Level.OK: ("✓", "green"), Level.WARNING: ("!", "yellow"), Level.BAD: ("✗", "bold red")}
@@ -69,7 +69,7 @@ def _examine(ctx: typer.Context) -> Diagnosis:
         skipped = "its disk fails, so the folder and the connections to other machines were not checked"
         findings.append(warning("data folder", skipped, "run ralnode doctor again when the disk works"))
     with ThreadPoolExecutor(len(parts)) as pool:  # several of them wait for the network
-        for found in pool.map(lambda part: _run_check(part.look, target), parts):
+        for found in pool.map(lambda part: _run_check(part.check, target), parts):
             findings += found
     rows = running.rows if running else _local_rows(config)
     return Diagnosis(tuple(findings), rows, is_running=status is not None)
@@ -81,9 +81,9 @@ def _may_disk_hang(status: ClusterStatus | None) -> bool:
     return not kinds.isdisjoint((UNREADABLE, READ_ONLY, FILE_FAILING))
 
 
-def _run_check(look: Callable[[Target], Iterable[Finding]], target: Target) -> list[Finding]:
+def _run_check(check: Callable[[Target], Iterable[Finding]], target: Target) -> list[Finding]:
     try:
-        return list(look(target))
+        return list(check(target))
     except OSError as error:
         remedy = "run doctor as the user that the node runs as (sudo -u ralnode ralnode doctor)"
         return [bad("rights", f"cannot check {error.filename or 'this'}: {error.strerror or error}", remedy)]

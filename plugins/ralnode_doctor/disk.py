@@ -18,7 +18,7 @@ from ralnode.identity.suitability import find_flaw
 from ralnode_doctor.finding import Finding, Target, bad, ok, warning
 
 
-def look(target: Target) -> Iterator[Finding]:
+def check(target: Target) -> Iterator[Finding]:
     node = target.config.node
     assert node.data_dir is not None, "config.load fills it in"
     try:

@@ -29,7 +29,7 @@ DIALLED_MAX: Final = 12
 SECONDS: Final = 2.0
 
 
-def look(target: Target) -> Iterator[Finding]:
+def check(target: Target) -> Iterator[Finding]:
     heard = None
     if target.status is not None:
         live = (Liveness.ALIVE, Liveness.SUSPECT)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from ralnode_doctor.finding import Finding, Target, bad, ok, warning
 
 
-def look(target: Target) -> Iterator[Finding]:
+def check(target: Target) -> Iterator[Finding]:
     if target.status is not None:  # it has them; what its gateways lack is in its warning
         for me in target.status.nodes:
             if me.is_me and me.other_warning:

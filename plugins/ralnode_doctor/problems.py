@@ -17,7 +17,7 @@ _REMEDIES: Final = {
 }
 
 
-def look(target: Target) -> Iterator[Finding]:
+def check(target: Target) -> Iterator[Finding]:
     for node in target.status.nodes if target.status else ():
         for problem in node.problems:
             found = f"on {node.name}, {problem.summary}" + (problem.text and f": {problem.text}")

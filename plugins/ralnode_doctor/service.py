@@ -12,7 +12,7 @@ from ralnode.internal.layout import Layout
 from ralnode_doctor.finding import Finding, Target, ok, warning
 
 
-def look(target: Target) -> Iterator[Finding]:
+def check(target: Target) -> Iterator[Finding]:
     layout, config = Layout(), target.config
     if not layout.is_running_system or config.path is None or config.path.parent != layout.config_dir:
         return

@@ -13,7 +13,7 @@ from ralnode.core.plugins.roles import EXCLUSIVE, MISSING_ROLE_EFFECT
 from ralnode_doctor.finding import Finding, Target, bad, ok, warning
 
 
-def look(target: Target) -> Iterator[Finding]:
+def check(target: Target) -> Iterator[Finding]:
     yield ok("ralnode", f"{__version__} on Python {platform.python_version()}, {platform.platform()}")
     try:
         check_sqlite_version()

@@ -70,7 +70,7 @@ def test_a_machine_that_starts_in_1970_meets_its_peer_and_leaves_the_history_alo
     assert wrong.cli("key", "add", "early", "--scope", "view").code == 77
     assert wrong.cli("clock", "--confirm", "--yes").code == 77
     client = NodeClient([wrong.socket])
-    findings = doctor.look(Target(None, client, client.ask(ClusterStatus, "status", {})))
+    findings = doctor.check(Target(None, client, client.ask(ClusterStatus, "status", {})))
     assert any(each.level is Level.BAD and "This machine's clock" in each.found for each in findings)
     clock.set(0)
     wrong.wait_for(lambda: wrong.ask("clock")["state"] != "wrong")

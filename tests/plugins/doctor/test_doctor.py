@@ -34,7 +34,7 @@ def target(folder: Path, status: ClusterStatus | None = None, **flags: str) -> T
 
 
 def worst(part: ModuleType, about: str, of: Target) -> Finding:
-    found = [each for each in part.look(of) if each.about == about]
+    found = [each for each in part.check(of) if each.about == about]
     assert all(each.remedy for each in found if each.level is not OK)
     return max(found, key=lambda each: list(Level).index(each.level))
 
@@ -53,7 +53,7 @@ def test_the_worst_finding_decides() -> None:
 
 def test_a_healthy_folder_has_nothing_to_repair(tmp_path: Path) -> None:
     open_identity(tmp_path)
-    found = [each for each in disk.look(target(tmp_path)) if "in memory" not in each.found]  # /tmp may be
+    found = [each for each in disk.check(target(tmp_path)) if "in memory" not in each.found]  # /tmp may be
     assert {each.level for each in found} == {OK}
 
 
@@ -100,7 +100,7 @@ def test_keys_that_others_may_read_or_that_are_damaged_are_bad(
     damage(tmp_path)
     found = worst(disk, "membership", target(tmp_path))
     assert found.level is BAD and words in found.found
-    assert list(peers.look(target(tmp_path, node__known_peers="127.0.0.1:1"))) == [], "without keys nobody is dialled"
+    assert list(peers.check(target(tmp_path, node__known_peers="127.0.0.1:1"))) == [], "without keys nobody is dialled"
 
 
 def test_a_planner_that_is_not_there_is_bad(tmp_path: Path) -> None:
@@ -110,7 +110,7 @@ def test_a_planner_that_is_not_there_is_bad(tmp_path: Path) -> None:
 
 def test_looking_makes_nothing(tmp_path: Path) -> None:
     for part in (disk, ports, peers, software):
-        list(part.look(target(tmp_path / "not yet")))
+        list(part.check(target(tmp_path / "not yet")))
     assert list(tmp_path.iterdir()) == []
 
 
@@ -136,7 +136,7 @@ def test_a_port_in_use_is_found(tmp_path: Path) -> None:
 def test_what_the_node_warns_of_is_told(tmp_path: Path) -> None:
     status = replace(STATUS, nodes=(replace(ME, warning="the gateway is down"),))
     assert worst(ports, "this machine", target(tmp_path, status)).found == "the gateway is down"
-    assert list(ports.look(target(tmp_path, STATUS))) == []
+    assert list(ports.check(target(tmp_path, STATUS))) == []
 
 
 def test_only_a_warning_about_a_port_in_use_gets_advice_about_ports(tmp_path: Path) -> None:
@@ -261,7 +261,7 @@ def test_the_disks_of_a_machine_count_once(tmp_path: Path, online: list[str], of
 def test_files_that_lack_copies_are_told(tmp_path: Path, health: Health) -> None:
     found = worst(problems, "files", target(tmp_path, replace(STATUS, health=health, sentence="3 files are at stake.")))
     assert (found.level, found.found) == (WARNING, "3 files are at stake.")
-    assert not list(problems.look(target(tmp_path, STATUS)))
+    assert not list(problems.check(target(tmp_path, STATUS)))
 
 
 def test_who_announces_with_another_secret_is_told(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ from ralnode_doctor.finding import Level, Target
 @pytest.mark.parametrize(("is_me", "level"), [(True, Level.BAD), (False, Level.WARNING)])
 def test_a_failing_disk_is_an_error_on_its_own_machine_and_a_warning_elsewhere(kind, is_me, level):
     failing = node("attic", is_me=is_me, problems=(Problem(kind),))
-    findings = problems.look(Target(None, None, replace(status(0), nodes=(failing,))))
+    findings = problems.check(Target(None, None, replace(status(0), nodes=(failing,))))
     assert [each.level for each in findings if each.about == kind] == [level]
 
 
