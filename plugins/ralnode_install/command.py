@@ -116,7 +116,7 @@ def _plan(layout: Layout, choice: Choice) -> Plan:
 
 
 def _is_packaged_program(layout: Layout, program: Program) -> bool:
-    return bool(program.build) and layout.debian_program.exists() and build_of(layout.debian_papers) == program.build
+    return bool(program.build) and layout.debian_program.exists() and build_of(layout.debian_share_dir) == program.build
 
 
 def refuse_without_root(doing: str, word: str) -> None:

@@ -24,7 +24,7 @@ def check(layout: Layout, program: Program) -> None:
     """Raises RefusedError for what stands in the way, before anything is changed."""
     if layout.debian_program.exists():
         raise RefusedError(
-            f"the Debian package is installed here ({build_of(layout.debian_papers) or 'another version'}), and nothing was "
+            f"the Debian package is installed here ({build_of(layout.debian_share_dir) or 'another version'}), and nothing was "
             "changed. Upgrade it with: apt install ./ralnode_….deb; or, to use this file instead: apt remove ralnode "
             "(data and configuration are kept)"
         )
@@ -40,21 +40,21 @@ def _is_ours(link: Path) -> bool:
 
 def install_steps(layout: Layout, program: Program, nodes: Plan, *, start: bool) -> Iterator[Step]:
     """Yield the steps of an installation; each is made after the one before it was carried out."""
-    papers = program.papers
-    is_same = build_of(layout.installed_papers) == program.build and layout.program.exists()
+    share_dir = program.share_dir
+    is_same = build_of(layout.installed_share_dir) == program.build and layout.program.exists()
     running = units.running() if layout.is_running_system else []
     yield from [
         Step(f"create the system user {USER}", lambda: account.exists(layout),
-             lambda: account.make(layout, papers / "ralnode.sysusers")),
+             lambda: account.make(layout, share_dir / "ralnode.sysusers")),
         Step(f"create {layout.plugins_dir} for plugins, writable by root only",
              layout.plugins_dir.is_dir, lambda: _make_folder(layout.plugins_dir)),
-        _configuration(layout, papers / "ralnode.toml"),
+        _configuration(layout, share_dir / "ralnode.toml"),
         *nodes.steps,  # before there is a unit that could start without its node
         Step(f"copy ralnode {program.build} to {layout.program_dir}", lambda: is_same,
              lambda: _put_program(layout, program)),
         Step(f"create the command {layout.link}", lambda: _is_ours(layout.link), lambda: _put_link(layout.link)),
     ]  # fmt: skip
-    yield from (_text(papers / name, place) for name, place in layout.texts().items())
+    yield from (_text(share_dir / name, place) for name, place in layout.texts().items())
     yield from _unit_steps(layout, nodes, running, is_upgrade=not is_same, start=start)
 
 
@@ -105,7 +105,7 @@ def _put_program(layout: Layout, program: Program) -> None:
         shutil.rmtree(left, ignore_errors=True)
     new.parent.mkdir(parents=True, exist_ok=True)
     new.mkdir(mode=0o755)
-    program.lay_down(new)
+    program.copy_to(new)
     if place.exists():
         place.rename(old)
     new.rename(place)
@@ -124,19 +124,21 @@ def _make_folder(folder: Path) -> None:
         each.chmod(0o755)
 
 
-def _configuration(layout: Layout, paper: Path) -> Step:
+def _configuration(layout: Layout, shipped_file: Path) -> Step:
     """Written when there is none, and when the one there is as an earlier version had written it."""
-    file, shipped = layout.config, layout.installed_papers / "ralnode.toml"
+    file, shipped = layout.config, layout.installed_share_dir / "ralnode.toml"
 
     def is_done() -> bool:
-        if not file.exists() or file.read_bytes() == paper.read_bytes():
+        if not file.exists() or file.read_bytes() == shipped_file.read_bytes():
             return file.exists()
         return not (shipped.exists() and shipped.read_bytes() == file.read_bytes())
 
     return Step(
-        f"write {file} (your own changes are kept)", is_done, lambda: write_config(layout, file, paper.read_bytes())
+        f"write {file} (your own changes are kept)",
+        is_done,
+        lambda: write_config(layout, file, shipped_file.read_bytes()),
     )
 
 
-def _text(paper: Path, place: Path) -> Step:
-    return write_step(place, paper.read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))
+def _text(shipped_file: Path, place: Path) -> Step:
+    return write_step(place, shipped_file.read_text(encoding="utf-8").replace(PACKAGED_PROGRAM, PROGRAM))

@@ -21,20 +21,20 @@ class Program:
     """Its libraries and data: a temporary folder if it is one file, else beside the executable."""
 
     @property
-    def papers(self) -> Path:
+    def share_dir(self) -> Path:
         """Texts that are installed with it."""
         return self.contents / "share"
 
     @property
     def build(self) -> str:
         """Version and time of the build; equal for the same program, whether one file or a folder."""
-        return build_of(self.papers)
+        return build_of(self.share_dir)
 
     @property
     def version(self) -> str:
         return self.build.split()[0]
 
-    def lay_down(self, folder: Path) -> None:
+    def copy_to(self, folder: Path) -> None:
         """Makes the folder, with the executable and its contents, writable by root, readable by all."""
         shutil.copytree(self.contents, folder / CONTENTS, symlinks=True, copy_function=shutil.copyfile)
         for each in (folder, *folder.rglob("*")):
@@ -46,9 +46,9 @@ class Program:
         made.chmod(0o755)
 
 
-def build_of(papers: Path) -> str:
+def build_of(share_dir: Path) -> str:
     """Empty where no program is."""
-    file = papers / "build"
+    file = share_dir / "build"
     return file.read_text().strip() if file.is_file() else ""
 
 

@@ -36,7 +36,7 @@ class Layout:
         return self.program_dir / "ralnode"
 
     @property
-    def installed_papers(self) -> Path:
+    def installed_share_dir(self) -> Path:
         """The texts that came with the installed program."""
         return self.program_dir / "_internal/share"
 
@@ -107,7 +107,7 @@ class Layout:
         return self.at("/usr/lib/ralnode/ralnode")
 
     @property
-    def debian_papers(self) -> Path:
+    def debian_share_dir(self) -> Path:
         return self.debian_program.parent / "_internal/share"
 
     def texts(self) -> dict[str, Path]:

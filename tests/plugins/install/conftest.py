@@ -14,14 +14,14 @@ BUILD = "9.9.0 2026-11-22T20:00:00Z"
 
 
 def make_program(folder: Path, build: str = BUILD, config: str = "[node]\n") -> Program:
-    papers = folder / "_internal/share"
-    papers.mkdir(parents=True)
+    share_dir = folder / "_internal/share"
+    share_dir.mkdir(parents=True)
     for unit in (ROOT / "systemd").glob("ralnode*"):
-        (papers / unit.name).write_text(unit.read_text())
+        (share_dir / unit.name).write_text(unit.read_text())
     for name in ("ralnode.1", "ralnode.bash", "_ralnode", "ralnode.fish"):
-        (papers / name).write_text(f"{name} of {build}\n")
-    (papers / "build").write_text(build + "\n")
-    (papers / "ralnode.toml").write_text(config)
+        (share_dir / name).write_text(f"{name} of {build}\n")
+    (share_dir / "build").write_text(build + "\n")
+    (share_dir / "ralnode.toml").write_text(config)
     (folder / "_internal/lib.so.1").write_bytes(b"library")
     (folder / "_internal/lib.so").symlink_to("lib.so.1")
     (folder / "ralnode").write_text("#!/bin/sh\n")

@@ -118,7 +118,7 @@ def test_an_upgrade_replaces_the_program_and_what_nobody_changed(
     newer = another("9.9.1 2026-12-01T20:00:00Z", config="[node]\n# new\n")
     install(layout, newer)
     assert layout.config.read_text() == "[node]\n# new\n"
-    assert "9.9.1" in (layout.installed_papers / "build").read_text()
+    assert "9.9.1" in (layout.installed_share_dir / "build").read_text()
     assert "9.9.1" in layout.texts()["ralnode.1"].read_text()
     assert not (layout.program_dir / "_internal/gone-in-the-next").exists()
 
@@ -147,7 +147,7 @@ def test_somebody_elses_command_is_not_overwritten(layout: Layout, program: Prog
 
 
 def test_an_executable_without_its_papers_is_refused(layout: Layout, program: Program) -> None:
-    shutil.rmtree(program.papers)
+    shutil.rmtree(program.share_dir)
     with pytest.raises(RefusedError, match="packaging/build"):
         install(layout, program)
 
@@ -195,7 +195,7 @@ def test_the_user_is_made_in_the_tree_and_not_on_this_machine(tmp_path: Path, pr
     layout = Layout(tmp_path / "bare")
     layout.at("/etc").mkdir(parents=True)
     here = Path("/etc/passwd").read_bytes()
-    make(layout, program.papers / "ralnode.sysusers")
+    make(layout, program.share_dir / "ralnode.sysusers")
     assert "ralnode" in layout.at("/etc/passwd").read_text()
     assert Path("/etc/passwd").read_bytes() == here
 
