@@ -51,7 +51,7 @@ _HINTS_MAX: Final = 64
 
 _FILE_BYTES_MAX: Final = 64 * 1024
 
-_IS_SOUND: Final[Mapping[str, Callable[[Any], bool]]] = {
+_VALIDATORS: Final[Mapping[str, Callable[[Any], bool]]] = {
     "capacity_bytes": lambda value: type(value) is int and CAPACITY_BYTES_MIN <= value <= INT_MAX,
     "configured_bytes": lambda value: value is None or type(value) is int,
     "boot_nonce": lambda value: type(value) is int and 0 <= value < INT_MAX,  # data format 1 had no boot.json
@@ -96,7 +96,7 @@ class DataDir:
             self._release()
             if isinstance(error, OSError):
                 raise LocalError(
-                    f"cannot use the data directory {self.path}: {error.strerror}. Nothing was changed. {_cure(error)}"
+                    f"cannot use the data directory {self.path}: {error.strerror}. Nothing was changed. {_remedy(error)}"
                 ) from error
             raise
         return self
@@ -202,7 +202,7 @@ class DataDir:
             if not last:  # the file is new
                 sync_folder(self.path)
         except OSError as error:
-            raise LocalError(f"cannot write {path}: {error.strerror}. Nothing was started. {_cure(error)}") from error
+            raise LocalError(f"cannot write {path}: {error.strerror}. Nothing was started. {_remedy(error)}") from error
         return nonce
 
     def wanted_capacity(self, configured_bytes: int | None) -> int | None:
@@ -272,7 +272,7 @@ class DataDir:
         except FileNotFoundError:
             return {}
         except OSError as error:
-            raise LocalError(f"cannot read {path}: {error.strerror}. Nothing was changed. {_cure(error)}") from error
+            raise LocalError(f"cannot read {path}: {error.strerror}. Nothing was changed. {_remedy(error)}") from error
         except ValueError:
             facts = None
         if isinstance(facts, dict):
@@ -284,7 +284,7 @@ class DataDir:
         return {}
 
     def _sound(self, facts: dict[str, Any]) -> dict[str, Any]:
-        bad = [name for name, is_sound in _IS_SOUND.items() if name in facts and not is_sound(facts[name])]
+        bad = [name for name, is_sound in _VALIDATORS.items() if name in facts and not is_sound(facts[name])]
         self.notes += [
             f"{self.path / NODE_FILE}: {name} = {str(facts[name])[:40]} cannot be right and is not used; as at a first start"
             for name in bad
@@ -302,11 +302,11 @@ class DataDir:
                 self._facts = facts
         except OSError as error:
             raise LocalError(
-                f"cannot write {path}: {error.strerror}. The file that was there is unchanged. {_cure(error)}"
+                f"cannot write {path}: {error.strerror}. The file that was there is unchanged. {_remedy(error)}"
             ) from error
 
 
-def _cure(error: OSError) -> str:
+def _remedy(error: OSError) -> str:
     if is_full(error):
         return "Make room on that disk and start again, or set [node] data_dir to a directory on another one"
     if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM):

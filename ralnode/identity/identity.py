@@ -117,7 +117,7 @@ def open_identity(data_dir: Path, secret: bytes | None = None, *, joins: bool = 
     elif secret is None:
         secret = found or _create(data_dir / SECRET_FILE, SECRET_BYTES)
     elif found is None:
-        _let_yield(data_dir, secret)
+        _mark_superseded(data_dir, secret)
     _check_secret(data_dir, secret, found)
     raw = raw or _create(data_dir / KEY_FILE, _KEY_BYTES)
     return NodeIdentity(Ed25519PrivateKey.from_private_bytes(raw), secret, data_dir)
@@ -167,7 +167,7 @@ def keep_next(data_dir: Path, secret: bytes) -> None:
 def use_next(data_dir: Path, current: bytes | None) -> None:
     """Puts the next secret in the place of the current one, wherever that came from. Raises LocalError."""
     if current is not None:
-        _let_yield(data_dir, current)
+        _mark_superseded(data_dir, current)
     try:
         (data_dir / NEXT_FILE).replace(data_dir / SECRET_FILE)
         sync_folder(data_dir)
@@ -185,18 +185,18 @@ def replace_secret(data_dir: Path, secret: bytes) -> None:
 
 def successor(data_dir: Path, secret: bytes) -> bytes:
     """The secret that has replaced this one here; itself when none has."""
-    if sha256(secret).hexdigest() not in _yielding(data_dir):
+    if sha256(secret).hexdigest() not in _superseded_digests(data_dir):
         return secret
     return secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES) or secret
 
 
-def _let_yield(data_dir: Path, secret: bytes) -> None:
-    known, mark = _yielding(data_dir), sha256(secret).hexdigest()
+def _mark_superseded(data_dir: Path, secret: bytes) -> None:
+    known, mark = _superseded_digests(data_dir), sha256(secret).hexdigest()
     if mark not in known:
         secret_file.write_secret(data_dir / YIELDING_FILE, "\n".join([*known, mark]).encode(), may_replace=True)
 
 
-def _yielding(data_dir: Path) -> list[str]:
+def _superseded_digests(data_dir: Path) -> list[str]:
     try:
         return (data_dir / YIELDING_FILE).read_text(encoding="ascii").split()
     except FileNotFoundError:

@@ -59,38 +59,38 @@ class JoinCode:
         raw = _decode_text(text)
         payload, checksum = raw[:-_CHECKSUM_BYTES], raw[-_CHECKSUM_BYTES:]
         if len(payload) < _SECRET_BYTES or _checksum(payload) != checksum:
-            raise _wrong("it has a typo or is incomplete (its checksum does not match)")
+            raise _invalid_code("it has a typo or is incomplete (its checksum does not match)")
         try:
             return cls(payload[:_SECRET_BYTES], _unpack_addresses(payload[_SECRET_BYTES:]))
         except (ValueError, IndexError):
-            raise _wrong("its addresses cannot be read; it was made by a program that is not ralnode") from None
+            raise _invalid_code("its addresses cannot be read; it was made by a program that is not ralnode") from None
 
 
 def _decode_text(text: str) -> bytes:
     if len(text) > _TEXT_MAX:
-        raise _wrong(f"it is {len(text)} characters long")
+        raise _invalid_code(f"it is {len(text)} characters long")
     pasted = tidy(text).lower()
     if option := re.search(r" (--(?:capacity|again|run|no-run))\b", pasted):
-        raise _wrong(f"{option[1]} is an option of `ralnode join`, not part of the code")
+        raise _invalid_code(f"{option[1]} is an option of `ralnode join`, not part of the code")
     lead_in = _LEAD_IN.match(pasted)
     word = _FILLER.sub("", pasted[lead_in.end() if lead_in else 0 :])
     if re.match(f"{_PREFIX}[2-9]", word):
-        raise _wrong(
+        raise _invalid_code(
             f"it begins with {word[:4]}, not {_PREFIX}{_VERSION}. Unless that is a typo, "
             "it comes from another version of ralnode; upgrade the older machine"
         )
     if not re.match(f"{_PREFIX}[{_VERSION}li]", word):
-        raise _wrong(f"a code begins with {_PREFIX}{_VERSION}")
+        raise _invalid_code(f"a code begins with {_PREFIX}{_VERSION}")
     body = word[len(_PREFIX + _VERSION) :].translate(_LOOKALIKES).upper()
     try:
         return base64.b32decode(body + "=" * (-len(body) % 8))
     except (binascii.Error, ValueError):
-        raise _wrong(
+        raise _invalid_code(
             "it has a wrong character or length (letters a to z and digits 2 to 7 follow the prefix)"
         ) from None
 
 
-def _wrong(reason: str) -> UsageError:
+def _invalid_code(reason: str) -> UsageError:
     return UsageError(
         f"this is not a usable join code: {reason}. Nothing was changed. Copy the whole code that `ralnode invite` prints."
     )

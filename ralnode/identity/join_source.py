@@ -25,13 +25,13 @@ _FILE_BYTES_MAX: Final = 8192
 def find_join_code(node: NodeOptions, environ: Mapping[str, str]) -> JoinCode | None:
     """From the credential, else `secret_file`, else `join_code`; None when nothing was said. A secret that `ralnode rotate`
     has replaced stands for the one that took its place. Raises ConfigError."""
-    found = _told(node, environ)
+    found = _configured_code(node, environ)
     if found is None or node.data_dir is None:
         return found
     return replace(found, secret=successor(node.data_dir, found.secret))
 
 
-def _told(node: NodeOptions, environ: Mapping[str, str]) -> JoinCode | None:
+def _configured_code(node: NodeOptions, environ: Mapping[str, str]) -> JoinCode | None:
     directory = environ.get("CREDENTIALS_DIRECTORY", "")
     credential = Path(directory) / CREDENTIAL if directory else None
     if credential is not None and _is_there(credential):

@@ -30,7 +30,7 @@ _DIALLED_MAX: Final = 64
 """Addresses tried in one round; more than any home lab has."""
 _EAGER_ROUNDS: Final = 60
 """A second apart, after a secret has come and after the start; then …"""
-_PATIENT_SECONDS: Final = 30.0
+_SLOW_RETRY_SECONDS: Final = 30.0
 """… so far apart, for as long as it takes."""
 
 
@@ -81,7 +81,7 @@ class Rotation:
                 await self._await_use()
             except LocalError as error:  # a failing disk must not end the node
                 logger("node").error("%s", error)
-                await asyncio.sleep(_PATIENT_SECONDS)
+                await asyncio.sleep(_SLOW_RETRY_SECONDS)
                 self._has_come.set()
 
     async def _await_use(self) -> None:
@@ -92,7 +92,7 @@ class Rotation:
         tls = self._identity.with_secret(secret).client_tls()
         for rounds in count():
             addresses = self._others()[:_DIALLED_MAX]
-            is_used = any(await asyncio.gather(*(_answers(address, tls) for address in addresses)))
+            is_used = any(await asyncio.gather(*(_accepts_secret(address, tls) for address in addresses)))
             if is_used:
                 try:
                     if await asyncio.shield(self._use(secret, expected=secret)):
@@ -100,7 +100,7 @@ class Rotation:
                 except LocalError as error:
                     logger("node").error("%s", error)
             try:
-                async with asyncio.timeout(1.0 if rounds < _EAGER_ROUNDS else _PATIENT_SECONDS):
+                async with asyncio.timeout(1.0 if rounds < _EAGER_ROUNDS else _SLOW_RETRY_SECONDS):
                     await self._has_come.wait()
                 return
             except TimeoutError:
@@ -128,7 +128,7 @@ class Rotation:
         return [address for node in self._engine.nodes() if node.id != mine.id for address in node.addresses]
 
 
-async def _answers(address: Address, tls: ssl.SSLContext) -> bool:
+async def _accepts_secret(address: Address, tls: ssl.SSLContext) -> bool:
     """Whether a node there has a certificate by the secret that `tls` was made from. Tells it nothing that is secret."""
     try:
         async with asyncio.timeout(_DIAL_SECONDS_MAX):

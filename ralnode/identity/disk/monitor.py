@@ -22,7 +22,7 @@ from ralnode.identity.disk.open_folder import DiskGoneError, OpenFolder
 from ralnode.identity.disk.stalls import StallTimer, activity_of_thread
 from ralnode.identity.disk.wal_index import lock_wal_indexes
 
-_LOOK_SECONDS: Final = 0.5
+_SLOW_CALL_SECONDS: Final = 0.5
 """A call is looked at only once it has taken this long, so that a status request costs nothing while all is well."""
 
 
@@ -85,7 +85,7 @@ class FileMonitor:
         stalled = {
             thread
             for thread, (began, cpu_clock, timer) in self._calls.copy().items()
-            if now - began >= _LOOK_SECONDS
+            if now - began >= _SLOW_CALL_SECONDS
             and timer.stalled_seconds(activity_of_thread(thread, cpu_clock), now) >= timeout_seconds
         }
         self.is_stalled = bool(stalled)
