@@ -1,10 +1,12 @@
-"""The file of a backup: a tar archive of a handful of small members, each with its SHA-256 in `backup.json`. No IO.
+"""Packs and unpacks a node's backup in memory. A backup is a tar archive with these members:
 
-backup.json       what this is: format, node, cluster's group, when, by which version, digests
-data/NAME         small files of the data folder: identity.key, cluster.secret, node.json, those of plugins
-ralnode.toml      the configuration file, if there was one
-state             DAG-CBOR [[name, document], …]: what the nodes say of themselves
-names             the table of names, as another node is told of it; format 1 has its files in `state` instead
+    backup.json    the manifest: format, node, group, time, version, and the SHA-256 of each other member
+    data/NAME      small files of the data folder: identity.key, cluster.secret, node.json, and plugins' files
+    ralnode.toml   the configuration file, if there was one
+    state          the node records, as DAG-CBOR [[name, document], ...]
+    names          the whole namespace as one delta; format 1 lists its files in `state` instead
+
+collector.py gathers the `Contents`, and restore.py makes a node from them.
 """
 
 from __future__ import annotations
@@ -24,15 +26,16 @@ from ralnode.engine.encoding import dagcbor
 
 FORMAT: Final = 2
 ARCHIVE_BYTES_MAX: Final = GIB
-"""A million files take 200 MB; more than this is no backup of ours."""
+"""The largest archive that is accepted. A million files take 200 MB."""
 
 FILE_BYTES_MAX: Final = MIB
 FILES_MAX: Final = 64
 NAME: Final = re.compile(r"[a-z0-9][a-z0-9._-]{0,63}\.(json|key|secret)")
-"""Of a file in the data folder: documents of the node and its plugins, never the store's. No slash, so nothing can be written
-elsewhere."""
+"""The pattern for the files of the data folder that are backed up. It excludes the store's files, and allows no slash,
+so that a restore cannot write elsewhere.
+"""
 NUMBER_MAX: Final = 1 << 47
-"""Milliseconds up to the year 6429."""
+"""The bound for numbers in the manifest. As a time in milliseconds, it lies in the year 6429."""
 
 _MANIFEST: Final = "backup.json"
 _CONFIG: Final = "ralnode.toml"
@@ -43,40 +46,42 @@ _DATA: Final = "data/"
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """Whose backup it is. All of it may be shown to people; nothing of it is secret."""
+    """The description of a backup and its node. It contains no secret, so it may be shown to users."""
 
     node: str
-    """Its peer id."""
+    """The node's peer id."""
     name: str
     group: str
     made_unix_ms: int
     version: str
     file_count: int
     node_count: int
-    """Nodes in its catalogue, itself included."""
+    """The number of nodes that the node knew, including itself."""
     config_path: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Contents:
+    """The members of a backup, unpacked."""
+
     about: Manifest
     files: Mapping[str, bytes]
     state: Mapping[bytes, bytes]
     config: bytes = b""
-    """Of the configuration file; empty when there was none."""
+    """The bytes of the configuration file, or empty if there was none."""
     names: bytes = b""
 
 
 @dataclass(slots=True)
 class _Members:
-    """Of an archive that is being read."""
+    """The members that have been read from an archive so far, and their total size."""
 
     found: dict[str, bytes] = field(default_factory=dict)
     size_bytes: int = 0
 
 
 def pack(contents: Contents) -> bytes:
-    """The archive. Equal contents give equal bytes."""
+    """Return the archive. Equal contents give equal bytes."""
     members = {_DATA + name: data for name, data in sorted(contents.files.items())}
     if contents.config:
         members[_CONFIG] = contents.config
@@ -98,7 +103,7 @@ def _member(name: str, data: bytes, made: int) -> tarfile.TarInfo:
 
 
 def unpack(archive: bytes) -> Contents:
-    """Raises UsageError for anything but a whole, undamaged backup of a format that is known here."""
+    """Verify and unpack an archive. Raises UsageError unless it is a complete, undamaged backup in a known format."""
     try:
         members = _read(archive)
         about = json.loads(members.pop(_MANIFEST, b""))
@@ -123,7 +128,7 @@ def _read(archive: bytes) -> dict[str, bytes]:
 
 
 def _check_format(about: Any) -> None:
-    """Raises UsageError for a format that only a newer version knows."""
+    """Raise UsageError for a newer format, and ValueError if the manifest names no format."""
     if not isinstance(about, dict) or not isinstance(about.get("format"), int):
         raise ValueError("it says nothing about itself")
     if about["format"] > FORMAT:

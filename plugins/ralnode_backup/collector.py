@@ -34,7 +34,9 @@ class Origin:
 
 
 def collect(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> Contents:
-    """`state`: the documents of the catalogue; `names`: all that another node would lack. Raises LocalError."""
+    """Gather the contents of a backup from the node records (`state`), the whole namespace as a delta (`names`) and the
+    data folder. This blocks on the disk. Raises LocalError.
+    """
     files = {**_documents(origin.data_dir), SECRET_FILE: origin.identity.cluster_secret}
     if KEY_FILE not in files:
         raise LocalError(f"cannot back up {origin.data_dir}: there is no {KEY_FILE} in it. Nothing was written")
@@ -43,7 +45,9 @@ def collect(origin: Origin, state: Mapping[bytes, bytes], names: bytes) -> Conte
 
 
 async def collect_offline(config: Config, plugins: PluginSet, environ: Mapping[str, str]) -> Contents:
-    """Of a node that does not run. Raises NotFoundError when there is none, UnavailableError when it runs."""
+    """Gather the backup of a stopped node. Raises NotFoundError if there is no node, and UnavailableError if it is
+    running.
+    """
     folder = config.node.data_dir
     assert folder is not None, "config.load fills it in"
     if not (folder / KEY_FILE).exists():
@@ -63,7 +67,9 @@ async def collect_offline(config: Config, plugins: PluginSet, environ: Mapping[s
 
 
 def incomplete_names() -> RefusedError:
-    """Return the refusal to back up a table that lacks rows: it could replace a good backup, which is one of the cures."""
+    """Return the refusal to back up a namespace with gaps. Such a backup could overwrite a good backup, from which the
+    gaps could be repaired.
+    """
     return RefusedError(
         "this machine's list of files is incomplete, and so would a backup be. Let it meet another machine, or give up "
         "the missing names with `ralnode verify --accept-loss`. Nothing was written"

@@ -1,4 +1,6 @@
-"""`ralnode backup`."""
+"""The command `ralnode backup`. It gets the archive from the running node, or builds it from the data folder of a
+stopped node, encrypts it on request, and writes it to a file or standard output.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +36,8 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class BackedUp:
+    """The output of `backup --json`."""
+
     path: str
     size_bytes: int
     node: str
@@ -91,7 +95,7 @@ def command(
 
 
 def _archive(ctx: typer.Context, data: Path | None) -> tuple[bytes, bool]:
-    """(the archive, whether a running node made it)."""
+    """Return the archive, and whether a running node made it."""
     if data is None:
         try:
             return _download_archive(node_client(ctx)), True
@@ -119,7 +123,7 @@ def _target(output: Path | None, name: str, *, is_sealed: bool) -> Path:
 
 
 def _write(target: Path, payload: bytes, *, force: bool) -> None:
-    """Readable by its owner alone, whole or not at all."""
+    """Write the backup atomically, readable only by its owner. An existing file is replaced only with `force`."""
     if target.exists() and not force:
         raise UsageError(
             f"{target} already exists. Nothing was written. Choose another name, or overwrite it with --force"

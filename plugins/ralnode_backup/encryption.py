@@ -1,6 +1,8 @@
-"""Encryption of a backup with a passphrase: scrypt (RFC 7914) makes the key, ChaCha20-Poly1305 (RFC 8439) seals. No IO.
+"""Encrypts and decrypts a backup in memory. scrypt (RFC 7914) derives the key from a passphrase, and the cipher is
+ChaCha20-Poly1305 (RFC 8439).
 
-A magic line, a line of JSON with the parameters (authenticated too), the ciphertext.
+An encrypted ("sealed") backup consists of a magic line, a line of JSON with the parameters, and the ciphertext. Both
+lines are authenticated too.
 """
 
 from __future__ import annotations
@@ -17,7 +19,9 @@ from ralnode.api import UsageError
 
 MAGIC: Final = b"ralnode backup, sealed 1\n"
 _LOG_N: Final = 16
-"""64 MiB and a quarter of a second: what a small machine still has, and what a guess then costs."""
+"""scrypt's cost parameter. Each guess takes 64 MiB and a quarter of a second, which a small machine can still
+afford.
+"""
 
 _LOG_N_MAX: Final = 20
 _R, _P = 8, 1
@@ -29,7 +33,7 @@ def is_sealed(data: bytes) -> bool:
 
 
 def seal(data: bytes, passphrase: str) -> bytes:
-    """Raises UsageError for an empty passphrase."""
+    """Encrypt an archive. Raises UsageError for an empty passphrase."""
     if not passphrase:
         raise UsageError("the passphrase is empty. Nothing was written")
     salt, nonce = os.urandom(16), os.urandom(12)
@@ -39,7 +43,7 @@ def seal(data: bytes, passphrase: str) -> bytes:
 
 
 def unseal(sealed: bytes, passphrase: str) -> bytes:
-    """Raises UsageError when the passphrase is wrong or the file damaged; the two look the same."""
+    """Decrypt a backup. Raises UsageError for a wrong passphrase or a damaged file, which cannot be told apart."""
     end = sealed.find(b"\n", len(MAGIC), len(MAGIC) + _HEADER_BYTES_MAX) + 1
     header = sealed[:end]
     try:

@@ -1,4 +1,6 @@
-"""Passphrases from a file or from a person at a terminal; never from the command line or the environment, which others see."""
+"""Reads the passphrase for `ralnode backup` and `ralnode restore` from a file or a terminal. It is never taken from the
+command line or the environment, where other users could see it.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,9 @@ _FILE_BYTES_MAX: Final = 4096
 
 
 def read_passphrase(path: Path | None, *, ask: bool, twice: bool) -> str:
-    """Empty when none is wanted. Raises UsageError without a terminal to ask at, or when it is empty."""
+    """Read the passphrase from `path`, or prompt for it if `ask` is set; otherwise return an empty string. Raises
+    UsageError if there is no terminal, or the passphrase is empty or repeated wrongly.
+    """
     if path is not None:
         return _from_file(path)
     if not ask:

@@ -1,6 +1,7 @@
-"""Makes a node from a backup: its files in a fresh data folder, its catalogue in a fresh store. Blocks come from the peers.
+"""Recreates a node from a backup, for `ralnode restore`: its keys, node records and namespace. The node later fetches
+its blocks from its peers.
 
-Nothing is ever deleted: what lies in the folder already is moved aside, and only when that was asked for.
+Nothing is deleted. Existing contents of the data folder are moved aside, and an existing node only with `force`.
 """
 
 from __future__ import annotations
@@ -30,12 +31,16 @@ from ralnode.node.offline_store import store_alone
 from ralnode_backup.archive import Contents
 
 CONFIG_COPY: Final = "restored-ralnode.toml"
-"""The configuration file of the backup: beside the node, never over the one in force."""
+"""The name under which the backup's configuration is saved in the data folder. It never overwrites the active
+configuration.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Restored:
-    """What was done. `moved_to` is where an earlier node of that folder lies now; empty when there was none."""
+    """The outcome of a restore. `moved_to` is the folder with the data folder's earlier contents, or empty if there
+    were none.
+    """
 
     data_dir: str
     moved_to: str
@@ -46,8 +51,9 @@ class Restored:
 async def restore(
     contents: Contents, config: Config, plugins: PluginSet, environ: Mapping[str, str], *, force: bool
 ) -> Restored:
-    """Raises RefusedError when a node lies in the data folder and `force` is False, UnavailableError when it runs,
-    UsageError when the backup lacks something. Nothing was changed then."""
+    """Restore a node into the configured data folder. Before anything is changed, raise RefusedError if the folder has
+    a node and `force` is False, UnavailableError if that node runs, and UsageError if the backup has no valid identity.
+    """
     folder = config.node.data_dir
     assert folder is not None, "config.load fills it in"
     me = _identity_of(contents)
@@ -92,12 +98,12 @@ def _check_cluster(contents: Contents, config: Config, environ: Mapping[str, str
 
 
 def _node_in(folder: Path) -> str:
-    """What shows that a node lies there; empty when none does."""
+    """Return the name of a key file that shows that the folder has a node, or an empty string."""
     return next((name for name in (KEY_FILE, SECRET_FILE) if (folder / name).exists()), "")
 
 
 def _entries(folder: Path) -> list[Path]:
-    """What is in the folder besides our lock and what earlier restores have moved aside."""
+    """List the folder's entries, except the lock, the reserve files, lost+found and the folders of earlier restores."""
     return [
         path for path in sorted(folder.iterdir())
         if path.name not in (LOCK_FILE, *BALLAST_FILES, "lost+found") and not path.name.startswith("before-restore-")
@@ -118,7 +124,7 @@ def _move_aside(folder: Path) -> str:
 
 
 def _write_files(folder: Path, contents: Contents) -> None:
-    """The key last: a folder without it is no node, whatever interrupts this."""
+    """Write the backup's files, the key last, so that an interrupted restore leaves no node that could start."""
     files = dict(contents.files)
     key = files.pop(KEY_FILE)
     if contents.config:
@@ -137,8 +143,9 @@ def _write(path: Path, data: bytes) -> None:
 
 
 def _restore_names(folder: Path, me: NodeId, machine: str, contents: Contents) -> None:
-    """Into a new table: it writes under a new name, since the others may know of changes that were made after the backup. This machine's
-    clock may not be set yet."""
+    """Merge the backup into a new namespace with a new writer id, because peers may know later changes of the old
+    writer. The merge is dated no earlier than the backup, because this machine's clock may not be set yet.
+    """
     names = NamespaceStore.in_folder(folder, me, machine, secrets.token_bytes(4))
     try:
         names.merge(contents.names, max(time.time_ns() // 1_000_000, contents.about.made_unix_ms))
@@ -147,7 +154,7 @@ def _restore_names(folder: Path, me: NodeId, machine: str, contents: Contents) -
 
 
 def _give_to_owner(folder: Path) -> None:
-    """Root restores for the service: everything belongs to whom the folder belongs, or the node could not read its key."""
+    """Give all files to the folder's owner if root restores them. Otherwise the service could not read its key."""
     if os.geteuid() != 0:
         return
     owner = folder.stat()

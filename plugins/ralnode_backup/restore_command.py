@@ -1,4 +1,6 @@
-"""`ralnode restore`."""
+"""The command `ralnode restore`. It reads, decrypts and unpacks a backup, has restore.py recreate the node, and tells
+the user what to do next.
+"""
 
 from __future__ import annotations
 

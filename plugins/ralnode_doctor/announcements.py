@@ -1,5 +1,7 @@
-"""Listens for two seconds to what nodes announce by mDNS on this LAN, also those that our own discovery ignores because they
-belong to another cluster: that is how a mistaken secret shows. The names are those of the plugin discovery_mdns; a test compares.
+"""The doctor's mDNS check. It listens for two seconds to the announcements of nodes on the LAN.
+
+Unlike discovery, it also counts nodes of other clusters, which reveals a wrong secret. The constants repeat those of
+the plugin discovery_mdns, and a test compares them.
 """
 
 from __future__ import annotations
@@ -38,17 +40,21 @@ def check(target: Target) -> Iterator[Finding]:
 
 
 def tag_of(identity: NodeIdentity) -> bytes:
+    """Return the tag that all nodes of this identity's cluster announce."""
     return identity.derive(LABEL, length=TAG_BYTES).hex().encode()
 
 
 def instance_of(identity: NodeIdentity) -> str:
+    """Return the mDNS instance name of this node."""
     return identity.derive(LABEL, identity.id, TAG_BYTES).hex()
 
 
 def judged(
     heard: Mapping[str, tuple[bytes, str]], identity: NodeIdentity | None, *, is_running: bool
 ) -> Iterator[Finding]:
-    """`heard`: (tag, where) of each instance. An announcement does not name its host, so this counts nodes."""
+    """Yield findings about the announcements in `heard`, which maps each instance name to its cluster tag and address.
+    An announcement does not name its host, so this counts nodes.
+    """
     mine, tag = (instance_of(identity), tag_of(identity)) if identity else ("", b"")
     others = [each for instance, each in heard.items() if instance != mine]
     strangers = [clean(where) for theirs, where in others if theirs != tag]
@@ -61,7 +67,7 @@ def judged(
 
 
 def listen(seconds: float = SECONDS) -> dict[str, tuple[bytes, str]]:
-    """Raises OSError where multicast cannot be used at all."""
+    """Return the cluster tag and address of each instance that is heard. Raises OSError if multicast cannot be used."""
     names: dict[str, None] = {}
 
     def changed(name: str, state_change: ServiceStateChange, **_more: object) -> None:

@@ -1,4 +1,6 @@
-"""Whether this machine's clock can be right: records that are dated ahead are refused by the others."""
+"""The doctor's clock check: time synchronisation, the node's verdict on its own clock, and the skew against a few
+peers. Peers refuse changes that are dated too far ahead.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +56,7 @@ def _own_clock(target: Target) -> Iterator[Finding]:
 
 
 def skew(name: str, seconds: float) -> Finding:
-    """How far another node's clock is ahead (+) of ours."""
+    """Judge the clock of the peer `name`, which is `seconds` ahead of ours, or behind if that is negative."""
     text = f"{name}'s clock is {format_duration(abs(seconds))} {'ahead' if seconds > 0 else 'behind'}"
     if abs(seconds) * 1000 > CLOCK_AHEAD_MS_MAX / 2:
         limit = format_duration(CLOCK_AHEAD_MS_MAX / 1000)

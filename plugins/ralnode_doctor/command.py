@@ -1,4 +1,6 @@
-"""`ralnode doctor`."""
+"""The command `ralnode doctor`. It runs the check modules of this package in parallel threads, and prints the effective
+configuration and their findings.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ from ralnode_doctor import announcements, clock, disk, peers, ports, problems, s
 from ralnode_doctor.finding import Diagnosis, Finding, Level, Target, bad, ok, warning
 
 CHECK_MODULES: Final = (software, disk, service, ports, peers, announcements, clock, problems)
-"""In the order of the report. Each has `check(target)`."""
+"""The modules that have a function `check(target)`, in the order of the report."""
 _USING_DATA_FOLDER: Final = (disk, peers, announcements)
 
 _LEVEL_STYLES = {Level.OK: ("✓", "green"), Level.WARNING: ("!", "yellow"), Level.BAD: ("✗", "bold red")}
@@ -92,11 +94,11 @@ def _run_check(check: Callable[[Target], Iterable[Finding]], target: Target) -> 
 
 
 def _local_rows(config: Config) -> tuple[ConfigRow, ...]:
-    """What a node with this configuration would use."""
+    """Return the settings that a node would use with this configuration."""
     found = load_plugins(Where(os.environ))
     try:
         chosen = choose(found, config)
-    except PluginError:  # software.py tells it
+    except PluginError:  # software.py reports this error
         chosen = None
     return tuple(ConfigRow(key, format_value(value), origin) for key, value, origin in effective(config, chosen))
 

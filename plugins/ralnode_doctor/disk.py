@@ -1,4 +1,6 @@
-"""The data folder: its rights, its room, what kind of disk it is on, the secrets in it; and the folder of sources."""
+"""The doctor's check of the data folder: its permissions, file system, free space and key files. It also checks that
+`sources_dir` can be read.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +40,7 @@ def check(target: Target) -> Iterator[Finding]:
 
 
 def writable(folder: Path) -> Finding:
-    """Writes a small file and takes it away again; makes no folder."""
+    """Test the folder, or its nearest existing parent, by creating a temporary file. No folder is created."""
     place = _existing(folder)
     what = f"{folder}" if place == folder else f"{folder} (to be created in {place})"
     try:

@@ -1,4 +1,6 @@
-"""A finding, and what the checks are given."""
+"""The input of the doctor's checks (`Target`) and their results (`Finding`), which command.py collects into a
+`Diagnosis`.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,9 @@ from ralnode.core.config.effective import Config
 
 
 class Level(StrEnum):
-    """BAD: the node does not work, or data are in danger; WARNING: something will not work as people expect."""
+    """The severity of a finding. BAD means that the node does not work or data is in danger. WARNING means that
+    something will not work as users expect.
+    """
 
     OK = "ok"
     WARNING = "warning"
@@ -21,17 +25,19 @@ class Level(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
+    """One result of a check."""
+
     level: Level
     about: str
-    """In a word or two."""
+    """The topic, in a word or two."""
     found: str
     remedy: str = ""
-    """What to do; empty when nothing is to be done."""
+    """The advice for the user, or an empty string if no action is needed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """What `doctor` prints."""
+    """The complete report of `ralnode doctor`."""
 
     findings: tuple[Finding, ...]
     config: tuple[ConfigRow, ...]
@@ -45,7 +51,7 @@ class Diagnosis:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What the checks look at. `status` is None when no node runs here."""
+    """The node that is checked. `status` is None if the node is not running."""
 
     config: Config
     client: NodeClient

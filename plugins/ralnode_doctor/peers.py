@@ -1,5 +1,7 @@
-"""Who of the others is heard; and dials where they may listen, with this node's certificate, which tells a wrong secret from a
-firewall from a machine that is off. Nothing but a handshake is sent.
+"""The doctor's check of the connections to peers. It counts the peers that are online, and dials their known addresses
+with this node's certificate.
+
+Only a TLS handshake is sent. Its outcome distinguishes a wrong secret from a firewall or a stopped node.
 """
 
 from __future__ import annotations
@@ -59,7 +61,9 @@ def _judge_online_peers(status: ClusterStatus, heard: Set[str]) -> Finding:
 
 
 def identity_of(target: Target) -> NodeIdentity | None:
-    """As the node would have it, without making anything; None when it is no member of a cluster yet."""
+    """Return the identity that the node would use, without writing any file. Return None if the node has no cluster
+    secret yet, or its keys cannot be read.
+    """
     folder = target.config.node.data_dir
     assert folder is not None, "config.load fills it in"
     try:
@@ -69,7 +73,7 @@ def identity_of(target: Target) -> NodeIdentity | None:
             secret = JoinCode.decode(target.client.command("invite")["code"]).secret
         raw = secret_file.read_secret(folder / KEY_FILE, SECRET_BYTES)
     except RalnodeError:
-        return None  # disk.py tells why
+        return None  # disk.py reports the reason
     if secret is None:
         return None
     key = Ed25519PrivateKey.from_private_bytes(raw) if raw else Ed25519PrivateKey.generate()
@@ -92,7 +96,9 @@ def _addresses(target: Target) -> Iterator[Address]:
 
 
 def dial(address: Address, identity: NodeIdentity, heard: Set[str] | None, seconds: float = SECONDS) -> Finding:
-    """`heard`: peer ids of those that the running node hears; None when no node runs."""
+    """Try a TLS handshake with one address. `heard` holds the ids of the nodes that gossip reports as online, and is
+    None if no node runs here.
+    """
     at = clean(str(address))
     try:
         with (

@@ -1,4 +1,6 @@
-"""Whether the node can have the ports that it is told to use."""
+"""The doctor's check of the ports. If the node is stopped, it tries to bind each configured port. If the node runs, it
+repeats the node's own warning.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +11,7 @@ from ralnode_doctor.finding import Finding, Target, bad, ok, warning
 
 
 def check(target: Target) -> Iterator[Finding]:
-    if target.status is not None:  # it has them; what its gateways lack is in its warning
+    if target.status is not None:  # the node holds its ports, and warns of any that a gateway could not bind
         for me in target.status.nodes:
             if me.is_me and me.other_warning:
                 remedy = "mend the cause"
@@ -32,7 +34,7 @@ def check(target: Target) -> Iterator[Finding]:
 
 
 def bind_error(kind: socket.SocketKind, host: str, port: int) -> str:
-    """Why a port cannot be bound; empty when it can."""
+    """Return the reason why a port cannot be bound, or an empty string if it can."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
         with socket.socket(family, kind) as probe:

@@ -1,4 +1,6 @@
-"""The problems that the machines of the pool report of themselves, and files that lack copies."""
+"""The doctor's check of the pool's status. It turns the problems that nodes report, and missing replicas, into findings
+with remedies.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The version, and the plugins that would be used."""
+"""The doctor's check of the software. It reports the version, an unsuitable SQLite, refused plugins, and roles that no
+plugin fills.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The manual's words for settings and findings. The JSON keeps the names that scripts know."""
+"""Translates the names of settings and findings into the manual's words, for the doctor's text output. The JSON output
+keeps the names that scripts rely on.
+"""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ from ralnode_install.config_file import read_settings
 from ralnode_watch.reader.grants import read_grants
 
 _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
-"""By the units' ProtectHome= and PrivateTmp=."""
+"""The folders that the units' ProtectHome= and PrivateTmp= hide from the service."""
 
 
 def is_hidden(path: Path) -> bool:
@@ -29,7 +29,9 @@ def is_hidden(path: Path) -> bool:
 
 
 def configured_path(config: Path, name: str) -> Path | None:
-    """Read a path from `[node]`. One that cannot be read, or written into a unit, is left for the node to report."""
+    """Read a path from the `[node]` table. Return None if it is missing, unreadable, relative or not printable; the
+    node reports such faults itself.
+    """
     try:
         return _plain_path(read_settings(config).get(("node", name)))
     except (OSError, ConfigError):
@@ -41,7 +43,9 @@ def _plain_path(value: object) -> Path | None:
 
 
 def remembered_folder(data_dir: Path) -> Path | None:
-    """Read the folder of an earlier `run --sources`. A service can write this, so its own must open nothing to it."""
+    """Read the folder of an earlier `run --sources` from node.json. A service can write that file, so never grant
+    access on the word of a service's own file.
+    """
     try:
         return _plain_path(json.loads((data_dir / NODE_FILE).read_bytes()).get("sources"))
     except (OSError, ValueError, AttributeError):
@@ -63,7 +67,9 @@ def read_acl_grants(config: Path) -> dict[Path, list[Path]]:
 
 
 def write_acl_grants(config: Path, grants: dict[Path, list[Path]]) -> None:
-    """Replace that list. An empty one is removed, so that ralnode-watch-upgrade.service no longer starts."""
+    """Replace the list of folders with ACLs. An empty list is deleted, so that ralnode-watch-upgrade.service no longer
+    starts.
+    """
     file, table = config.with_suffix(".folders"), {str(each): list(map(str, above)) for each, above in grants.items()}
     if grants:
         atomic_write(file, json.dumps(table, indent=1).encode(), 0o644)

@@ -1,8 +1,8 @@
-"""The executable's own archive, as PyInstaller lays it out: a boot loader, then entries, their table, and a cookie.
+"""Converts PyInstaller's one-file executable into the executable of a one-folder installation, for program.py.
 
-The one-file executable carries everything; started, its boot loader unpacks the files and runs the code that stays
-inside. A folder needs the same boot loader and the same code, but no files, since they lie beside it: `without_files`
-makes that executable out of the one file.
+The file consists of a boot loader, the entries, their table, and a trailer that PyInstaller calls the cookie. At each
+start, the boot loader of a one-file executable unpacks the bundled files. In a one-folder installation these files lie
+beside the executable, so `without_files` keeps only the boot loader and the code.
 """
 
 from __future__ import annotations
@@ -18,20 +18,24 @@ MAGIC: Final = b"MEI\x0c\x0b\x0a\x0b\x0e"
 COOKIE: Final = struct.Struct("!8sIIII64s")
 ENTRY: Final = struct.Struct("!IIIIBc")
 FILES: Final = (b"b", b"x", b"n", b"Z")
-"""Kinds of entries that the boot loader unpacks: libraries, data, links, zip files."""
+"""The kinds of entries that the boot loader unpacks: libraries, data, links and zip files."""
 ELF_SECTIONS: Final = ((0x28, 8), (0x3A, 6))
-"""Where an ELF header of 64 bits tells of the table of sections; (offset, length). Programs run without one."""
+"""The offset and length of the fields of a 64-bit ELF header that describe the section table. A program runs without
+that table.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
+    """One row of the archive's table."""
+
     offset: int
     stored_bytes: int
     unpacked_bytes: int
     is_compressed: int
     kind: bytes
     name: bytes
-    """Padded with zeros as it was found."""
+    """The entry's name, with its original padding of zero bytes."""
 
     @property
     def row(self) -> bytes:
@@ -41,7 +45,7 @@ class Entry:
 
 
 def without_files(executable: bytes) -> bytes:
-    """The executable for a folder that has the files. Raises LocalError for what is no such executable."""
+    """Return the executable without its bundled files. Raises LocalError if its archive is missing or damaged."""
     start, cookie, table = _open(executable)
     kept: list[Entry] = []
     body = bytearray()
@@ -57,7 +61,7 @@ def without_files(executable: bytes) -> bytes:
 
 
 def _open(executable: bytes) -> tuple[int, tuple[bytes, int, int, int, int, bytes], bytes]:
-    """(where the archive begins, its cookie, its table)."""
+    """Return the offset of the archive, its cookie and its table."""
     at = executable.rfind(MAGIC)
     if at < 0 or at + COOKIE.size > len(executable):
         raise LocalError("this executable has no archive at its end; nothing was changed. Get a whole copy of it")
@@ -81,7 +85,9 @@ def _entries(table: bytes) -> Iterator[Entry]:
 
 
 def _boot_loader(program: bytes) -> bytes:
-    """Without its table of sections, which lay behind the archive and is not copied."""
+    """Return the boot loader with the references to its section table cleared. That table follows the archive and is
+    not copied.
+    """
     bare = bytearray(program)
     if bare.startswith(b"\x7fELF\x02"):
         for offset, length in ELF_SECTIONS:

@@ -1,4 +1,6 @@
-"""`ralnode install`."""
+"""The command `ralnode install`. It plans the moves of existing nodes (node_migration.py), carries out the steps of
+install_steps.py, and prints the outcome of each.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +30,8 @@ STATE_PREFIXES = {"done": "done: ", "kept": "already done: ", "would": "would "}
 
 @dataclass(frozen=True, slots=True)
 class Installed:
+    """The output of `install --json`."""
+
     build: str
     steps: list[StepReport]
     notes: list[str]

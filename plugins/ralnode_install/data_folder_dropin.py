@@ -1,4 +1,6 @@
-"""The drop-in that opens a unit's sandbox for its data folder and its watched folder, and makes it wait for the disk."""
+"""Builds the steps that write and remove a unit's systemd drop-ins. The drop-ins open the unit's sandbox for its data
+folder and watched folders, and make the unit wait until its disk is mounted.
+"""
 
 from __future__ import annotations
 
@@ -41,6 +43,7 @@ def grants_step(layout: Layout, config: Path) -> Step:
 
 
 def made(layout: Layout) -> list[Path]:
+    """List the existing drop-ins that this module has written, for all units."""
     folder = layout.at("/etc/systemd/system")
     return sorted(file for name in (DROP_IN, _GRANTS_DROP_IN) for file in folder.glob(f"ralnode*.service.d/{name}"))
 
@@ -53,6 +56,8 @@ def allowed_folders(layout: Layout, unit: str) -> list[Path]:
 
 
 def removing(place: Path) -> Step:
+    """Return the step that deletes a drop-in, and its folder if that is then empty."""
+
     def do() -> None:
         place.unlink()
         if not any(place.parent.iterdir()):

@@ -35,8 +35,10 @@ from ralnode_install.step import Plan, Step, never
 
 @dataclass(frozen=True, slots=True)
 class Request:
+    """The arguments of `ralnode disk add`."""
+
     place: Path
-    """Resolved: where the disk is mounted, or a folder on it."""
+    """The resolved path of the disk's mount point, or of a folder on the disk."""
     name: str | None = None
     capacity_bytes: int | None = None
     same_disk: bool = False

@@ -1,4 +1,6 @@
-"""`ralnode disk`."""
+"""The commands `ralnode disk add`, `list` and `remove`. They carry out the plans of disk_add_steps.py and
+disk_remove_steps.py, and show the disks that disks.py finds.
+"""
 
 from __future__ import annotations
 
@@ -38,11 +40,15 @@ DryRun = Annotated[bool, typer.Option("--dry-run", help="Only show what would be
 
 @dataclass(frozen=True, slots=True)
 class Disks:
+    """The output of `disk list --json`."""
+
     disks: list[DiskLine]
 
 
 @dataclass(frozen=True, slots=True)
 class Changed:
+    """The output of `disk add --json` and `disk remove --json`."""
+
     name: str
     node: str
     unit: str

@@ -20,13 +20,15 @@ from ralnode_install.config_file import Key, canonical, read_settings, with_sett
 
 _NAME_LENGTH_MAX: Final = 24
 _NODE_NAME_BYTES_MAX: Final = 64
-"""What gossip carries."""
+"""The longest node name that gossip carries."""
 _PORTS_TRIED_MAX: Final = 500
 _OWN_SETTINGS: Final = re.compile(
     r"node\.(name|data_dir|sources_dir|announce|capacity|join_code|secret_file|tls_\w+|\w+_port)"
     r"|use\.(gateway|ui|service)|(gateway|ui|service(?!\.notify\.))\..*"
 )
-"""Not inherited: they describe one node, are secret, or open ports."""
+"""The settings that a disk does not inherit from the main node, because they describe one node, are secret, or open
+ports.
+"""
 
 
 def node_name(machine: str, disk: str) -> str:

@@ -24,11 +24,13 @@ MAIN: Final = "ralnode"
 UP: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 POLL_SECONDS: Final = 0.5
 _WAIT_SECONDS_MAX: Final = 90.0
-"""For the main node to notice that another has come or gone. It takes seconds on an idle machine."""
+"""How long to wait for the main node to notice that another node has joined or left. An idle machine needs seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Disk:
+    """One node of the service, as its configuration file describes it."""
+
     layout: Layout
     config: Path
     options: NodeOptions
@@ -81,7 +83,9 @@ class DiskLine:
     unit: str
     data_dir: str
     state: str
-    """What its node does, or `stopped`, `failed`, `starting` or `not mounted`."""
+    """The running node's activity or `online`; otherwise `stopped`, `failed`, `starting`, `not answering` or `not
+    mounted`.
+    """
     is_running: bool
     used_bytes: int | None
     capacity_bytes: int | None

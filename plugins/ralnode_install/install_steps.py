@@ -21,7 +21,9 @@ PROGRAM = "/opt/ralnode/ralnode"
 
 
 def check(layout: Layout, program: Program) -> None:
-    """Raises RefusedError for what stands in the way, before anything is changed."""
+    """Raise RefusedError if the Debian package or a foreign `ralnode` command is in the way, or the executable lacks
+    its share files.
+    """
     if layout.debian_program.exists():
         raise RefusedError(
             f"the Debian package is installed here ({build_of(layout.debian_share_dir) or 'another version'}), and nothing was "
@@ -98,7 +100,9 @@ def _unit_steps(layout: Layout, nodes: Plan, running: list[str], *, is_upgrade: 
 
 
 def _put_program(layout: Layout, program: Program) -> None:
-    """Beside the old one first, so that the exchange takes no longer than two renames."""
+    """Copy the program beside the old installation, then swap the folders, so that it is missing only between two
+    renames.
+    """
     place = layout.program_dir
     new, old = place.with_name(".ralnode-new"), place.with_name(".ralnode-old")
     for left in (new, old):
@@ -125,7 +129,9 @@ def _make_folder(folder: Path) -> None:
 
 
 def _configuration(layout: Layout, shipped_file: Path) -> Step:
-    """Written when there is none, and when the one there is as an earlier version had written it."""
+    """Return the step that writes the default configuration if there is none, or if the file is still the installed
+    release's unchanged default.
+    """
     file, shipped = layout.config, layout.installed_share_dir / "ralnode.toml"
 
     def is_done() -> bool:

@@ -1,4 +1,4 @@
-"""`ralnode move-data`."""
+"""The command `ralnode move-data`, which moves a stopped node to another data folder through relocation.py."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ _OVERRIDE: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """Which node becomes the service, if that has none."""
+    """The user's choice of the node that becomes the service, if the service has no node yet."""
 
     invoker: str = "root"
     folder: Path | None = None

@@ -1,4 +1,6 @@
-"""The program that runs now: which kind of executable it is, and how it is laid down as a folder somewhere else."""
+"""Describes the running PyInstaller executable, and copies it into an installation as a folder. install_steps.py
+installs the `Program` that `this_program` returns.
+"""
 
 from __future__ import annotations
 
@@ -16,18 +18,22 @@ CONTENTS = "_internal"
 
 @dataclass(frozen=True, slots=True)
 class Program:
+    """A PyInstaller build of ralnode, in one-file or one-folder form."""
+
     executable: Path
     contents: Path
-    """Its libraries and data: a temporary folder if it is one file, else beside the executable."""
+    """The folder with the libraries and data. It is temporary for a one-file executable, and otherwise lies beside the
+    executable.
+    """
 
     @property
     def share_dir(self) -> Path:
-        """Texts that are installed with it."""
+        """Return the folder with the text files that are installed with the program, such as its units."""
         return self.contents / "share"
 
     @property
     def build(self) -> str:
-        """Version and time of the build; equal for the same program, whether one file or a folder."""
+        """Return the version and build time, which are the same for the one-file and one-folder forms."""
         return build_of(self.share_dir)
 
     @property
@@ -35,7 +41,9 @@ class Program:
         return self.build.split()[0]
 
     def copy_to(self, folder: Path) -> None:
-        """Makes the folder, with the executable and its contents, writable by root, readable by all."""
+        """Copy the executable and its contents into `folder`, readable by all users and writable only by their
+        owner.
+        """
         shutil.copytree(self.contents, folder / CONTENTS, symlinks=True, copy_function=shutil.copyfile)
         for each in (folder, *folder.rglob("*")):
             if not each.is_symlink():
@@ -47,13 +55,13 @@ class Program:
 
 
 def build_of(share_dir: Path) -> str:
-    """Empty where no program is."""
+    """Return the version and build time recorded in a share folder, or an empty string if there is no such record."""
     file = share_dir / "build"
     return file.read_text().strip() if file.is_file() else ""
 
 
 def this_program() -> Program:
-    """Raises RefusedError when this is no executable of ours, but Python with packages."""
+    """Return the running executable. Raises RefusedError if ralnode runs from a Python environment instead."""
     contents = getattr(sys, "_MEIPASS", None)
     if contents is None:
         raise RefusedError(

@@ -43,10 +43,12 @@ _NODE_ENTRIES: Final = (
     "page.json", "pins.sqlite*", "pinning.token", "gateway-ipfs.pem", "restored-ralnode.toml", "before-restore-*",
     "files.db*", "watched.json", "names.witness", "block-lists.*",
 )  # fmt: skip
-"""What any release and its own plugins write. Anything else may be the user's: watched, linked or unrelated."""
+"""Patterns for the names that any release or its bundled plugins write. Any other entry may be the user's own file, so
+it stops the move.
+"""
 _TEMPORARY_PREFIX: Final = ".ralnode-"
 _MARGIN_BYTES: Final = 16 * MIB
-"""For the file system's metadata, and for the node to open its databases."""
+"""The extra space that the target needs for file system metadata, and for the node to open its databases."""
 
 
 def move_node(source: Path, target: Path, service: Owner | None = None) -> None:

@@ -1,4 +1,6 @@
-"""One thing that an installation consists of, and carrying a list of them out, or only saying what would be done."""
+"""The steps of which `install`, `uninstall` and `disk` consist, and the loop that carries them out. A step can tell
+whether it is already done, so an interrupted command can simply be repeated.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +16,10 @@ from ralnode.api.files import atomic_write
 
 @dataclass(frozen=True, slots=True)
 class Step:
+    """One change to the machine, with the test whether it has already been made."""
+
     what: str
-    """Completes "would …" and "done: …"."""
+    """The description for the user. It is printed after "would" or "done:"."""
     is_done: Callable[[], bool]
     do: Callable[[], None]
     is_slow: bool = False
@@ -23,7 +27,7 @@ class Step:
 
 @dataclass(slots=True)
 class Plan:
-    """What must happen to existing nodes."""
+    """The steps that change this machine's nodes, with the findings of planning them."""
 
     steps: list[Step] = field(default_factory=list)
     moved: list[str] = field(default_factory=list)
@@ -31,18 +35,20 @@ class Plan:
     faults: dict[str, RalnodeError] = field(default_factory=dict)
     """Units whose node cannot be found or moved. Their drop-ins stay as they are, while an upgrade goes on."""
     notes: list[str] = field(default_factory=list)
-    """For the user, at the end."""
+    """Remarks that are shown to the user after the steps."""
 
 
 @dataclass(frozen=True, slots=True)
 class StepReport:
+    """The outcome of one step."""
+
     what: str
     state: str
-    """`done`, `kept` (nothing to do), or `would`."""
+    """The outcome: `done`, `kept` if there was nothing to do, or `would` in a dry run."""
 
 
 def carry_out(steps: Iterable[Step], *, dry_run: bool) -> Iterator[StepReport]:
-    """One report per step, after it. What fails ends it with its own error; running it again goes on from there."""
+    """Carry out the steps in order, and yield a report after each. The error of a failing step ends the run."""
     for step in steps:
         if step.is_done():
             yield StepReport(step.what, "kept")
@@ -56,12 +62,12 @@ def carry_out(steps: Iterable[Step], *, dry_run: bool) -> Iterator[StepReport]:
 
 
 def never() -> bool:
-    """For what is done each time."""
+    """Return False. This is the `is_done` of a step that runs every time."""
     return False
 
 
 def write_step(place: Path, text: str) -> Step:
-    """A file that all users may read."""
+    """Return the step that writes a text file which all users may read."""
 
     def write() -> None:
         place.parent.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,6 @@
-"""`ralnode uninstall`."""
+"""The command `ralnode uninstall`. It asks for confirmation before data is purged, and carries out the steps of
+uninstall_steps.py.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +70,7 @@ def command(
 
 
 def _ask_for_the_name(layout: Layout, confirm: str | None) -> None:
-    """Raises RefusedError unless the name of this machine was typed."""
+    """Raise RefusedError unless the user gives this machine's name, with --confirm or at a prompt."""
     name = platform.node()
     if confirm is None and sys.stdin.isatty():
         folders = ", ".join(map(str, purged_folders(layout)))

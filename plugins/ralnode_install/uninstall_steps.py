@@ -19,7 +19,7 @@ from ralnode_watch.granting import Service
 
 
 def check(layout: Layout) -> None:
-    """Raises RefusedError when there is nothing of ours."""
+    """Raise RefusedError if `ralnode install` has installed nothing here."""
     if layout.program_dir.exists() or any(place.exists() for place in layout.texts().values()):
         return
     if layout.debian_program.exists():
@@ -30,6 +30,9 @@ def check(layout: Layout) -> None:
 
 
 def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
+    """List the steps that stop the units and remove the installation, and with `purge_data` its data and configuration
+    too.
+    """
     steps = []
     if layout.is_running_system:
         steps.append(Step("stop the off-site copy and its timer", never, units.stop_offsite))
@@ -45,7 +48,7 @@ def uninstall_steps(layout: Layout, *, purge_data: bool) -> list[Step]:
         ]
         steps += [_folder(folder) for folder in purged_folders(layout)]
         steps.append(_folder(layout.at("/var/cache/ralnode-offsite")))
-    # Last: until here this may be the program that runs.
+    # The program is removed last, because it may be the executable that runs these steps.
     return [*steps, _folder(layout.program_dir)]
 
 

@@ -1,4 +1,6 @@
-"""Reasons why a snapshot cannot count as a copy of the whole pool, each as a phrase for the status. Pure."""
+"""Decides from the pool's status whether an off-site run may start, and whether its snapshot counts as a complete copy.
+run.py records the returned reason as the run's failure. An empty string means that there is no objection.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,9 @@ _LACKS_NAMES: Final = (NAMES_DAMAGED, NAMES_MISSING, NAMES_STUCK, NAMES_TOO_LARG
 
 
 def reason_not_to_start(status: ClusterStatus) -> str:
-    """A pool that is damaged is still copied: what can be read is worth saving."""
+    """Return the reason not to make a snapshot now. A damaged pool is still copied, because its readable files are
+    worth saving.
+    """
     if status.stored_health is Health.CHECKING:
         return "the node is still checking which files the pool has"
     return "" if any(entry.file_count for entry in status.entries) else "the pool shows no files"

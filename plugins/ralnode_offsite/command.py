@@ -1,4 +1,6 @@
-"""`ralnode offsite`, and its commands `run`, `expect` and `off`."""
+"""The command `ralnode offsite` and its subcommands. `run` makes a copy through run.py. The others read or change the
+pool's off-site record through the node's handler.py.
+"""
 
 from __future__ import annotations
 

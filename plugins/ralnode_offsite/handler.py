@@ -1,4 +1,6 @@
-"""The command `offsite`: reads and changes the pool's record of its off-site copy."""
+"""The control command `offsite`, which runs in the node. It reads and changes the pool's record of its off-site copy,
+whose format record.py describes.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ from ralnode.node.node import Node
 from ralnode_offsite.record import OWNER
 
 _WITHIN_SECONDS: Final = 3 * 86400
-"""A nightly copy may fail once or twice before anybody is told."""
+"""The default age limit. It lets a nightly copy fail once or twice before the status warns."""
 _WITHIN_SECONDS_MAX: Final = 10 * 365 * 86400
 _FAILURE_CHARS_MAX: Final = 400
 
@@ -20,13 +22,13 @@ _FAILURE_CHARS_MAX: Final = 400
 @dataclass(frozen=True, slots=True)
 class OffsiteParams:
     action: str = "show"
-    """show, expect or off; and for a run: begin, then succeed or fail."""
+    """The action: `show`, `expect` or `off`. A run sends `begin`, and then `succeed` or `fail`."""
     within_seconds: int = _WITHIN_SECONDS
-    """For `expect`."""
+    """The greatest allowed age of the copy, for `expect`."""
     began_unix_ms: int = 0
-    """For `succeed`, by this node's clock."""
+    """The start of the run by this node's clock, for `succeed`."""
     failure: str = ""
-    """For `fail`."""
+    """The reason for the failure, for `fail`."""
 
 
 async def offsite(node: Node, params: OffsiteParams) -> OffsiteStatus:

@@ -28,9 +28,11 @@ POLL_SECONDS: Final = 3.0
 
 
 class OffsiteRecord:
+    """A node's cached copy of the off-site record."""
+
     def __init__(self) -> None:
         self.current: OffsiteStatus | None = None
-        """As of the last `load`; None in a pool that never had a copy or expected one."""
+        """The record as of the last `load`. It is None if no copy has succeeded and none is expected."""
 
     async def load(self, node: NodeApi) -> Mapping[str, str]:
         """Read the record anew, and return its keys. Raises RalnodeError."""
@@ -39,7 +41,7 @@ class OffsiteRecord:
         return values
 
     async def follow(self, node: NodeApi) -> None:
-        """Keep `current` fresh until cancelled. While the table of names fails, the last reading stands."""
+        """Reload the record regularly until cancelled. While the namespace cannot be read, the last value stays."""
         while True:
             with suppress(RalnodeError):
                 await self.load(node)
@@ -60,7 +62,9 @@ def _number_and_rest(value: str) -> tuple[int, str]:
 
 
 def with_offsite(status: ClusterStatus, copy: OffsiteStatus | None) -> ClusterStatus:
-    """Add the record, and if the copy is overdue a problem on this node. What is said of local copies stays."""
+    """Return the status with the off-site record. An overdue copy adds a problem to this node, and makes the health at
+    least AT_RISK.
+    """
     if copy is None or not copy.is_overdue(status.unix_ms):
         return replace(status, offsite=copy)
     problem = Problem(OFFSITE_OVERDUE)

@@ -1,6 +1,7 @@
-"""The calls of restic. It takes repository and secrets from the environment, and writes its errors to our stderr.
+"""Runs restic for run.py. restic takes its repository and secrets from the environment, and its errors go to our
+stderr.
 
-Nothing here forgets or prunes a snapshot, so no run can push history out.
+Nothing here forgets or prunes a snapshot, so no run can destroy older backups.
 """
 
 from __future__ import annotations
@@ -41,21 +42,27 @@ _REASONS: Final = {
     b"permission denied": "restic has no permission for the repository or its password file; the service needs them owned by root",
     b"unable to open config file": "the repository cannot be found or reached",
 }
-"""restic's words, and ours for the status. Its own may hold an address with a secret."""
+"""Phrases in restic's errors, and the reason that the status shows for each. restic's own text may contain an address
+with a secret.
+"""
 LOCK_WAIT_SECONDS: Final = 6 * 3600.0
 """How long a finished snapshot waits for its tag, which needs the repository to itself. Another backup may take hours."""
 _LOCK_PAUSE_SECONDS_MAX: Final = 300.0
 _STDERR_DRAIN_SECONDS: Final = 5.0
-"""A program that restic started, such as ssh, may keep its stderr open for good."""
+"""How long to wait for the end of restic's stderr. A program that restic started, such as ssh, may keep it open for
+ever.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
+    """The id and statistics of a restic snapshot."""
+
     id: str
     file_count: int
     size_bytes: int
     read_count: int
-    """Files that were new or changed."""
+    """The number of new or changed files."""
     added_bytes: int
 
 
@@ -87,7 +94,7 @@ def back_up(folder: Path, *, read_all: bool) -> Snapshot:
 
 
 def mark_complete(snapshot: Snapshot) -> str:
-    """Give it the tag `complete`, and return the id that it has then. Raises LocalError."""
+    """Tag a snapshot as `complete`, and return the new id that tagging gives it. Raises LocalError."""
     _run_when_unlocked("tag", "--set=complete", snapshot.id)
     for each in _run_when_unlocked("snapshots", "--tag=complete"):  # `tag` succeeds even if it could not write
         if each.get("original", "").startswith(snapshot.id):

@@ -1,4 +1,6 @@
-"""One run: mount, snapshot, judge, record."""
+"""Performs one `ralnode offsite run`. It mounts the pool read-only, has restic make a snapshot of the mount, checks
+with caveats.py that the snapshot is complete, and records the outcome in the pool.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +25,9 @@ from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
 _MOUNT_VARIABLE: Final = "OFFSITE_MOUNT_IN"
 """Names a private folder for the mount point. Its path must stay the same, or restic reads every file again."""
 _CHECKING_SECONDS_MAX: Final = 60.0
-"""A node checks for a moment after a start or a large change."""
+"""How long to wait for the health CHECKING to end. A node reports it briefly after a start or a large change."""
 _MOUNT_SECONDS_MAX: Final = 120.0
-"""`ralnode mount` gives up sooner."""
+"""How long to wait for the mount. `ralnode mount` itself gives up sooner."""
 _POLL_SECONDS: Final = 0.2
 
 
@@ -73,7 +75,7 @@ def _settled_status(client: NodeClient) -> ClusterStatus:
 
 @contextmanager
 def _exclusive_lock(place: Path) -> Iterator[int]:
-    """Yield the descriptor that holds the lock."""
+    """Hold the lock against a second run, and yield its descriptor. Raises RefusedError if another run holds it."""
     try:
         place.mkdir(parents=True, exist_ok=True, mode=0o700)
         lock = (place / "lock").open("w")

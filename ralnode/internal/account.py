@@ -1,4 +1,6 @@
-"""Reads the users of the tree that is installed into, and creates the system user `ralnode`."""
+"""Reads the user accounts of an installation's root, and creates the system user `ralnode` that the service runs as.
+The install and watch plugins use it.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +18,8 @@ from ralnode.internal.layout import USER, Layout
 
 
 class Owner(NamedTuple):
+    """The user and group ids that own a file."""
+
     uid: int
     gid: int
 
@@ -27,6 +31,8 @@ class Owner(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class User:
+    """One entry of the password database."""
+
     name: str
     uid: int
     gid: int
@@ -61,11 +67,12 @@ def owner(layout: Layout) -> Owner:
 
 
 def exists(layout: Layout) -> bool:
+    """Tell whether both the user and the group `ralnode` exist."""
     return group_id(layout) is not None
 
 
 def group_id(layout: Layout) -> int | None:
-    """The number of the group ralnode; a user of that name has one."""
+    """Return the id of the group `ralnode`, or None unless both the group and the user exist."""
     for line in _lines(layout.at("/etc/group")):
         name, _password, number, *_ = [*line.split(":"), "", "", ""]
         if name == USER and number.isdigit() and _has_user(layout):
@@ -82,7 +89,7 @@ def _lines(file: Path) -> list[str]:
 
 
 def make(layout: Layout, sysusers: Path) -> None:
-    """By systemd-sysusers from its file, or by useradd where that is not. Raises LocalError."""
+    """Create the user with systemd-sysusers from the file `sysusers`, or else with useradd. Raises LocalError."""
     if shutil.which("systemd-sysusers"):
         line = ["systemd-sysusers", f"--root={layout.root}", str(sysusers.resolve())]
     elif shutil.which("useradd"):

@@ -1,4 +1,6 @@
-"""Where an installation lies, below a root: `/`, or the tree of an image that is being made."""
+"""The paths of a system-wide installation: the program, configuration files, systemd units and data folders. The
+install, doctor and watch plugins find a service's files through `Layout`.
+"""
 
 from __future__ import annotations
 
@@ -11,20 +13,24 @@ from ralnode.control.protocol.socket_path import FILE_NAME
 
 USER: Final = "ralnode"
 GRANTS_SUFFIX: Final = ".grants"
+"""The suffix of the file that lists the folders which the reader may open for a unit."""
 DISK_HEAD: Final = "# Made by `ralnode disk add`. To undo: ralnode disk remove."
 """The first line of a configuration whose unit is started and purged with the main one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
+    """The paths of an installation below `root`, which is `/` or the tree of a disk image that is being built."""
+
     root: Path = Path("/")
 
     def at(self, path: str) -> Path:
+        """Return the location of an absolute path below `root`."""
         return self.root / path.lstrip("/")
 
     @property
     def is_running_system(self) -> bool:
-        """Whether there is a systemd to tell about changes."""
+        """Tell whether `root` is this machine's own root and systemd is running."""
         return self.root == Path("/") and Path("/run/systemd/system").is_dir()
 
     @property
@@ -37,7 +43,7 @@ class Layout:
 
     @property
     def installed_share_dir(self) -> Path:
-        """The texts that came with the installed program."""
+        """Return the folder with the unit files and other text files of the installed program."""
         return self.program_dir / "_internal/share"
 
     @property
@@ -97,13 +103,13 @@ class Layout:
 
     @property
     def data_dirs(self) -> list[Path]:
-        """Of the service and of the instances of its template."""
+        """List the existing state folders in /var/lib of the main unit and of the template's instances."""
         state = self.at("/var/lib")
         return [path for path in (state / "ralnode", *sorted(state.glob("ralnode-*"))) if path.is_dir()]
 
     @property
     def debian_program(self) -> Path:
-        """There while the Debian package is installed."""
+        """Return the path of the Debian package's executable, which exists while that package is installed."""
         return self.at("/usr/lib/ralnode/ralnode")
 
     @property
@@ -111,7 +117,9 @@ class Layout:
         return self.debian_program.parent / "_internal/share"
 
     def texts(self) -> dict[str, Path]:
-        """Name among the papers -> where it is put. The configuration is not among them: it belongs to the owner."""
+        """Map the name of each shipped text file to its installed path. The configuration is left out, because it
+        belongs to the administrator.
+        """
         return {
             "ralnode.service": self.at("/etc/systemd/system/ralnode.service"),
             "ralnode@.service": self.at("/etc/systemd/system/ralnode@.service"),

@@ -1,4 +1,6 @@
-"""What systemd is told: new units, restarts of nodes that run, stopping them. Nothing where no systemd runs."""
+"""Queries and controls ralnode's systemd units through `systemctl`, for the install, doctor and watch plugins. Callers
+first check `Layout.is_running_system`.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ def reload_units() -> None:
 
 
 def running() -> list[str]:
-    """Units of nodes that run or try to."""
+    """List the node units that are active, starting, reloading or failed."""
     lines = systemctl(
         "list-units", "--plain", "--no-legend", "--state=active,activating,reloading,failed", *NODES
     ).splitlines()
@@ -25,7 +27,7 @@ def running() -> list[str]:
 
 
 def restart_running() -> None:
-    """A node that cannot start again says why in its own log."""
+    """Restart the reader and the running nodes. A failure is ignored, because the node logs the reason itself."""
     systemctl("try-restart", "ralnode-reader.service", may_fail=True)
     for unit in running():
         systemctl("try-restart", unit, may_fail=True)
@@ -88,13 +90,14 @@ def stop_reader() -> None:
 
 
 def enabled() -> list[str]:
+    """List the node units that start at boot."""
     lines = systemctl("list-unit-files", "--plain", "--no-legend", "--state=enabled", *NODES).splitlines()
     instances = Path("/etc/systemd/system").glob("*.wants/ralnode@*.service")  # no unit files, so not listed
     return [*(line.split()[0] for line in lines if line.strip()), *(link.name for link in instances)]
 
 
 def systemctl(*words: str, may_fail: bool = False) -> str:
-    """Its output. Raises LocalError with what it said."""
+    """Run `systemctl` and return its output. Raises LocalError with its error message, unless `may_fail` is set."""
     done = system.run(["systemctl", *words])
     if done.returncode and not may_fail:
         said = " ".join(done.stderr.split())
