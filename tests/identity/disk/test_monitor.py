@@ -28,7 +28,7 @@ from ralnode.namespace.service import database, integrity_guard
 def home(tmp_path, monkeypatch):
     monkeypatch.setattr(limits, "PROBE_SECONDS", 0.05)
     monkeypatch.setattr(integrity_guard, "_LOOK_SECONDS", 0.05)
-    monkeypatch.setattr(monitor, "_LOOK_SECONDS", 0.0)
+    monkeypatch.setattr(monitor, "_SLOW_CALL_SECONDS", 0.0)
     return Home(tmp_path / "home")
 
 
@@ -125,7 +125,7 @@ async def test_a_disk_without_a_free_page_is_named_on_a_lone_node_that_writes_no
 
 
 def test_a_call_that_hangs_is_named_until_it_returns(monkeypatch):
-    monkeypatch.setattr(monitor, "_LOOK_SECONDS", 0.0)
+    monkeypatch.setattr(monitor, "_SLOW_CALL_SECONDS", 0.0)
     file, may_return = monitor.FileMonitor("names.db"), threading.Event()
     thread = threading.Thread(target=file.using()(may_return.wait))
     thread.start()

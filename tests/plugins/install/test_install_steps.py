@@ -146,7 +146,7 @@ def test_somebody_elses_command_is_not_overwritten(layout: Layout, program: Prog
     assert layout.link.read_text() == "mine"
 
 
-def test_an_executable_without_its_papers_is_refused(layout: Layout, program: Program) -> None:
+def test_an_executable_without_its_share_files_is_refused(layout: Layout, program: Program) -> None:
     shutil.rmtree(program.share_dir)
     with pytest.raises(RefusedError, match="packaging/build"):
         install(layout, program)
