@@ -1,7 +1,7 @@
-"""X.509 of one cluster: a CA that every member can make from the secret, and leaves whose subject key is a node id.
+"""Builds the X.509 certificates for mutual TLS within a cluster, for identity.py. The CA's key is derived from the
+cluster's secret, and the subject key of a leaf certificate is a node id.
 
-All fields are fixed or derived, and Ed25519 is deterministic, so every node makes the same CA certificate without
-asking anybody. Only certificates and keys live here; sockets and contexts do not.
+All fields are fixed or derived, and Ed25519 is deterministic, so every node builds the same CA certificate by itself.
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ from ralnode.api.errors import PeerError
 from ralnode.api.model import NodeId
 
 NOT_BEFORE: Final = datetime(2020, 1, 1, tzinfo=UTC)
-"""Nodes of 0.2.0 and earlier check this date, so they meet nobody while their clock shows an earlier one."""
+"""The start of every certificate's validity. Nodes of 0.2.0 and earlier check it, so they cannot connect while their
+clock shows an earlier date.
+"""
 
 NOT_AFTER: Final = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 """RFC 5280 section 4.1.2.5: "no well-defined expiration date". A member is removed by a record, not by a date."""
@@ -32,7 +34,7 @@ _CERTIFICATE_BYTES_MAX: Final = 4096
 
 
 def make_ca(ca_key: Ed25519PrivateKey) -> x509.Certificate:
-    """The self-signed certificate of the cluster; equal on every node that has the key."""
+    """Return the cluster's self-signed certificate, which is the same on every node."""
     public = ca_key.public_key()
     builder = _builder(public, _ca_name(public), _ca_name(public))
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
@@ -42,7 +44,7 @@ def make_ca(ca_key: Ed25519PrivateKey) -> x509.Certificate:
 
 
 def make_leaf(ca_key: Ed25519PrivateKey, node: Ed25519PublicKey) -> x509.Certificate:
-    """The certificate of one node: its subject key is the node's identity."""
+    """Return a node's certificate, whose subject key is the node's id."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, node.public_bytes_raw().hex())])
     purposes = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
@@ -56,7 +58,9 @@ def make_leaf(ca_key: Ed25519PrivateKey, node: Ed25519PublicKey) -> x509.Certifi
 
 
 def node_of(der: bytes) -> NodeId:
-    """The subject key of a certificate. Raises PeerError when there is none or it is not Ed25519."""
+    """Return the node id in a DER certificate. Raises PeerError if the certificate is too large or unreadable, or its
+    key is not Ed25519.
+    """
     if len(der) > _CERTIFICATE_BYTES_MAX:
         raise PeerError(f"peer's certificate has {len(der)} bytes, more than {_CERTIFICATE_BYTES_MAX}: refused")
     try:
@@ -83,7 +87,7 @@ def _builder(subject_key: Ed25519PublicKey, subject: x509.Name, issuer: x509.Nam
 
 
 def _ca_name(ca: Ed25519PublicKey) -> x509.Name:
-    """Names the cluster by its CA key, so that OpenSSL does not even try another cluster's."""
+    """Return the CA's name. It depends on the CA's key, so that OpenSSL does not even try another cluster's CA."""
     tag = hashlib.sha256(b"ralnode ca name" + ca.public_bytes_raw()).hexdigest()[:16]
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"ralnode cluster {tag}")])
 

@@ -1,5 +1,8 @@
-"""The data directory: made, locked against a second process, and the few facts that must survive a restart before the
-store is open: the declared capacity and the peers' addresses, in a small file that is replaced whole, and the boot nonce.
+"""`DataDir` creates a node's data folder, checks it, and locks it against a second process.
+
+It also keeps the few values that a node needs before its store is open. node.json, which is replaced atomically, holds
+the declared capacity, the drain state and peers' addresses. boot.json holds the boot nonce, a number that grows with
+every start.
 """
 
 from __future__ import annotations
@@ -39,15 +42,19 @@ FORMAT: Final = 2
 LOCK_FILE: Final = "lock"
 NODE_FILE: Final = "node.json"
 BOOT_FILE: Final = "boot.json"
-"""The last boot nonce, always of the same length and written over in place: so a node starts on a full disk, too."""
+"""The file with the last boot nonce. It has a fixed length and is overwritten in place, so that a node can start on a
+full disk.
+"""
 RESERVE_FILE: Final = "reserve"
-"""Keeps room on the disk while no node runs, given free at the start: SQLite opens no index without its shared memory."""
+"""A file that holds disk space while no node runs. It is deleted at the start, because SQLite needs space for its
+shared memory to open a database.
+"""
 _RESERVE_BYTES: Final = 32 * 1024
 _START_BYTES: Final = 512 * 1024
-"""Enough for what a start writes into the databases."""
+"""The free space that a start needs for its writes to the databases."""
 _NONCE_DIGITS: Final = len(str(INT_MAX))
 _HINTS_MAX: Final = 64
-"""Addresses remembered; more than any home lab has nodes."""
+"""The most peer addresses that are remembered, which is more than a home has nodes."""
 
 _FILE_BYTES_MAX: Final = 64 * 1024
 
@@ -61,14 +68,16 @@ _VALIDATORS: Final[Mapping[str, Callable[[Any], bool]]] = {
     "sources": lambda value: type(value) is str and value[:1] in ("", "/") and "\0" not in value,
     "hints": lambda value: type(value) is list and all(map(_is_address, value)),
 }
-"""What each stored value must be like, or it counts as not there: one bad value must not keep a node from starting."""
+"""The test for each value of node.json. A value that fails is ignored, so that it cannot keep the node from
+starting.
+"""
 
 
 class DataDir:
-    """Open for one process at a time; use as a context manager."""
+    """A node's data folder, which one process at a time opens as a context manager."""
 
     monitor: FolderMonitor
-    """Set while the folder is open."""
+    """The monitor of the folder's files. It exists once the folder is open."""
 
     def __init__(self, path: Path, disk_timeout_seconds: float = DISK_TIMEOUT_SECONDS) -> None:
         self.path = path
@@ -78,12 +87,14 @@ class DataDir:
         self._lock: int | None = None
         self._facts: dict[str, Any] = {}
         self.notes: list[str] = []
-        """What the owner should know of what was found, and of what was made of it."""
+        """Warnings for the user about faults that were found while the folder was opened."""
         self.is_first_start = True
         self._keeps_ballast = False
 
     def __enter__(self) -> DataDir:
-        """Raises LocalError when it cannot be used, UnavailableError when another process uses it."""
+        """Open and lock the folder. Raises LocalError or ConfigError if it cannot be used, and UnavailableError if
+        another process has it.
+        """
         check_sqlite_version()
         try:
             self._check_format()
@@ -117,7 +128,9 @@ class DataDir:
         self._release()
 
     def refill_ballast(self, *, leaves_room: bool = True) -> None:
-        """Fit the ballast to the declared capacity: now, when that changes, and when the folder is closed."""
+        """Size the reserve files for the declared capacity. From this call on, that is repeated when the capacity
+        changes and when the folder is closed.
+        """
         self._keeps_ballast = True
         with self._ballast_files.using(), suppress(OSError, DiskGoneError):  # the next call tries again
             self._ballast_files.check_folder()
@@ -176,7 +189,7 @@ class DataDir:
         self.notes.append(f"the data directory {self.path} is {flaw.found}. To fix this, {flaw.remedy}")
 
     def _check_others(self) -> None:
-        """Raises ConfigError when any user may put files into the directory, or take this node's away."""
+        """Raise ConfigError if every user may write in the folder."""
         mode = stat.S_IMODE(self.path.stat().st_mode)
         if mode & stat.S_IWOTH:
             raise ConfigError(
@@ -186,8 +199,9 @@ class DataDir:
             )
 
     def next_boot_nonce(self) -> int:
-        """Greater than at every start before, written down first. The clock is its floor, so that it grows even when
-        the file was lost: the gossip's packet keys depend on it. Raises LocalError."""
+        """Store durably and return a number that is greater than at any earlier start. Gossip's packet keys depend on
+        it. It is at least the time in milliseconds, so that it grows even if the file was lost. Raises LocalError.
+        """
         path = self.path / BOOT_FILE
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
@@ -206,15 +220,16 @@ class DataDir:
         return nonce
 
     def wanted_capacity(self, configured_bytes: int | None) -> int | None:
-        """What the owner wants this node to give: the configured capacity when it is new, otherwise what was declared last.
-        None when nothing ever was, or it was lost. How much of it the disk has room for is another question (blocks/capacity.py)."""
+        """Return the capacity that the user wants, or None if none is known. A changed `configured_bytes` is stored and
+        wins; otherwise the last declared value does. blocks/capacity.py decides how much of it fits on the disk.
+        """
         is_known = "capacity_bytes" in self._facts and configured_bytes == self._facts.get("configured_bytes")
         if configured_bytes is not None and not is_known:
             self._write(capacity_bytes=configured_bytes, configured_bytes=configured_bytes)
         return self._facts.get("capacity_bytes")
 
     def declare_capacity(self, capacity_bytes: int) -> None:
-        """From now on, until the configuration says something new."""
+        """Store a capacity, which applies until the configured capacity changes."""
         self._write(capacity_bytes=capacity_bytes)
         if self._keeps_ballast:
             self.refill_ballast()
@@ -223,34 +238,36 @@ class DataDir:
         return bool(self._facts.get("draining", False))
 
     def declare_draining(self, draining: bool) -> None:
-        """Until it is taken back, also after a restart."""
+        """Store whether the node is draining, so that this survives a restart."""
         self._write(draining=draining)
 
     def least_copies(self) -> int:
-        """1 if the owner accepts that files are on one machine only, for less capacity or a drain; else 2."""
+        """Return the fewest replicas that a drain or a lower capacity may leave: 1 if the user has accepted that, else
+        2.
+        """
         return 1 if self._facts.get("one_copy", False) else 2
 
     def declare_one_copy(self, one_copy: bool) -> None:
         self._write(one_copy=one_copy)
 
     def replaced(self) -> NodeId:
-        """The node whose share this one has taken over; empty if none."""
+        """Return the id of the node whose share this node has taken over, or empty bytes."""
         return bytes.fromhex(self._facts.get("replaces", ""))
 
     def declare_replaced(self, node: NodeId) -> None:
         self._write(replaces=node.hex())
 
     def sources(self) -> Path | None:
-        """The folder that `ralnode run --sources` named last."""
+        """Return the folder that `ralnode run --sources` named last."""
         return Path(self._facts["sources"]) if self._facts.get("sources") else None
 
     def declare_sources(self, folder: str) -> None:
-        """Empty: none any more."""
+        """Store the folder of `run --sources`. An empty string clears it."""
         if folder != self._facts.get("sources", ""):
             self._write(sources=folder)
 
     def hints(self) -> list[Address]:
-        """Addresses at which peers were once said to listen, latest first."""
+        """Return the remembered addresses of peers, the latest first."""
         return [Address(str(host), int(port)) for host, port in self._facts.get("hints", [])]
 
     def remember_hints(self, addresses: Sequence[Address]) -> None:
@@ -292,7 +309,7 @@ class DataDir:
         return {name: value for name, value in facts.items() if name not in bad}
 
     def _write(self, **changes: Any) -> None:
-        """Durable on return. Raises LocalError."""
+        """Apply changes to node.json durably. Raises LocalError."""
         path = self.path / NODE_FILE
         try:
             with self._writing, self._node_file.using():
@@ -317,5 +334,5 @@ def _remedy(error: OSError) -> str:
 
 
 def _is_address(value: Any) -> bool:
-    """As `remember_hints` writes them."""
+    """Tell whether a value is a `[host, port]` pair, as `remember_hints` writes it."""
     return type(value) is list and list(map(type, value)) == [str, int] and 0 < value[1] < 65536

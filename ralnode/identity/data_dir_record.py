@@ -1,8 +1,8 @@
-"""`DataDirRecord`: remembers, outside the data folder, which node has its data folder on a disk of its own.
+"""`DataDirRecord` remembers which node belongs in a data folder that is on a separate disk.
 
-Without that disk the folder looks like that of a node which never ran: a start would make a new node, on the system's
-disk. So a start without the node that is on record is refused. The record is one small file in the state folder of the
-service (STATE_DIRECTORY) or of the user (XDG_STATE_HOME); what lies on the same disk as that needs none.
+If that disk is not mounted, the folder looks unused, and a start would create a new node on the system disk. A start
+without the recorded node is therefore refused. The record is a small file in the state folder of the service
+(STATE_DIRECTORY) or the user (XDG_STATE_HOME). A data folder on the same disk as the state folder needs no record.
 """
 
 from __future__ import annotations
@@ -24,13 +24,16 @@ from ralnode.identity.move_marker import refuse_if_moved
 
 FOLDER: Final = "data-folders"
 TEMPORARY: Final = tuple(map(Path, dict.fromkeys(("/tmp", "/var/tmp", os.environ.get("TMPDIR") or "/tmp"))))  # noqa: S108
-"""Emptied by others, and may be forgotten. `tempfile.gettempdir` would fail when the system's disk is full."""
+"""The temporary folders. The system empties them, so a data folder there gets no record. `tempfile.gettempdir` is
+avoided because it fails when the system disk is full.
+"""
 _RECORD_BYTES_MAX: Final = 16 * 1024
 
 
 class DataDirRecord:
-    """For one data folder. `place` is where its record belongs, None where there is no such place; `others` are looked at
-    too."""
+    """The record of one data folder. `place` is the state folder to which it is written, or None if there is none. The
+    state folders in `others` are only read.
+    """
 
     def __init__(
         self, data_dir: Path, place: Path | None, others: Sequence[Path] = (), temporary: Sequence[Path] = TEMPORARY
@@ -46,8 +49,9 @@ class DataDirRecord:
         return cls(data_dir, state_folder(environ), (SYSTEM_DATA_DIR,))
 
     def check(self) -> None:
-        """Before anything is made. Raises LocalError when another node was here, and its disk may come back; ConfigError
-        when the node has moved."""
+        """Raise LocalError if the recorded node is not in the data folder, and ConfigError if the node has moved. Call
+        this before anything is created there.
+        """
         refuse_if_moved(self._data_dir)
         for place in dict.fromkeys(self._places):
             record = self._read(place)
@@ -58,7 +62,9 @@ class DataDirRecord:
                 raise LocalError(self._refusal(record, place / FOLDER / self._name, is_empty=found is None))
 
     def note(self, node: NodeId, folder: Path | None = None) -> None:
-        """Once the node is open. What cannot be noted is no reason not to run. `folder` is the records' folder, held."""
+        """Record that `node` is in the data folder, or delete a record that is not needed. Errors are ignored, so that
+        the node still runs. `folder` is the records' folder as `hold_folder` yields it.
+        """
         if self._place is None:
             return
         record = (folder or self._place / FOLDER) / self._name
@@ -74,11 +80,11 @@ class DataDirRecord:
         return not place.is_relative_to(self._data_dir) and _device(self._data_dir) != _device(place)
 
     def _disk(self) -> str:
-        """Where the disk is mounted."""
+        """Return the mount point of the data folder's disk."""
         return str(next((each for each in (self._data_dir, *self._data_dir.parents) if os.path.ismount(each)), "/"))
 
     def _read(self, place: Path) -> dict[str, str] | None:
-        """None when there is nothing on record, or nothing that can be understood."""
+        """Read the record in a state folder. Return None if it is missing, damaged or closed to this user."""
         try:
             found = json.loads((place / FOLDER / self._name).read_text(encoding="utf-8")[:_RECORD_BYTES_MAX])
         except (FileNotFoundError, NotADirectoryError, PermissionError, ValueError):  # or it is another user's
@@ -107,7 +113,7 @@ def state_folder(environ: Mapping[str, str]) -> Path | None:
 
 
 def _device(path: Path) -> int:
-    """Of the nearest folder above that exists."""
+    """Return the device number of a path, or of its nearest existing parent."""
     return next(each.stat().st_dev for each in (path, *path.parents) if each.exists())
 
 

@@ -1,7 +1,8 @@
-"""This node's key and the cluster's secret: who we are, and what makes us a member.
+"""Loads, creates and replaces the node's key and the cluster's secret, and implements `ralnode.api.Identity` with them.
 
-`identity.key` (made once, never shared) and `cluster.secret` (the same on every node) lie in the data directory, 32
-bytes each. Only this module sees them; other code gets signatures, derived keys and TLS contexts.
+Both are files of 32 bytes in the data folder. `identity.key` is created once and never shared. `cluster.secret` is the
+same on every node, and whoever has it is a member. Plugins see neither; they get signatures, derived keys and TLS
+contexts. rotation.py changes the secret through the functions at the end.
 """
 
 from __future__ import annotations
@@ -26,10 +27,11 @@ from ralnode.identity import certificate, secret_file
 KEY_FILE: Final = "identity.key"
 SECRET_FILE: Final = "cluster.secret"  # noqa: S105  (a file name)
 NEXT_FILE: Final = "cluster.next"
-"""The secret that takes the other's place as soon as another node uses it."""
+"""The file with a new secret, which replaces the current secret as soon as another node uses it."""
 YIELDING_FILE: Final = "cluster.yielding"
-"""SHA-256 of each secret that gives way to the stored one: those that were replaced, and those that came from outside before
-one was stored. So an old join code in a unit file does no harm."""
+"""The file with the SHA-256 of each secret that the stored secret supersedes: replaced secrets, and secrets that were
+configured before any was stored. It makes an old join code in a unit file harmless.
+"""
 SECRET_BYTES: Final = 32
 _KEY_BYTES: Final = 32
 _CA_LABEL: Final = "cluster-ca-v1"
@@ -39,7 +41,9 @@ class NodeIdentity:
     """Implements `ralnode.api.Identity`. Make one with `open_identity`."""
 
     def __init__(self, key: Ed25519PrivateKey, secret: bytes, data_dir: Path) -> None:
-        """`data_dir` is where certificates may lie for an instant on systems without anonymous memory."""
+        """Create an identity. On systems without anonymous memory files, the TLS key is briefly written to
+        `data_dir`.
+        """
         self._key = key
         self._secret = secret
         self._data_dir = data_dir
@@ -51,11 +55,13 @@ class NodeIdentity:
 
     @property
     def cluster_secret(self) -> bytes:
-        """For the join code only (`ralnode invite`); not part of the role, so no plugin can ask for it."""
+        """Return the secret, for join codes, backups and rotation. It is not part of the `Identity` role, so plugins
+        cannot ask for it.
+        """
         return self._secret
 
     def with_secret(self, secret: bytes) -> NodeIdentity:
-        """The same node as a member by another secret."""
+        """Return this node's identity with another cluster secret."""
         return NodeIdentity(self._key, secret, self._data_dir)
 
     def sign(self, data: bytes) -> bytes:
@@ -69,7 +75,7 @@ class NodeIdentity:
         return True
 
     def derive(self, label: str, salt: bytes = b"", length: int = 32) -> bytes:
-        """RFC 5869 with the label as `info`; 1 to 8,160 bytes."""
+        """Derive a key of 1 to 8,160 bytes from the cluster's secret, by HKDF (RFC 5869) with `label` as its `info`."""
         return HKDF(SHA256(), length, salt or None, label.encode()).derive(self._secret)
 
     def server_tls(self) -> ssl.SSLContext:
@@ -99,15 +105,14 @@ class NodeIdentity:
 
 
 def open_identity(data_dir: Path, secret: bytes | None = None, *, joins: bool = True) -> NodeIdentity:
-    """Loads this node's key and secret, and makes what is missing: on the first start a key, and, when no `secret` is
-    given (from a credential or the configuration) and none is stored, a secret that founds a new cluster.
+    """Load the node's key and the cluster's secret, and create whichever is missing.
 
-    A node that has a key and no secret is a member by a secret from outside, and founds nothing: without that secret it
-    can only be opened to look after its store (`joins` false).
+    `secret` comes from a credential or the configuration. If none is given or stored, a new node creates a secret and
+    so founds a cluster. A node that has a key but no stored secret depends on a configured secret. Without that, it can
+    only be opened for work on its store, with `joins` set to False.
 
-    Raises ConfigError when the secret given is not the one that this node was stored with or is missing, or a file is
-    damaged or open to other users; LocalError when the data directory cannot be used. Nothing that exists is ever
-    overwritten.
+    Raises ConfigError if the given secret differs from the stored secret or is missing, or if a file is damaged or open
+    to other users. Raises LocalError if the data folder cannot be used. An existing key or secret is never overwritten.
     """
     # The key first, since it is made last: a process that starts beside this one may be between the two.
     raw = secret_file.read_secret(data_dir / KEY_FILE, _KEY_BYTES)
@@ -124,13 +129,17 @@ def open_identity(data_dir: Path, secret: bytes | None = None, *, joins: bool = 
 
 
 def stored_id(data_dir: Path) -> NodeId | None:
-    """Who the node in this folder is; None when there is none. Makes nothing. Raises as `open_identity` for a damaged key."""
+    """Return the id of the node in a folder, or None if it has no key. Nothing is created. Raises as `open_identity`
+    does for a damaged key.
+    """
     raw = secret_file.read_secret(data_dir / KEY_FILE, _KEY_BYTES)
     return Ed25519PrivateKey.from_private_bytes(raw).public_key().public_bytes_raw() if raw else None
 
 
 def _secret_from_outside(data_dir: Path, *, joins: bool) -> bytes:
-    """A random one, for a node that will not talk to others; refused for one that would."""
+    """Stand in for a configured secret that is missing: return a random secret if the node will not talk to peers, else
+    raise ConfigError.
+    """
     if not joins:
         return os.urandom(SECRET_BYTES)
     raise ConfigError(
@@ -141,9 +150,8 @@ def _secret_from_outside(data_dir: Path, *, joins: bool) -> bytes:
 
 
 def store_secret(data_dir: Path, secret: bytes) -> None:
-    """Makes this node a member of the cluster with this secret (`ralnode join`). Again with the same one is fine.
-
-    Raises ConfigError when it belongs to another cluster already; nothing was changed then.
+    """Make this node a member of the cluster with this secret, for `ralnode join`. Idempotent. Raises ConfigError, and
+    changes nothing, if the node belongs to another cluster.
     """
     _check_secret(data_dir, secret, secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES))
     try:
@@ -160,12 +168,12 @@ def next_secret(data_dir: Path) -> bytes | None:
 
 
 def keep_next(data_dir: Path, secret: bytes) -> None:
-    """Durable on return; nothing uses it yet. Raises LocalError."""
+    """Store the next secret durably, without using it yet. Raises LocalError."""
     secret_file.write_secret(data_dir / NEXT_FILE, secret, may_replace=True)
 
 
 def use_next(data_dir: Path, current: bytes | None) -> None:
-    """Puts the next secret in the place of the current one, wherever that came from. Raises LocalError."""
+    """Make the next secret the current secret, and record `current` as superseded. Raises LocalError."""
     if current is not None:
         _mark_superseded(data_dir, current)
     try:
@@ -176,7 +184,7 @@ def use_next(data_dir: Path, current: bytes | None) -> None:
 
 
 def replace_secret(data_dir: Path, secret: bytes) -> None:
-    """As `store_secret`, for a node that missed the change of its cluster's secret (`ralnode join --again`)."""
+    """Replace the stored secret of a node that has missed a rotation, for `ralnode join --again`."""
     current = secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES)
     if current != secret:
         keep_next(data_dir, secret)
@@ -184,7 +192,7 @@ def replace_secret(data_dir: Path, secret: bytes) -> None:
 
 
 def successor(data_dir: Path, secret: bytes) -> bytes:
-    """The secret that has replaced this one here; itself when none has."""
+    """Return the stored secret if it supersedes `secret`, and otherwise `secret` itself."""
     if sha256(secret).hexdigest() not in _superseded_digests(data_dir):
         return secret
     return secret_file.read_secret(data_dir / SECRET_FILE, SECRET_BYTES) or secret

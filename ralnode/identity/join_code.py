@@ -22,29 +22,31 @@ _PREFIX: Final = "ral"
 _VERSION: Final = "1"
 _SECRET_BYTES: Final = 32
 _CHECKSUM_BYTES: Final = 4
-"""A mistyped code passes by chance once in 4 thousand million."""
+"""The length of the checksum. A mistyped code passes by chance once in four billion times."""
 
 _ADDRESSES_MAX: Final = 8
 _TEXT_MAX: Final = 4000
-"""8 host names of 253 bytes need 3,500 characters."""
+"""The longest text that is read as a code. Eight host names of 253 bytes need 3,500 characters."""
 
 _IPV4, _IPV6, _NAME = 4, 6, 0
 
 _LEAD_IN: Final = re.compile(r".*(?:ralnode join |code ?[:=])")
 _FILLER: Final = re.compile(rf"[-\u2010-\u2015 .,;<>()\[\]*\\\0\ufffd{QUOTES}]")
-"""What mail and chat put around and into a code, and what is left of a byte order mark or UTF-16 read as ASCII."""
+"""The characters that mail and chat programs put around and into a code, and the remains of a byte order mark or of
+UTF-16 read as ASCII.
+"""
 _LOOKALIKES: Final = str.maketrans("018", "olb")
 
 
 @dataclass(frozen=True, slots=True)
 class JoinCode:
-    """`addresses` are where the transport of members listens; none is fine on a LAN with discovery."""
+    """A cluster's secret and the transport addresses of some members. On a LAN with discovery, no address is needed."""
 
     secret: bytes = field(repr=False)
     addresses: tuple[Address, ...] = ()
 
     def encode(self) -> str:
-        """Raises UsageError when there is too much to put into it."""
+        """Return the code as one word. Raises UsageError if the secret or the addresses do not fit."""
         if len(self.secret) != _SECRET_BYTES:
             raise UsageError(f"cannot make a join code: the secret has {len(self.secret)} bytes, not {_SECRET_BYTES}")
         if len(self.addresses) > _ADDRESSES_MAX:
@@ -101,7 +103,7 @@ def _checksum(payload: bytes) -> bytes:
 
 
 def _pack_address(address: Address) -> bytes:
-    """Kind, length (names only), host, port."""
+    """Encode an address as its kind, its length (for host names only), its host and its port."""
     port = address.port.to_bytes(2, "big")
     try:
         ip = ipaddress.ip_address(address.host)

@@ -1,6 +1,5 @@
-"""Which cluster this node was told to belong to: a secret from a credential of systemd, a file, or the configuration.
-
-identity.py keeps the secret, and makes a new one when none was given.
+"""Finds the join code or secret that a node is configured with, in a systemd credential, a file or the configuration.
+The caller passes the secret to identity.py, which creates a new secret if none is given or stored.
 """
 
 from __future__ import annotations
@@ -16,15 +15,16 @@ from ralnode.identity.identity import SECRET_BYTES, successor
 from ralnode.identity.join_code import JoinCode
 
 CREDENTIAL: Final = "cluster-key"
-"""Name for `LoadCredential=` in the unit file."""
+"""The credential's name for `LoadCredential=` in the unit file."""
 
 _FILE_BYTES_MAX: Final = 8192
-"""A join code has at most 4,000 characters."""
+"""The most bytes that are read from a secret file. A join code has at most 4,000 characters."""
 
 
 def find_join_code(node: NodeOptions, environ: Mapping[str, str]) -> JoinCode | None:
-    """From the credential, else `secret_file`, else `join_code`; None when nothing was said. A secret that `ralnode rotate`
-    has replaced stands for the one that took its place. Raises ConfigError."""
+    """Return the code from the credential, else from `secret_file`, else from `join_code`, or None if none is set. A
+    secret that `ralnode rotate` has replaced is exchanged for its successor. Raises ConfigError or LocalError.
+    """
     found = _configured_code(node, environ)
     if found is None or node.data_dir is None:
         return found
@@ -52,7 +52,7 @@ def _is_there(credential: Path) -> bool:
 
 
 def _from_file(path: Path) -> JoinCode:
-    """Either the 32 bytes of the secret, or a join code as text."""
+    """Read a file that holds either the 32 bytes of the secret or a join code as text."""
     try:
         with path.open("rb") as file:
             data = file.read(_FILE_BYTES_MAX + 1)

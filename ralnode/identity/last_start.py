@@ -31,6 +31,8 @@ _NOT_RECORDED: Final = ("node.data_dir", "node.join_code", "node.capacity_bytes"
 
 @dataclass(frozen=True, slots=True)
 class LastStart:
+    """The data folder, configuration file and overrides with which a node was last started."""
+
     data_dir: str
     config_file: str = ""
     overrides: Mapping[str, Any] = field(default_factory=dict)

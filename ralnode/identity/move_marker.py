@@ -23,9 +23,13 @@ PENDING_KEY_FILE: Final = "identity.moving"
 
 @dataclass(frozen=True, slots=True)
 class MoveMarker:
+    """The contents of a marker: the id of the moving node, the other folder, and whether the node belongs to a
+    service.
+    """
+
     node: str
     other: Path
-    """Where the node comes from if `is_incoming`, else where it went."""
+    """The move's source folder if `is_incoming`, else its target."""
     is_incoming: bool
     is_service: bool
 

@@ -1,12 +1,12 @@
-"""A new secret for the cluster, after its join code has come into wrong hands (`ralnode rotate`).
+"""Replaces the cluster's secret after a join code has leaked (`ralnode rotate`).
 
-1. The node that is asked makes the secret and gives it to each node that the owner names, over their mutual TLS
-   connection, never by gossip. Each writes it down beside the one in use. If one does not, nothing has changed.
-2. The node that was asked begins to use it. That is one rename on its disk, and it decides.
-3. A node with a next secret dials the others with it, until one answers with it; then it begins to use it too.
+1. The coordinating node creates the secret, and sends it to each node that the user names, over mutual TLS and never by
+   gossip. Each node stores it as its next secret. If any node fails to, all keep the old secret.
+2. The coordinator switches to the new secret. This single rename on its disk commits the rotation.
+3. Each node that has a next secret dials its peers with it. Once a peer accepts it, the node switches too.
 
-So nothing hangs on a message that could be lost: a node that was cut off or killed in the middle finds its way by the same
-step 3, however much later. To begin with a secret, a node closes and opens again within its process.
+No step depends on a message that could be lost: a node that was cut off or killed midway catches up through step 3,
+however much later. To switch, a node closes and reopens within its process.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from ralnode.identity.identity import SECRET_BYTES, NodeIdentity, keep_next, nex
 
 _DIAL_SECONDS_MAX: Final = 3.0
 _DIALLED_MAX: Final = 64
-"""Addresses tried in one round; more than any home lab has."""
+"""The most addresses that are tried in one round, which is more than a home has."""
 _EAGER_ROUNDS: Final = 60
-"""A second apart, after a secret has come and after the start; then …"""
+"""The number of rounds that are one second apart, after a next secret has arrived or the node has started."""
 _SLOW_RETRY_SECONDS: Final = 30.0
-"""… so far apart, for as long as it takes."""
+"""The pause between all later rounds, and after a disk error."""
 
 
 class Rotation:
-    """One per node. Everything here is called on the event loop, and waits for the disk in a thread."""
+    """A node's part in a rotation. Its methods run on the event loop, and do their disk IO in threads."""
 
     def __init__(self, identity: NodeIdentity, data: DataDir, engine: Engine, reopen: Callable[[], None]) -> None:
         self._identity = identity
@@ -44,13 +44,17 @@ class Rotation:
         self._reopen = reopen
         self._has_come = asyncio.Event()
         self._changing = asyncio.Lock()
-        """Held while the files of the secrets change, so that no other secret arrives between a check and its use."""
+        """The lock that is held while the secrets' files change, so that no other secret arrives between a check and
+        the switch.
+        """
         if next_secret(data.path) is not None:
             self._has_come.set()
 
     async def begin(self, named: Sequence[NodeInfo], give: Callable[[NodeInfo, bytes], Awaitable[object]]) -> bytes:
-        """Steps 1 and 2; the new secret. `give` returns when that node has written it down, or raises. Raises
-        UnavailableError, and then every node keeps the old one."""
+        """Carry out steps 1 and 2, and return the new secret. `give` must return only once that node has stored the
+        secret. Raises UnavailableError if a node fails or another rotation interferes; this node then keeps the old
+        secret.
+        """
         secret, before = os.urandom(SECRET_BYTES), await asyncio.to_thread(next_secret, self._data.path)
         outcomes = await asyncio.gather(*(give(node, secret) for node in named), return_exceptions=True)
         for node, outcome in zip(named, outcomes, strict=True):
@@ -59,12 +63,13 @@ class Rotation:
                     f"cannot change the pool's secret: {node.name} did not take the new one ({outcome}). Nothing was "
                     f"changed. Try again, or leave {node.name} out and let it join again later"
                 )
-        if not await asyncio.shield(self._use(secret, expected=before)):  # two that went on now would part
+        # two concurrent rotations would split the pool
+        if not await asyncio.shield(self._use(secret, expected=before)):
             raise UnavailableError("another machine is changing the pool's secret right now. Nothing was changed here")
         return secret
 
     async def keep(self, secret: bytes) -> None:
-        """Step 1 on a named node: durable on return. Raises LocalError."""
+        """Store the next secret durably, which is step 1 on a named node. Raises LocalError."""
         await asyncio.shield(self._keep(secret))
 
     async def _keep(self, secret: bytes) -> None:
@@ -73,7 +78,7 @@ class Rotation:
         self._has_come.set()
 
     async def watch(self) -> None:
-        """Step 3. Never returns."""
+        """Carry out step 3 whenever there is a next secret, until cancelled."""
         while True:
             await self._has_come.wait()
             self._has_come.clear()
@@ -85,7 +90,7 @@ class Rotation:
                 self._has_come.set()
 
     async def _await_use(self) -> None:
-        """Until the next secret is in use, or another one has come."""
+        """Dial the peers until this node has switched to the next secret, or another secret has arrived."""
         secret = await asyncio.to_thread(next_secret, self._data.path)
         if secret is None:
             return
@@ -129,11 +134,13 @@ class Rotation:
 
 
 async def _accepts_secret(address: Address, tls: ssl.SSLContext) -> bool:
-    """Whether a node there has a certificate by the secret that `tls` was made from. Tells it nothing that is secret."""
+    """Tell whether the node at an address has a certificate from the same secret as `tls`. The handshake reveals no
+    secret.
+    """
     try:
         async with asyncio.timeout(_DIAL_SECONDS_MAX):
             _reader, writer = await asyncio.open_connection(address.host, address.port, ssl=tls)
-    except (OSError, ValueError):  # ValueError: a peer's word for a host name may be anything
+    except (OSError, ValueError):  # ValueError: a peer may have sent an invalid host name
         return False
     writer.transport.abort()
     return True

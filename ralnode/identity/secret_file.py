@@ -1,4 +1,6 @@
-"""Keys and secrets as files: readable by their owner alone, of a known size."""
+"""Reads and writes the files that hold keys and secrets, which have a known size and are readable only by their owner.
+identity.py stores the node key and the cluster's secret through it.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +15,8 @@ from ralnode.api.files import atomic_write, read_private
 
 
 def read_secret(path: Path, size_bytes: int) -> bytes | None:
-    """The file's bytes, or None if there is no such file.
-
-    Raises ConfigError when its size is not `size_bytes` or when others may read it, LocalError when it cannot be read.
+    """Return a file's bytes, or None if it does not exist. Raises ConfigError if its size is not `size_bytes` or other
+    users may read it, and LocalError if it cannot be read.
     """
     data = read_private(path, size_bytes + 1)
     if data is not None and len(data) != size_bytes:
@@ -27,8 +28,9 @@ def read_secret(path: Path, size_bytes: int) -> bytes | None:
 
 
 def write_secret(path: Path, data: bytes, *, may_replace: bool = False) -> None:
-    """Makes the folder, too. Raises FileExistsError when there is one that it may not replace, LocalError when it cannot be
-    written."""
+    """Write a secret atomically, and create its folder if needed. Raises FileExistsError if the file exists and
+    `may_replace` is False, and LocalError for other failures.
+    """
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         atomic_write(path, data, may_replace=may_replace)
@@ -40,9 +42,8 @@ def write_secret(path: Path, data: bytes, *, may_replace: bool = False) -> None:
 
 @contextmanager
 def readable_path(data: bytes, directory: Path) -> Iterator[str]:
-    """A path under which this process alone can read `data` for a moment, for libraries that accept only paths.
-
-    Anonymous memory where the system has it, so that the bytes never reach a disk; else a file with mode 0600.
+    """Yield a temporary path from which `data` can be read, for libraries that accept only paths. It leads to anonymous
+    memory where the system has that, so that the bytes never reach a disk, and otherwise to a file with mode 0600.
     """
     if hasattr(os, "memfd_create") and Path("/proc/self/fd").is_dir():
         with os.fdopen(os.memfd_create("ralnode"), "wb", buffering=0) as memory:

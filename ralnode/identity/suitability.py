@@ -1,4 +1,6 @@
-"""Whether a folder's file system can hold a node, and what to do if not. Probes leave nothing behind."""
+"""Checks whether a folder's file system can hold a node, which needs local and persistent storage, hard links, locks
+and permissions. A node's start, `doctor`, `disk add` and `move-data` use it. The probes leave no files behind.
+"""
 
 from __future__ import annotations
 
@@ -26,12 +28,12 @@ _IMAGE: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Flaw:
-    """`found` completes the sentence "the folder is …"."""
+    """A reason why a file system is unsuitable, with its remedy. `found` completes the sentence "the folder is …"."""
 
     found: str
     remedy: str
     is_volatile: bool = False
-    """A node works there until the machine stops, which is enough for a trial."""
+    """Whether the file system is in memory. A node works there until the machine stops, which is enough for a trial."""
 
 
 def find_flaw(folder: Path) -> Flaw | None:

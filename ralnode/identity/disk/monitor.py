@@ -23,7 +23,9 @@ from ralnode.identity.disk.stalls import StallTimer, activity_of_thread
 from ralnode.identity.disk.wal_index import lock_wal_indexes
 
 _SLOW_CALL_SECONDS: Final = 0.5
-"""A call is looked at only once it has taken this long, so that a status request costs nothing while all is well."""
+"""How long a call must have run before its progress is measured. This keeps a status request cheap while the disk
+works.
+"""
 
 
 class FileMonitor:
@@ -33,9 +35,9 @@ class FileMonitor:
         self.name = name
         self.failure: Problem | None = None
         self.is_stalled = False
-        """Whether a call had hung for too long at the last look."""
+        """Whether the last call of `problem` found a call that hangs."""
         self.retry: Callable[[], Awaitable[object]] | None = None
-        """Reads and writes the file without changing it, and raises if that fails."""
+        """The owner's probe, which reads and writes the file without changing it, and raises if that fails."""
         self._folder = folder
         self._calls: dict[int, tuple[float, int, StallTimer]] = {}
         """The start, the CPU clock and the timer of each call that is under way, by the id of its thread."""
@@ -43,7 +45,7 @@ class FileMonitor:
         """The callers within `unless_stalled`, with the name of the thread that each waits for."""
 
     def check_folder(self) -> None:
-        """Raise DiskGoneError or OSError unless files may be created in the data folder. Blocking."""
+        """Raise DiskGoneError or OSError unless files may be created in the data folder. This blocks on the disk."""
         if self._folder is not None:
             self._folder.check()
 
@@ -98,7 +100,9 @@ class FileMonitor:
 
 
 class FolderMonitor:
-    """`run` is an essential service, and `problems` a source of the node's problems."""
+    """The health of the data folder and its monitored files. The node runs `run` as an essential task, and reports
+    `problems` in its status.
+    """
 
     def __init__(self, folder: OpenFolder, timeout_seconds: float) -> None:
         self._timeout_seconds = timeout_seconds

@@ -26,7 +26,9 @@ class DiskGoneError(LocalError):
 
 
 class OpenFolder:
-    """Every method blocks. While the folder is open, SQLite keeps its temporary files in it."""
+    """An open descriptor of the data folder. Every method blocks. While the folder is open, SQLite keeps its temporary
+    files in it.
+    """
 
     def __init__(self, path: Path) -> None:
         """Open an existing folder. Raises OSError."""
@@ -34,7 +36,9 @@ class OpenFolder:
         device = path.stat().st_dev
         size_file = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/size")
         self._size_file = size_file if os.access(size_file, os.R_OK) else None
-        """btrfs, ZFS and FUSE have no single block device."""
+        """The sysfs file with the block device's size. It is None for btrfs, ZFS and FUSE, which have no single block
+        device.
+        """
         self._descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         # Unlike the folder's own path, this one never leads to a bare mount point, and is short and plain enough for SQLite.
         self._held_path = f"/proc/self/fd/{self._descriptor}"

@@ -1,4 +1,7 @@
-"""Tells work that waits for a hung disk from work that merely takes long, such as a merge of millions of names."""
+"""Distinguishes work that waits for a hung disk from work that is merely long, such as a merge of millions of rows.
+Progress is measured by CPU time and completed IO. monitor.py applies this to single calls, and `StartWatch` to a node's
+start.
+"""
 
 from __future__ import annotations
 
@@ -11,15 +14,15 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 _BUSY_SHARE: Final = 0.02
-"""Work that got this share of a processor has made progress, even without a read or write."""
+"""The share of a processor above which work counts as progressing, even without a read or write."""
 
 
 class Activity(NamedTuple):
-    """What a thread or process has done so far."""
+    """The work that a thread or process has done so far."""
 
     cpu_seconds: float
     transfers: object
-    """Changes with each read or write that completes."""
+    """An opaque value that changes with each completed read or write."""
 
 
 def activity_of_thread(thread_id: int, cpu_clock: int) -> Activity:
