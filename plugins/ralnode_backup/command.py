@@ -26,8 +26,8 @@ from ralnode.cli.output import show
 from ralnode.cli.ownership import owned_by_caller
 from ralnode.cli.path_arguments import file_path, local_path
 from ralnode.cli.text import clean, files
-from ralnode.compat.cli.backup import backup_keys
 from ralnode.control.protocol.frames import Tag
+from ralnode_backup.legacy_json import backup_keys
 from ralnode_backup.passphrase import read_passphrase
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from ralnode.cli.lazy import load
 from ralnode.cli.output import show
 from ralnode.cli.path_arguments import file_path, local_path
 from ralnode.cli.text import clean, count, files
-from ralnode.compat.cli.backup import backup_keys
+from ralnode_backup.legacy_json import backup_keys
 from ralnode_backup.passphrase import read_passphrase
 
 if TYPE_CHECKING:
