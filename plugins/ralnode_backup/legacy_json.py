@@ -1,4 +1,6 @@
-"""The key `source_count` in the JSON of `ralnode backup` and `ralnode restore`."""
+"""Computes the key `source_count`, which scripts for earlier releases expect in the JSON of `ralnode backup` and
+`ralnode restore`.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,9 @@ from ralnode_backup.archive import Contents
 
 
 def backup_keys(ctx: typer.Context, contents: Contents) -> dict[str, int]:
-    """Count the top-level names in a backup, for `--json` alone. One of 5bd0c8b states the number itself."""
+    """Return `source_count`, the number of top-level names in a backup, if `--json` is given. A backup of format 1
+    states that number itself.
+    """
     if not global_options(ctx).json:
         return {}
     if not contents.names:
