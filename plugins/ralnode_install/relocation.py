@@ -17,6 +17,7 @@ import shutil
 import stat
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
@@ -25,6 +26,7 @@ from ralnode.api.ballast import BALLAST_FILES
 from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.limits import MIB
 from ralnode.api.quantities import format_size
+from ralnode.cli.context import load_plugins
 from ralnode.identity import data_dir_record
 from ralnode.identity.data_dir import LOCK_FILE, RESERVE_FILE
 from ralnode.identity.held_folder import hold_folder
@@ -43,8 +45,8 @@ _NODE_ENTRIES: Final = (
     "page.json", "pins.sqlite*", "pinning.token", "gateway-ipfs.pem", "restored-ralnode.toml", "before-restore-*",
     "files.db*", "watched.json", "names.witness", "block-lists.*",
 )  # fmt: skip
-"""Patterns for the names that any release or its bundled plugins write. Any other entry may be the user's own file, so
-it stops the move.
+"""Patterns for the names that any release or its bundled plugins write. They move even if that plugin is not loaded.
+Any other entry may be the user's own file, so it stops the move unless a plugin declares it in `Provider.data_files`.
 """
 _TEMPORARY_PREFIX: Final = ".ralnode-"
 _MARGIN_BYTES: Final = 16 * MIB
@@ -126,6 +128,9 @@ def _check_only_node(folder: Path) -> None:
         raise RefusedError(f"cannot move {folder / KEY_FILE}: it is a link. Replace it by its contents")
     entries = [path for path in _entries(folder) if not path.is_socket()]
     own = [path.name for path in entries if any(map(path.match, _NODE_ENTRIES))]
+    if len(own) < len(entries):  # loading plugins runs their code, so most moves do without it
+        patterns = (*_NODE_ENTRIES, *load_plugins().data_files())
+        own = [path.name for path in entries if any(fnmatchcase(path.name, each) for each in patterns)]
     if others := [path.name for path in entries if path.name not in own]:
         raise RefusedError(
             f"{folder} also holds files that ralnode does not know: {', '.join(others)}. The node was not moved. "

@@ -270,3 +270,16 @@ def test_guards_against_a_folder_that_becomes_a_link(
         move_node(tmp_path / "old", tmp_path / target, Owner(990, 990))
     found = (tmp_path / "other/segments/000001.car").stat()
     assert (found.st_uid, found.st_nlink) == (0, 1)
+
+
+def test_a_plugins_files_move_only_if_it_declares_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    old, new, declared = tmp_path / "old", tmp_path / "new", ["other.db"]
+    monkeypatch.setattr(relocation, "load_plugins", lambda: SimpleNamespace(data_files=lambda: declared))
+    make_node(old)
+    (old / "tapes.db-wal").write_bytes(b"tapes")
+    with pytest.raises(RefusedError, match=r"does not know: tapes\.db-wal"):
+        move_node(old, new)
+    declared.append("tapes.db*")
+    move_node(old, new)
+    assert ((new / "tapes.db-wal").read_bytes(), contents(new)) == (b"tapes", FILES)
+    assert not (old / "tapes.db-wal").exists()
