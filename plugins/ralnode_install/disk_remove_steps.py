@@ -1,6 +1,7 @@
-"""The steps of `ralnode disk remove`. Nothing on the disk is deleted here: its node lets go of what others have.
+"""Plans the steps of `ralnode disk remove`: drain the disk's node, stop it, forget it, and remove its configuration.
 
-The configuration goes last, so that an interrupted removal can be repeated.
+These steps delete nothing on the disk; its node releases its replicas once other nodes hold them. The configuration is
+removed last, so that an interrupted removal can be repeated.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ MAIN: Final = "ralnode"
 UP: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 POLL_SECONDS: Final = 0.5
 _WAIT_SECONDS_MAX: Final = 90.0
-"""How long to wait for the main node to notice that another node has joined or left. An idle machine needs seconds."""
+"""The longest wait for the main node to notice that another node has joined or left. An idle machine needs seconds."""
 
 
 @dataclass(frozen=True, slots=True)

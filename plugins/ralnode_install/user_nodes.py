@@ -18,13 +18,15 @@ from ralnode_install.config_file import read_settings
 
 @dataclass(frozen=True, slots=True)
 class UserNode:
+    """A node that a user has started by hand, with the settings of its last start."""
+
     user: account.User
     folder: Path
     start: LastStart
     is_default: bool = False
     """Whether the user's plain `ralnode run` starts it."""
     fault: RalnodeError | None = None
-    """Why it cannot be carried over now."""
+    """The error that keeps the node from becoming the service now, if any."""
 
 
 def find_all(layout: Layout) -> list[UserNode]:

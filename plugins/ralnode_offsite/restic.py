@@ -46,10 +46,12 @@ _REASONS: Final = {
 with a secret.
 """
 LOCK_WAIT_SECONDS: Final = 6 * 3600.0
-"""How long a finished snapshot waits for its tag, which needs the repository to itself. Another backup may take hours."""
+"""The longest wait to tag a finished snapshot. Tagging needs an exclusive lock, and another backup may hold the
+repository for hours.
+"""
 _LOCK_PAUSE_SECONDS_MAX: Final = 300.0
 _STDERR_DRAIN_SECONDS: Final = 5.0
-"""How long to wait for the end of restic's stderr. A program that restic started, such as ssh, may keep it open for
+"""The longest wait for the end of restic's stderr. A program that restic started, such as ssh, may keep it open for
 ever.
 """
 

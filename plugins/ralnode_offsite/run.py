@@ -25,9 +25,9 @@ from ralnode_offsite.caveats import reason_not_to_count, reason_not_to_start
 _MOUNT_VARIABLE: Final = "OFFSITE_MOUNT_IN"
 """Names a private folder for the mount point. Its path must stay the same, or restic reads every file again."""
 _CHECKING_SECONDS_MAX: Final = 60.0
-"""How long to wait for the health CHECKING to end. A node reports it briefly after a start or a large change."""
+"""The longest wait for the health CHECKING to end. A node reports it briefly after a start or a large change."""
 _MOUNT_SECONDS_MAX: Final = 120.0
-"""How long to wait for the mount. `ralnode mount` itself gives up sooner."""
+"""The longest wait for the mount. `ralnode mount` itself gives up sooner."""
 _POLL_SECONDS: Final = 0.2
 
 

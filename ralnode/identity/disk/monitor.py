@@ -23,8 +23,8 @@ from ralnode.identity.disk.stalls import StallTimer, activity_of_thread
 from ralnode.identity.disk.wal_index import lock_wal_indexes
 
 _SLOW_CALL_SECONDS: Final = 0.5
-"""How long a call must have run before its progress is measured. This keeps a status request cheap while the disk
-works.
+"""The time for which a call must have run before its progress is measured. This keeps a status request cheap while the
+disk works.
 """
 
 
