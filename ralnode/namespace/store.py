@@ -129,7 +129,7 @@ class NamespaceStore:
         with self._transaction():
             for work in works:
                 self.table.db.execute("SAVEPOINT work")
-                batch = self._writing(now_ms)
+                batch = self._new_batch(now_ms)
                 try:
                     results.append(self._apply(work, batch))
                     touched.add(batch.touched)
@@ -151,7 +151,7 @@ class NamespaceStore:
     def change(self, work: Callable[[WriteBatch], T], now_ms: int) -> tuple[T, NamesChanged]:
         """One change. Raises what `work` raises; then nothing was changed."""
         with self._transaction():
-            batch = self._writing(now_ms)
+            batch = self._new_batch(now_ms)
             result = self._apply(work, batch)
             return result, self._changed(batch.touched)
 
@@ -199,7 +199,7 @@ class NamespaceStore:
             self._look_for_lost_numbers(theirs)
             if asked and repair_state.beyond(theirs, asked) and not repair_state.beyond(theirs, self.table.seen()):
                 news = replace(news, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
-            batch = self._writing(now_ms)
+            batch = self._new_batch(now_ms)
             self._renew_trash(batch, misdated)  # first, since the news may move the date of the trash
             room = NamespaceQuota(self.table, self.capacity_bytes(), news_bytes)
             if self.told_max is not None:
@@ -235,7 +235,7 @@ class NamespaceStore:
         """Take this much running time off the wait for a lost table."""
         return self.change(lambda batch: loss_wait.count_down(batch.table, running_ms), now_ms)[1]
 
-    def _writing(self, now_ms: int) -> WriteBatch:
+    def _new_batch(self, now_ms: int) -> WriteBatch:
         self.table.number_of(self._me, self.machine)
         loss_wait.follow_clock(self.table, now_ms)
         return WriteBatch(self.table, self._me, now_ms, self.rules)
@@ -315,7 +315,7 @@ class NamespaceStore:
             self._look_for_lost_numbers(seen)
             if seen or not repair_state.has_gaps(self.table):
                 return None
-            batch = self._writing(0)
+            batch = self._new_batch(0)
             repair_state.close_gaps(batch, ())
             batch.rows.finish()
             return self._changed(batch.touched)
