@@ -72,7 +72,7 @@ class NamespaceDb:
         """Set once the whole table has been read since the start, or repaired. News wait for it."""
         if names.table.is_checked:
             self.is_checked.set()
-        self._names = names
+        self._store = names
         self._folder = folder
         self._monitor = monitor.file(FILE) if monitor else FileMonitor(FILE)
         self._monitor.retry = self._rewrite_header
@@ -84,35 +84,35 @@ class NamespaceDb:
         self._is_readable.set()
         self._ballast = Ballast(folder)
         self._clock = clock
-        self._contents = ChangeFeed(names, lambda work: self._in(self._writer, work), tell, self.is_damaged.set)
+        self._feed = ChangeFeed(names, lambda work: self._in(self._writer, work), tell, self.is_damaged.set)
         self._writer = Workers("names")
         self._reader = Workers(_READER)
-        self._teller = Workers("names told")
+        self._delta_sender = Workers("names told")
         self._checker = Workers("names check")
         self._under_way: set[asyncio.Task[Any]] = set()
         self._lock = asyncio.Lock()
         self._waiting: list[_Work] = []
-        self._news = asyncio.Event()
+        self._has_waiting = asyncio.Event()
         self._is_closed = False
         self._spools = WeakSet[DeltaSpool]()
 
     def _open_readers(self) -> None:
         with ExitStack() as on_failure:
-            on_failure.callback(self._names.close)
+            on_failure.callback(self._store.close)
             reader = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
-            self._telling = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
+            self._delta_table = on_failure.enter_context(closing(Table(self._folder / FILE, is_reader=True)))
             self._txn, self._descriptor = ReadTransaction(reader), os.open(self._folder / FILE, os.O_RDONLY)
             on_failure.pop_all()
         self.judge_ages_by(self._ages)
 
     def judge_ages_by(self, ages: Callable[[int], Ages]) -> None:
         """Set `Table.ages` for all connections, also after a repair. It is called in their threads."""
-        self._ages = self._names.table.ages = self._txn.table.ages = ages
+        self._ages = self._store.table.ages = self._txn.table.ages = ages
 
     def _close_all(self) -> None:
-        self._names.close()
+        self._store.close()
         self._txn.table.close()
-        self._telling.close()
+        self._delta_table.close()
         if self._descriptor is not None:
             os.close(self._descriptor)
             self._descriptor = None
@@ -123,7 +123,7 @@ class NamespaceDb:
             spool.close()
         async with self._lock:
             self._is_closed = True
-            for thread in (self._writer, self._reader, self._teller, self._checker):
+            for thread in (self._writer, self._reader, self._delta_sender, self._checker):
                 thread.stop()
                 await asyncio.to_thread(thread.join)
             await asyncio.to_thread(self._close_all)
@@ -131,8 +131,8 @@ class NamespaceDb:
     async def run(self) -> None:
         """Never returns. Changes that come while the disk is busy become durable together."""
         while True:
-            await self._news.wait()
-            self._news.clear()
+            await self._has_waiting.wait()
+            self._has_waiting.clear()
             while self._waiting:
                 works, self._waiting = self._waiting[:_AT_ONCE_MAX], self._waiting[_AT_ONCE_MAX:]
                 await self._write([work for work in works if not work.done.done()])
@@ -142,12 +142,10 @@ class NamespaceDb:
             return
         try:
             async with self._lock:
-                write = partial(self._names.write, [work.run for work in works], self._clock().unix_ms)
+                write = partial(self._store.write, [work.run for work in works], self._clock().unix_ms)
                 results, changed = await self._changing(write)
                 good = [work for work, result in zip(works, results, strict=True) if not isinstance(result, Exception)]
-                await self._contents.tell(
-                    replace(changed, blocks=tuple(listed for work in good for listed in work.blocks))
-                )
+                await self._feed.tell(replace(changed, blocks=tuple(listed for work in good for listed in work.blocks)))
         except RalnodeError as error:
             results = [error for _ in works]
         resolve_all([work.done for work in works], results)
@@ -159,7 +157,7 @@ class NamespaceDb:
             raise LocalError("the table of names cannot be written: its disk does not answer. Nothing was changed")
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         self._waiting.append(_Work(work, blocks, done))
-        self._news.set()
+        self._has_waiting.set()
         with _explained():
             return cast("T", await done)
 
@@ -169,7 +167,7 @@ class NamespaceDb:
 
     async def merge(self, data: bytes | DeltaSpool, asked: Mapping[bytes, int] | None = None) -> NamesChanged:
         """What another node has said; see `NamespaceStore.merge`. Raises PeerError, nothing changed."""
-        merge = partial(self._carry, partial(self._names.merge, data, self._clock().unix_ms, asked))
+        merge = partial(self._carry, partial(self._store.merge, data, self._clock().unix_ms, asked))
         # The news may be a removal that frees this disk. Other news must not use up all of the ballast.
         return await self._ballast.retry_when_full(merge, kept_count=len(BALLAST_FILES) // 2)
 
@@ -178,17 +176,17 @@ class NamespaceDb:
         position: Position | None = START
         while position is not None:
             async with self._lock:
-                position = await self._contents.tell_next(position)
+                position = await self._feed.tell_next(position)
         while True:
             async with self._lock:
-                if not self._contents.has_failed:
+                if not self._feed.has_failed:
                     return
             await asyncio.sleep(_REPAIR_POLL_SECONDS)
 
     async def _rewrite_header(self) -> None:
         def work() -> None:
             require_readable(self._folder / FILE, self._descriptor)
-            rewrite_header(self._names.table.db)
+            rewrite_header(self._store.table.db)
 
         async with self._lock:
             await self._in(self._writer, work)
@@ -200,7 +198,7 @@ class NamespaceDb:
 
     async def run_expiry_task(self, task: ExpiryTask) -> None:
         """Carry out a task of `TrashExpiry`."""
-        await self._carry(partial(task, self._names))
+        await self._carry(partial(task, self._store))
 
     async def compact(self) -> None:
         """See `NamespaceStore.compact`. Changes wait meanwhile."""
@@ -208,29 +206,29 @@ class NamespaceDb:
         async def run() -> None:
             async with self._lock:
                 if not self.is_damaged.is_set():
-                    await self._in(self._writer, self._names.compact)
+                    await self._in(self._writer, self._store.compact)
 
         await self._shielded(run())
 
     async def accept_loss(self) -> None:
         """See `NamespaceStore.accept_loss`."""
-        await self._carry(partial(self._names.accept_loss, self._clock().unix_ms))
+        await self._carry(partial(self._store.accept_loss, self._clock().unix_ms))
 
     def limit_to(self, capacity_bytes: Callable[[], int], kept_bytes: Callable[[], int]) -> None:
         """Refuse new files with which the table would exceed this capacity; see `Room`. Both are called in a thread."""
-        self._names.capacity_bytes, self._names.kept_bytes = capacity_bytes, kept_bytes
+        self._store.capacity_bytes, self._store.kept_bytes = capacity_bytes, kept_bytes
 
     @property
     def capacity_bytes(self) -> int:
-        return self._names.capacity_bytes()
+        return self._store.capacity_bytes()
 
     @property
     def size_bytes(self) -> int:
-        return self._names.size_bytes
+        return self._store.size_bytes
 
     def check_room(self) -> None:
         """Raise RefusedError if the table takes no more rows, so that a write is refused before its content is read."""
-        if self._names.is_full:
+        if self._store.is_full:
             raise too_many_rows()
 
     async def finish_check(self) -> None:
@@ -240,7 +238,7 @@ class NamespaceDb:
         try:
             await self.check()
             if not self.is_damaged.is_set():
-                await self._carry(self._names.note_checked)
+                await self._carry(self._store.note_checked)
                 self.is_checked.set()
         except asyncio.CancelledError:
             self._remove_marker()  # an ordinary stop
@@ -270,7 +268,7 @@ class NamespaceDb:
 
         Raises LocalError. The table may then be closed, and answers nothing until a later repair succeeds.
         """
-        names, lines = self._names, list[tuple[str, str]]()
+        names, lines = self._store, list[tuple[str, str]]()
 
         def reopen() -> NamesChanged:
             self._monitor.check_folder()
@@ -285,7 +283,7 @@ class NamespaceDb:
         async def run() -> NamesChanged:
             self._is_readable.clear()
             try:
-                for thread in (self._reader, self._teller, self._checker):
+                for thread in (self._reader, self._delta_sender, self._checker):
                     await self._in(thread, lambda: None, needs_table=False)  # what they have begun ends first
                 found = await self._in(self._writer, reopen, needs_table=False)
             finally:
@@ -294,11 +292,11 @@ class NamespaceDb:
             self.is_checked.set()
             for line in lines or [("warning", "the table of names seemed damaged, but is good when read again")]:
                 say(*line)
-            self._contents.has_failed, position = False, cast("Position | None", START)
-            await self._contents.tell_of(known.roots[number] for number in known.known.numbers())
+            self._feed.has_failed, position = False, cast("Position | None", START)
+            await self._feed.tell_of(known.roots[number] for number in known.known.numbers())
             while position is not None:
-                position = await self._contents.tell_next(position)
-            if not self._contents.has_failed:  # only now: the status says what is missing once this is told
+                position = await self._feed.tell_next(position)
+            if not self._feed.has_failed:  # only now: the status says what is missing once this is told
                 self.is_damaged.clear()
             entries = {**dict.fromkeys(known.entries), **found.entries}
             entries = {name: entry for name, entry in entries.items() if entry != known.entries.get(name)}
@@ -315,7 +313,7 @@ class NamespaceDb:
         async def run() -> NamesChanged:
             async with self._lock:
                 changed = await work()
-                await self._contents.tell(changed)
+                await self._feed.tell(changed)
                 return replace(changed, untold=(), untold_erased=())
 
         return await self._shielded(run())
@@ -354,21 +352,21 @@ class NamespaceDb:
             async with self._lock:
                 if self.is_damaged.is_set():
                     raise PeerError("its list of files is damaged, and is being repaired")
-                if changed := await self._changing(partial(self._names.compare, seen)):
-                    await self._contents.tell(changed)
+                if changed := await self._changing(partial(self._store.compare, seen)):
+                    await self._feed.tell(changed)
 
         await self._shielded(compare())
-        await self._reading(self._teller, lambda: self._names.tell(seen, self._telling, write))
+        await self._reading(self._delta_sender, lambda: self._store.tell(seen, self._delta_table, write))
 
     async def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
         """See `NamespaceStore.agrees_with`."""
         async with self._lock:
-            return await self._in(self._writer, partial(self._names.agrees_with, data))
+            return await self._in(self._writer, partial(self._store.agrees_with, data))
 
     async def seen(self) -> Mapping[bytes, int]:
         """Return the counters to ask a peer with."""
         async with self._lock:
-            return await self._in(self._writer, self._names.version_vector_for_request)
+            return await self._in(self._writer, self._store.version_vector_for_request)
 
     async def look(self, question: Callable[[ReadTransaction], T]) -> T:
         """Beside changes that are under way, and with all that were answered."""
