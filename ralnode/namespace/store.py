@@ -60,7 +60,7 @@ class NamespaceStore:
         """Whether the table had reached `NAME_ROWS_MAX` at the last commit."""
         self.machine = machine
         self.node = me
-        self._witness: HighWaterMarkFile | None = None
+        self._high_water_file: HighWaterMarkFile | None = None
         self._compactor = Compactor()
         self._renewed: Gap | None = None
         """The dates for which `renew_trash` has done its work."""
@@ -69,7 +69,7 @@ class NamespaceStore:
     def _begin(self, table: Table, token: bytes, lost_ms: int) -> None:
         self.table = table
         self.txn = ReadTransaction(self.table)
-        self._beside: dict[int, set[str]] = {}
+        self._conflict_copies: dict[int, set[str]] = {}
         """Names that were told of what stands beside an entry."""
         self._me: Writer = self.node + token
         self._at_start = self._told = self.table.seen().get(self._me, 0)
@@ -100,11 +100,11 @@ class NamespaceStore:
         self._begin(table, token, 0)
         self._consult(HighWaterMarkFile(folder))
 
-    def _consult(self, witness: HighWaterMarkFile) -> None:
+    def _consult(self, high_water_file: HighWaterMarkFile) -> None:
         with self._transaction():
-            repair_state.want(self.table, witness.read().seen)
-        self._witness = witness
-        witness.write(self.table)
+            repair_state.want(self.table, high_water_file.read().seen)
+        self._high_water_file = high_water_file
+        high_water_file.write(self.table)
 
     def close(self) -> None:
         self.table.close()
@@ -173,10 +173,10 @@ class NamespaceStore:
         ages = self.table.ages(now_ms)
         if ages.has_doubtful_rows:  # the others have let misdated trash expire, and only this node can renew it
             raise PeerError("this machine's clock may be behind, so its list of files waits until the clocks agree")
-        news = read_delta(data, now_ms, self.table.value("clock"))
+        delta = read_delta(data, now_ms, self.table.value("clock"))
         overflow = MergeOverflow(self.table.folder)
         try:
-            changed = self._merge(news, len(data), now_ms, asked, overflow, ages.misdated)
+            changed = self._merge(delta, len(data), now_ms, asked, overflow, ages.misdated)
         except BaseException:
             overflow.close()
             raise
@@ -185,8 +185,8 @@ class NamespaceStore:
 
     def _merge(
         self,
-        news: Delta,
-        news_bytes: int,
+        delta: Delta,
+        delta_bytes: int,
         now_ms: int,
         asked: Mapping[Writer, int] | None,
         overflow: MergeOverflow,
@@ -195,25 +195,25 @@ class NamespaceStore:
         with self._transaction():
             if asked and repair_state.beyond(asked, self.table.seen()):
                 raise PeerError("the names were asked for before this table was repaired; they will be asked for again")
-            theirs = {writer: seen for writer, _, seen, _ in news.writers}
-            self._look_for_lost_numbers(theirs)
+            theirs = {writer: seen for writer, _, seen, _ in delta.writers}
+            self._renumber_if_rolled_back(theirs)
             if asked and repair_state.beyond(theirs, asked) and not repair_state.beyond(theirs, self.table.seen()):
-                news = replace(news, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
+                delta = replace(delta, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
             batch = self._new_batch(now_ms)
             self._renew_trash(batch, misdated)  # first, since the news may move the date of the trash
-            room = NamespaceQuota(self.table, self.capacity_bytes(), news_bytes)
+            room = NamespaceQuota(self.table, self.capacity_bytes(), delta_bytes)
             if self.told_max is not None:
                 batch.rows.drain = overflow.drain
             if asked is None or asked:
-                merge(batch, news, room)
+                merge(batch, delta, room)
             else:
-                holes = repair_state.RowSet.load(self.table, repair_state.GAPS)
-                repair_state.note_differing(batch, merge_whole(batch, news, holes, room))
-                repair_state.close_gaps(batch, news.writers)
+                gaps = repair_state.RowSet.load(self.table, repair_state.GAPS)
+                repair_state.note_differing(batch, merge_whole(batch, delta, gaps, room))
+                repair_state.close_gaps(batch, delta.writers)
             repair_state.end_returned(batch)
             batch.rows.finish()
-            self._look_whether_found()
-            repair_state.look_whether_found(self.table)
+            self._end_loss_wait_if_found()
+            repair_state.end_wait_if_complete(self.table)
             return overflow.added_to(self._changed(batch.touched), batch.touched)
 
     def note_checked(self) -> NamesChanged:
@@ -240,7 +240,7 @@ class NamespaceStore:
         loss_wait.follow_clock(self.table, now_ms)
         return WriteBatch(self.table, self._me, now_ms, self.rules)
 
-    def _look_whether_found(self) -> None:
+    def _end_loss_wait_if_found(self) -> None:
         """Another node has told of files that are older than the loss: it knows what was known here."""
         lost_ms = self.table.value(loss_wait.LOST)
         if lost_ms and self.table.db.execute("SELECT 1 FROM rows WHERE born < ? LIMIT 1", (lost_ms,)).fetchone():
@@ -293,10 +293,10 @@ class NamespaceStore:
 
     def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
         """Tell whether the sender of these merged news has the same rows. None: one side has seen more than the other."""
-        news = read_delta(data, NEVER)
-        if news.digest is None:
+        delta = read_delta(data, NEVER)
+        if delta.digest is None:
             return True
-        return news.digest == digest_of(self.table.db) if news.is_level_with(self.table) else None
+        return delta.digest == digest_of(self.table.db) if delta.is_level_with(self.table) else None
 
     def mark(self) -> bytes:
         """Equal where two tables are."""
@@ -312,7 +312,7 @@ class NamespaceStore:
     def compare(self, seen: Mapping[Writer, int]) -> NamesChanged | None:
         """To be done before `tell`. Returns the change if holes had to be closed, since the asker has nothing to fill them."""
         with self._transaction():
-            self._look_for_lost_numbers(seen)
+            self._renumber_if_rolled_back(seen)
             if seen or not repair_state.has_gaps(self.table):
                 return None
             batch = self._new_batch(0)
@@ -415,9 +415,9 @@ class NamespaceStore:
         query = "SELECT shown, size, born, root, kind FROM rows WHERE parent = '' AND name = ? AND shown != name"
         for shown, size, at, root, kind in self.table.db.execute(query, (name,)):
             beside[shown] = Entry(shown, size, 1, copies, at, is_folder=kind == Kind.DAG, root=root, priority=priority)
-        gone = self._beside.pop(number, set()) - beside.keys()
+        gone = self._conflict_copies.pop(number, set()) - beside.keys()
         if beside:
-            self._beside[number] = set(beside)
+            self._conflict_copies[number] = set(beside)
         others: list[tuple[str, Entry | None]] = [*beside.items(), *((each, None) for each in sorted(gone))]
         top = self.table.shown_at(name)
         if top is None and not self.table.has_below(name):
@@ -461,11 +461,11 @@ class NamespaceStore:
                 raise damage_in(error) or database_error("the table of names cannot be written", error) from error
             raise
         self.is_full, self.size_bytes = is_full, size_bytes
-        if self._witness is not None:
-            self._witness.write(self.table)
+        if self._high_water_file is not None:
+            self._high_water_file.write(self.table)
         self.table.trim_wal()
 
-    def _look_for_lost_numbers(self, seen: Mapping[Writer, int]) -> None:
+    def _renumber_if_rolled_back(self, seen: Mapping[Writer, int]) -> None:
         """Others know numbers of this node that it has not used: its disk was set back to an earlier state. What it has written since its
         start is written again under a new name, or the others would take it for old."""
         theirs = seen.get(self._me, 0)

@@ -1,4 +1,4 @@
-"""`names.witness`: how far `names.db` had got at its last commit, so that an older table is recognised.
+"""`names.high_water_file`: how far `names.db` had got at its last commit, so that an older table is recognised.
 
 It is overwritten after each commit and never synced. A power cut can thus leave it behind the table, but never ahead.
 """

@@ -70,18 +70,18 @@ def close_gaps(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, in
     Where that peer has not seen a hole, the counter goes back to before it. Another peer then sends the rest as news.
     """
     table = batch.table
-    if (holes := RowSet.load(table, GAPS)) is None:
+    if (gaps := RowSet.load(table, GAPS)) is None:
         return
     paths = _name_machines(table, filled_by)
     theirs = {writer: seen for writer, _, seen, _ in filled_by}
-    doubted = (RowSet.load(table, OPTIONS_AMONG) if _lack_options(table) else None) or holes
+    doubted = (RowSet.load(table, OPTIONS_AMONG) if _lack_options(table) else None) or gaps
     ended = dict((RowSet.load(table, ENDED) or RowSet({})).runs)
     for writer, runs in doubted.runs.items():
         filled, before = theirs.get(writer, 0), table.seen().get(writer, 0)
         if (seen := next((max(first - 1, filled) for first, last in runs if last > filled), None)) is not None:
             live = _set_back(batch, writer, seen)
             paths.update(row.path for row in live)
-            may_live = [*holes.runs.get(writer, ()), *((row.id.number, row.id.number) for row in live)]
+            may_live = [*gaps.runs.get(writer, ()), *((row.id.number, row.id.number) for row in live)]
             ended[writer] = [*missing_runs(may_live, seen + 1, before), *ended.get(writer, ())]
     batch.touched.add_roots(resolve(table, paths))
     if ended:
@@ -168,7 +168,7 @@ def want_options(table: Table, names: Iterable[str], writers: Mapping[Writer, in
         RowSet({writer: [(1, seen)] for writer, seen in writers.items()}).store(table, OPTIONS_AMONG)
 
 
-def look_whether_found(table: Table) -> None:
+def end_wait_if_complete(table: Table) -> None:
     """End the wait for whatever a merge has brought back."""
     if (wanted := _wanted(table)) and not has_gaps(table) and not beyond(wanted, table.seen()):
         table.set_value(WANTED, 0)

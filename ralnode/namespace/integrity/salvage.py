@@ -56,11 +56,11 @@ _WRITER, _ENTRY, _DIGEST = (True, 5), (True, 10), (True, 3)
 
 
 def open_table(
-    folder: Path, writer: Writer, machine: str, say: Callable[[str, str], None], *, may_defer: bool = False
+    folder: Path, writer: Writer, machine: str, log_event: Callable[[str, str], None], *, may_defer: bool = False
 ) -> Table:
     """Open and check a node's table, and salvage it if it is damaged. No connection to it may be open.
 
-    `writer` is an unused name of this node; `say` takes a level and a line for the log. With `may_defer` the rows of
+    `writer` is an unused name of this node; `log_event` takes a level and a line for the log. With `may_defer` the rows of
     a large table are left unchecked (`Table.is_checked`), and `UNCHECKED_FILE` is made. Raises LocalError.
     """
     path = folder / FILE
@@ -69,16 +69,16 @@ def open_table(
             (folder / _BUILDING).rename(path)
         try:
             with suppress(DamagedError):  # a read that has failed once looks like damage, too
-                return _open(path, say, may_defer=may_defer)
+                return _open(path, log_event, may_defer=may_defer)
             require_readable(path)
-            return _open(path, say, may_defer=False)
+            return _open(path, log_event, may_defer=False)
         except DamagedError as error:
             require_readable(path)
             saved = _rebuild(path, writer, machine)
             aside = _move_aside(path)
             (folder / _BUILDING).rename(path)
             sync_folder(folder)
-            say("error", f"{error}. {saved} The damaged file is kept as {aside}")
+            log_event("error", f"{error}. {saved} The damaged file is kept as {aside}")
     except OSError as error:
         raise LocalError(f"cannot use the table of names {path}: {error.strerror}. Nothing is lost") from error
     except sqlite3.Error as error:
@@ -86,9 +86,9 @@ def open_table(
     return Table(path)
 
 
-def _open(path: Path, say: Callable[[str, str], None], *, may_defer: bool) -> Table:
+def _open(path: Path, log_event: Callable[[str, str], None], *, may_defer: bool) -> Table:
     _check_header(path)
-    table = Table(path, defers_check=_may_defer(path) and may_defer, report=lambda line: say("info", line))
+    table = Table(path, defers_check=_may_defer(path) and may_defer, report=lambda line: log_event("info", line))
     if not table.is_checked:
         with suppress(OSError):
             path.with_name(UNCHECKED_FILE).touch(0o600)
@@ -175,7 +175,7 @@ def _xor(sums: Iterable[Any]) -> int:
 class _Remains:
     """What can be trusted of a damaged file: a record that matches its checksum, or all of a part that match its digest."""
 
-    def __init__(self, pages: Pages, testimony: HighWaterMark) -> None:
+    def __init__(self, pages: Pages, high_water_mark: HighWaterMark) -> None:
         self._found: dict[tuple[bool, int], list[list[Any]]] = {each: [] for each in (_PAIR, _WRITER, _ENTRY, _DIGEST)}
         self._sums = {number: _Sums() for number in (ROWS, META.number, WRITERS.number, ENTRIES.number)}
         for has_rowid, values in pages.records({_SUM, *self._found}):
@@ -186,7 +186,7 @@ class _Remains:
         digests = {part: digest for part, _, digest in self._found[_DIGEST]}
         for number, sums in self._sums.items():
             sums.digest = digests.get(number)
-        has_sums = testimony.digest is not None or any(each.found or each.digest for each in self._sums.values())
+        has_sums = high_water_mark.digest is not None or any(each.found or each.digest for each in self._sums.values())
         self._is_checked = has_sums and not digests.get(0)
         """False for the file of an earlier release, where only what is malformed can be told from the rest."""
         self._meta: dict[str, Any] = {}
@@ -196,8 +196,8 @@ class _Remains:
         self._writers = {number: name for name, number in self._found[_PAIR] if _is_name(name) and type(number) is int}
         self._writers |= {number: each[0] for number, each in self._counted.items()}
         self.rows: dict[Dot, Row] = {}
-        self._read_rows(pages, testimony)
-        self._testimony = testimony
+        self._read_rows(pages, high_water_mark)
+        self._high_water_mark = high_water_mark
 
     def _good(self, part: Part, records: list[list[Any]]) -> list[list[Any]]:
         sums, records = self._sums[part.number], [each[: len(part.columns)] for each in records]
@@ -207,9 +207,9 @@ class _Remains:
             return [each for each in records if sums.found.get((each[0], 0)) == checksum(*each)]
         return [each for each in records if sums.allows((each[0], 0), checksum(*each))]
 
-    def _read_rows(self, pages: Pages, testimony: HighWaterMark) -> None:
+    def _read_rows(self, pages: Pages, high_water_mark: HighWaterMark) -> None:
         sums, computed, doubtful = self._sums[ROWS], dict[Dot, int](), dict[Dot, Row]()
-        are_sums_whole = self._is_checked and _xor(sums.found.values()) in (sums.digest, testimony.digest)
+        are_sums_whole = self._is_checked and _xor(sums.found.values()) in (sums.digest, high_water_mark.digest)
         for _, (number_of_writer, number, _entry, *values, _shown) in pages.records({_ROW}):
             writer = self._writers.get(number_of_writer)
             if writer is None or (row := _row(writer, number, values)) is None:
@@ -226,7 +226,7 @@ class _Remains:
                 self.rows[row.id] = join(row, other)
         for rows in (self.rows, doubtful | self.rows):
             self._digest = _xor(computed[each] for each in rows)
-            self.is_whole = self._is_checked and self._digest in (sums.digest, testimony.digest)
+            self.is_whole = self._is_checked and self._digest in (sums.digest, high_water_mark.digest)
             if self.is_whole:
                 self.rows = rows
                 break
@@ -240,7 +240,7 @@ class _Remains:
         places = {each[0]: place for place, each in enumerate(writers)}
         changed = [(len(writers), 1)]
         times = (time for row in self.rows.values() for time in (row.born, row.ended) if time != NEVER)
-        news = Delta(
+        delta = Delta(
             expired=self._meta.get("expired", 0),
             latest=max(self._meta.get("clock", 0), max(times, default=0)),
             writers=[*writers, (me, machine, 1, 0)],
@@ -251,13 +251,13 @@ class _Remains:
             ),
         )
         table.number_of(me, machine)
-        merge(WriteBatch(table, me, 0), news)
+        merge(WriteBatch(table, me, 0), delta)
         for key in ("lost", repair_state.ENDED, *repair_state.FLAGS):
             table.set_value(key, self._meta.get(key, 0))
         if remaining_ms := self._meta.get(loss_wait.REMAINING):
             table.set_value(loss_wait.REMAINING, remaining_ms)
         if self._has_forgotten(repair_state.WANTED):
-            loss_wait.begin(table, news.latest)
+            loss_wait.begin(table, delta.latest)
         table.set_value("is_used", int(bool(self.rows) or self.is_whole))  # else it is lost altogether
         self._record_lack(table, {each[0]: each[2] for each in writers if each[2]}, {each[0] for each, _ in entries})
 
@@ -280,7 +280,7 @@ class _Remains:
         self, entries: Iterable[tuple[tuple[Any, ...], Writer | None]], machines: dict[bytes, str]
     ) -> list[tuple[Writer, str, int, int]]:
         """Return the writers. One whose record is damaged gets the highest number that it is known to have reached."""
-        seen = dict(self._testimony.seen) if self._digest == self._testimony.digest else {}
+        seen = dict(self._high_water_mark.seen) if self._digest == self._high_water_mark.digest else {}
         reached = [*self.rows, *((writer, each[6]) for each, writer in entries if writer), *self._expected_ids()]
         for writer, number in reached:
             seen[writer] = max(number, seen.get(writer, 0))
@@ -298,9 +298,9 @@ class _Remains:
     def _record_lack(self, table: Table, seen: Mapping[Writer, int], good_entries: set[str]) -> None:
         named = {entry_of(row.path) for row in self.rows.values() if not row.path.startswith(HIDDEN)}
         repair_state.want_options(table, named - good_entries, seen)
-        had_holes = self._meta.get(repair_state.GAPS) or self._has_forgotten(repair_state.GAPS)
+        had_gaps = self._meta.get(repair_state.GAPS) or self._has_forgotten(repair_state.GAPS)
         runs: dict[Writer, list[tuple[int, int]]] = {}
-        if had_holes or (not self.is_whole and self._expected is None):  # nobody can tell the lost from the expired
+        if had_gaps or (not self.is_whole and self._expected is None):  # nobody can tell the lost from the expired
             taken = _runs_of(self.rows)
             runs = {
                 writer: repair_state.missing_runs(taken.get(writer, ()), 1, number) for writer, number in seen.items()
@@ -308,7 +308,7 @@ class _Remains:
         elif not self.is_whole:
             runs = _runs_of(set(self._expected_ids()) - self.rows.keys())
         lacks_machines = not seen.keys() <= {each[0] for each in self._counted.values()}
-        if had_holes or not self.is_whole or lacks_machines or table.value(repair_state.OPTIONS_LOST):
+        if had_gaps or not self.is_whole or lacks_machines or table.value(repair_state.OPTIONS_LOST):
             RowSet(runs).store(table, repair_state.GAPS)
         if not self.is_whole:
             repair_state.want(table, {writer: each[-1][1] for writer, each in runs.items() if each}, also_if_seen=True)

@@ -39,13 +39,13 @@ def resolve_noted(table: Table) -> set[Root]:
         "SELECT t.parent, t.name FROM touched t CROSS JOIN rows r ON r.parent = t.parent AND r.name = t.name AND r.ended = :never "
         "GROUP BY t.parent, t.name HAVING count(*) > 1 OR max(r.beside) OR max(r.shown IS NOT r.name)"
     )
-    clashing = {(parent, name) for parent, name in db.execute(several, {"never": NEVER})}
-    clashing |= set(db.execute(_FILE_AND_FOLDER, {"never": NEVER}))
+    conflicting = {(parent, name) for parent, name in db.execute(several, {"never": NEVER})}
+    conflicting |= set(db.execute(_FILE_AND_FOLDER, {"never": NEVER}))
     taken = "SELECT r.parent, r.name FROM touched t CROSS JOIN rows r ON r.parent = t.parent AND r.shown = t.name AND r.name != t.name"
-    clashing |= {(parent, name) for parent, name in db.execute(taken)}
+    conflicting |= {(parent, name) for parent, name in db.execute(taken)}
     db.execute("DELETE FROM touched")
     found = set[Root]()
-    for parent, name in sorted(clashing):
+    for parent, name in sorted(conflicting):
         found |= resolve_one(table, joined(parent, name))
     return found
 

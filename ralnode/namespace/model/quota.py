@@ -37,15 +37,15 @@ class NamesTooLargeError(RefusedError):
 
 
 class NamespaceQuota:
-    """Measures one transaction, from when this is made. A capacity of 0 is none; `news_bytes` are being merged.
+    """Measures one transaction, from when this is made. A capacity of 0 is none; `delta_bytes` are being merged.
 
     `kept_bytes`: what the node uses now, this table included, and cannot give up to make room.
     """
 
-    def __init__(self, table: Table, capacity_bytes: int = 0, news_bytes: int = 0, kept_bytes: int = 0) -> None:
+    def __init__(self, table: Table, capacity_bytes: int = 0, delta_bytes: int = 0, kept_bytes: int = 0) -> None:
         self._table = table
         self._capacity_bytes = capacity_bytes
-        self._news_bytes = news_bytes
+        self._delta_bytes = delta_bytes
         self._kept_bytes = kept_bytes
         self._before_bytes = table.size_bytes() if capacity_bytes else 0
 
@@ -53,8 +53,8 @@ class NamespaceQuota:
         """Raise NamesTooLargeError if the table has grown beyond the capacity. New pages count twice: they are in the WAL too."""
         if self._capacity_bytes and (grown_bytes := self._table.size_bytes() - self._before_bytes) > 0:
             fixed_bytes = max(_STORE_BYTES + self._before_bytes, self._kept_bytes)
-            if (needed_bytes := fixed_bytes + 2 * grown_bytes + self._news_bytes) > self._capacity_bytes:
-                expected_bytes = fixed_bytes + PEAK_PER_DELTA_BYTE * self._news_bytes
+            if (needed_bytes := fixed_bytes + 2 * grown_bytes + self._delta_bytes) > self._capacity_bytes:
+                expected_bytes = fixed_bytes + PEAK_PER_DELTA_BYTE * self._delta_bytes
                 raise NamesTooLargeError(max(needed_bytes, expected_bytes), self._capacity_bytes)
 
 

@@ -246,13 +246,13 @@ def shown(
             found[name] = each
     for each in sorted(others, key=lambda each: [row.id for row in each]):
         count = 1
-        while (name := _beside_name(each[0], machine_of(each[0].id.writer), count)) in found or is_taken(name):
+        while (name := _conflict_copy_name(each[0], machine_of(each[0].id.writer), count)) in found or is_taken(name):
             count += 1
         found[name] = each
     return found
 
 
-def _beside_name(row: Row, machine: str, count: int) -> str:
+def _conflict_copy_name(row: Row, machine: str, count: int) -> str:
     """`plan (from attic, 2026-12-17 20.15).odt`, by universal time, since all machines must say the same."""
     when = datetime.fromtimestamp(min(row.born, 1 << 47) / 1000, UTC).strftime("%Y-%m-%d %H.%M")
     return with_remark(split(row.path)[1], f"from {machine}, {when}{f' {count}' if count > 1 else ''}")

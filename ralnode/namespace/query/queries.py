@@ -159,7 +159,7 @@ class ReadTransaction:
         kept = (row for row in found if is_within(row.path, path) and not (row.path in filled and row.facts == IMPLIED))
         return sorted(kept, key=lambda row: row.path)
 
-    def _was_beside(self, row: Row, time_ms: int) -> bool:
+    def _was_conflict_copy(self, row: Row, time_ms: int) -> bool:
         """Tell whether a row already had `is_conflict_copy` at a time: no row of its path was deleted later."""
         parent, name = split(row.path)
         where = "r.parent = :parent AND r.name = :name AND r.ended > :time AND r.ended < :ended LIMIT 1"
@@ -171,7 +171,7 @@ class ReadTransaction:
         """Give the rows that one path had at a time the paths under which they were shown; `exact` was asked for by name."""
         rows = [
             replace(row, is_conflict_copy=False)
-            if row.is_conflict_copy and (row.path == exact or not self._was_beside(row, time_ms))
+            if row.is_conflict_copy and (row.path == exact or not self._was_conflict_copy(row, time_ms))
             else row
             for row in rows
         ]

@@ -263,7 +263,7 @@ class NamespaceDb:
         with suppress(DamagedError):
             await self._reading(self._checker, work)
 
-    async def repair(self, known: Files, say: Callable[[str, str], None]) -> None:
+    async def repair(self, known: Files, log_event: Callable[[str, str], None]) -> None:
         """Open the table anew, salvaged if need be, and tell the engine how it differs from `known`. Everybody waits.
 
         Raises LocalError. The table may then be closed, and answers nothing until a later repair succeeds.
@@ -291,7 +291,7 @@ class NamespaceDb:
                 self._is_readable.set()
             self.is_checked.set()
             for line in lines or [("warning", "the table of names seemed damaged, but is good when read again")]:
-                say(*line)
+                log_event(*line)
             self._feed.has_failed, position = False, cast("Position | None", START)
             await self._feed.tell_of(known.roots[number] for number in known.known.numbers())
             while position is not None:

@@ -24,7 +24,7 @@ _RETRY_SECONDS: Final = 60.0
 
 
 class IntegrityGuard:
-    """`repair_when_damaged` and `compare_after_starts` are essential services. `say` takes a level and a line."""
+    """`repair_when_damaged` and `compare_after_starts` are essential services. `log_event` takes a level and a line."""
 
     def __init__(
         self,
@@ -32,13 +32,13 @@ class IntegrityGuard:
         sync: NamespaceSync,
         folders: FolderDags,
         engine: Engine,
-        say: Callable[[str, str], None],
+        log_event: Callable[[str, str], None],
     ) -> None:
         self._namespace_db = namespace_db
         self._sync = sync
         self._folders = folders
         self._engine = engine
-        self._say = say
+        self._log_event = log_event
         self._repairing = asyncio.Lock()
         self._fitting_bytes = 0
         """The capacity when the node was last seen to be within it."""
@@ -104,7 +104,7 @@ class IntegrityGuard:
                 return await step()
             except LocalError as error:
                 if str(error) != told:
-                    self._say("error", f"{error}. The node keeps trying")
+                    self._log_event("error", f"{error}. The node keeps trying")
                 told = str(error)
             await asyncio.sleep(pause_seconds)
             pause_seconds = min(2 * pause_seconds, _RETRY_SECONDS)
@@ -112,7 +112,7 @@ class IntegrityGuard:
     async def _repair(self) -> None:
         async with self._repairing:
             if self._namespace_db.is_damaged.is_set():
-                await self._namespace_db.repair(self._engine.files, self._say)
+                await self._namespace_db.repair(self._engine.files, self._log_event)
                 await self._folders.load()
 
     async def compare_after_starts(self) -> None:

@@ -142,7 +142,7 @@ class NamespaceSync:
         assert peer.id is not None
         self._pull_count += 1
         try:
-            agrees = await self._merge_news(peer)
+            agrees = await self._merge_delta(peer)
             if agrees is False:
                 if time.monotonic() < self._whole_at.get(peer.id, 0.0):
                     return False
@@ -152,7 +152,7 @@ class NamespaceSync:
         finally:
             self._pull_count -= 1
 
-    async def _merge_news(self, peer: Peer) -> bool | None:
+    async def _merge_delta(self, peer: Peer) -> bool | None:
         if not (seen := await self._namespace_db.seen()):
             async with self._first_pull:
                 if not (seen := await self._namespace_db.seen()):

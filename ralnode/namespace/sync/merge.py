@@ -104,9 +104,9 @@ def frames_for(table: Table, seen: Mapping[Writer, int]) -> Iterator[bytes]:
     writers = db.execute("SELECT id, writer, machine, seen, gone FROM writers ORDER BY id").fetchall()
     places = {number: place for place, (number, *_) in enumerate(writers)}
     since = {number: seen.get(writer, 0) for number, writer, *_ in writers}
-    news = [(number, since[number]) for number, _, _, last, _ in writers if last > since[number]]
+    delta = [(number, since[number]) for number, _, _, last, _ in writers if last > since[number]]
     latest, entries = 0, list[list[Any]]()
-    for each in news:
+    for each in delta:
         times = [time for query in (_LATEST_BORN, _LATEST_CHANGED) for time in db.execute(query, each).fetchone()]
         latest = max(latest, *(time for time in times if type(time) is int))  # a damaged row is refused below
         entries += [[*entry[:5], places[entry[5]], entry[6]] for entry in db.execute(_OPTIONS, each)]
@@ -117,14 +117,14 @@ def frames_for(table: Table, seen: Mapping[Writer, int]) -> Iterator[bytes]:
     head = [VERSION, table.value("expired"), latest, [list(writer[1:]) for writer in writers], entries, held]
     yield _framed([*head, digest_of(db)])
     last = {number: each for number, _, _, each, _ in writers}
-    for portion in batched(_rows_since(table, news, since, partial(_told, table, places, last)), _PORTION):
+    for portion in batched(_rows_since(table, delta, since, partial(_told, table, places, last)), _PORTION):
         yield _framed(portion)
 
 
 def _rows_since(
-    table: Table, news: Sequence[tuple[int, int]], since: Mapping[int, int], told: Callable[[Sequence[Any]], list[Any]]
+    table: Table, delta: Sequence[tuple[int, int]], since: Mapping[int, int], told: Callable[[Sequence[Any]], list[Any]]
 ) -> Iterator[list[Any]]:
-    for each in news:
+    for each in delta:
         count, last = 0, each[1]
         for row in table.db.execute(_BORN, each):
             yield told(row)
@@ -226,7 +226,7 @@ def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0) -> Delt
             raise ValueError("made by another version of ralnode")
         known = [_writer(each) for each in fields.array(writers, "the writers", 0, 4 * AUTHORS_MAX)]
         runs = None if held is None else fields.array(held, "what is held", len(known), len(known))
-        news = Delta(
+        delta = Delta(
             fields.integer(expired, "the clock of the trash", now_ms + AHEAD_MS_MAX + DAY_MS),
             fields.integer(latest, "a time"),
             known,
@@ -237,9 +237,9 @@ def read_delta(data: bytes | DeltaSpool, now_ms: int, known_ms: int = 0) -> Delt
         )
     except ValueError as error:
         raise _malformed(error) from error
-    if news.latest > (known_ms if known_ms > now_ms + CLOCK_AHEAD_MS_MAX else now_ms) + CLOCK_AHEAD_MS_MAX:
+    if delta.latest > (known_ms if known_ms > now_ms + CLOCK_AHEAD_MS_MAX else now_ms) + CLOCK_AHEAD_MS_MAX:
         raise PeerError("the names that another node has sent are dated ahead: one of the two clocks is wrong")
-    return news
+    return delta
 
 
 def _portions(data: bytes | DeltaSpool) -> Iterator[bytes]:
@@ -327,17 +327,17 @@ def _runs(value: Any) -> list[tuple[int, int]]:
 # --- taking it in -----------------------------------------------------------------------------------------------------
 
 
-def merge(batch: WriteBatch, news: Delta, room: NamespaceQuota | None = None) -> None:
+def merge(batch: WriteBatch, delta: Delta, room: NamespaceQuota | None = None) -> None:
     """All that either has, less what one of them has let go. Raises NamesTooLargeError if new files exceed `room`."""
-    _Merge(batch, news).run(room)
+    _Merge(batch, delta).run(room)
 
 
-def merge_whole(batch: WriteBatch, news: Delta, holes: RowSet | None, room: NamespaceQuota | None = None) -> int:
-    """Merge news that hold every row of their sender. They fill `holes`, and settle what differs without a change.
+def merge_whole(batch: WriteBatch, delta: Delta, gaps: RowSet | None, room: NamespaceQuota | None = None) -> int:
+    """Merge news that hold every row of their sender. They fill `gaps`, and settle what differs without a change.
 
     Returns how many files differed in that way.
     """
-    merging = _WholeMerge(batch, news, holes)
+    merging = _WholeMerge(batch, delta, gaps)
     merging.run(room)
     return merging.differing_count
 
@@ -354,28 +354,28 @@ class _Portion:
 
 
 class _Merge:
-    def __init__(self, batch: WriteBatch, news: Delta) -> None:
-        self._writing = batch
+    def __init__(self, batch: WriteBatch, delta: Delta) -> None:
+        self._batch = batch
         self._table = batch.table
-        self._news = news
-        self._latest = max(self._table.value("clock"), news.latest)
+        self._delta = delta
+        self._latest = max(self._table.value("clock"), delta.latest)
         """Never from this machine's own clock, which may be wrong."""
         batch.rows.clock = self._latest
-        batch.rows.expired = max(batch.rows.expired, news.expired)
+        batch.rows.expired = max(batch.rows.expired, delta.expired)
         self._now_ms = max(self._latest, batch.rows.expired)
         """The date as the pool has it."""
         self._seen = self._table.seen()
-        self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in news.writers]
+        self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in delta.writers]
         self._lost: list[Row] = []
         """Live here until now."""
-        self._revival = AddWinsResolver(
-            batch, {writer: seen for writer, _, seen, _ in news.writers}, (row for row, _ in news.rows(ADDED))
+        self._add_wins = AddWinsResolver(
+            batch, {writer: seen for writer, _, seen, _ in delta.writers}, (row for row, _ in delta.rows(ADDED))
         )
         self._portion = _Portion()
         self._policy_paths: set[str] = set()
 
     def run(self, room: NamespaceQuota | None) -> None:
-        for portion in batched(self._news.rows(), _PORTION):
+        for portion in batched(self._delta.rows(), _PORTION):
             self._take_portion(portion)
             if room and any(row.ended == NEVER and _is_file(row) and not self._is_known(row.id) for row, _ in portion):
                 room.check_capacity()
@@ -385,14 +385,14 @@ class _Merge:
         self._take_options()
         for path in self._policy_paths:
             self._touch_known(*within(path))
-        batch = self._writing
-        revived = self._revival.finish()
+        batch = self._batch
+        revived = self._add_wins.finish()
         batch.keep_in_trash([row for row in self._lost if row.id not in revived], self._latest)
         self._table.db.executemany(
             "UPDATE writers SET seen = max(seen, ?), gone = max(gone, ?) WHERE id = ? AND (seen < ? OR gone < ?)",
             [
                 (seen, gone, place, seen, gone)
-                for place, (_, _, seen, gone) in zip(self._places, self._news.writers, strict=True)
+                for place, (_, _, seen, gone) in zip(self._places, self._delta.writers, strict=True)
             ],
         )
         batch.rows.expire(batch.rows.expired)
@@ -402,16 +402,14 @@ class _Merge:
             batch.policy_changed(())
 
     def _held(self) -> Sequence[Sequence[tuple[int, int]]] | None:
-        return self._news.held
+        return self._delta.held
 
     def _is_known(self, row: Dot) -> bool:
         return row.number <= self._seen.get(row.writer, 0)
 
     def _touch_known(self, where: str, values: Mapping[str, Any]) -> None:
         """Mark the contents of the rows that meet a condition, but not again of those that this merge has brought."""
-        self._writing.rows.touch_where(
-            f"{where} AND r.number <= (SELECT seen FROM writers WHERE id = r.writer)", values
-        )
+        self._batch.rows.touch_where(f"{where} AND r.number <= (SELECT seen FROM writers WHERE id = r.writer)", values)
 
     def _note(self, row: Row) -> None:
         self._portion.paths.append(row.path)
@@ -437,8 +435,8 @@ class _Merge:
     def _take(self, mine: Row | None, theirs: Row, changes: Sequence[tuple[int, int]]) -> None:
         if mine is None and self._is_known(theirs.id):
             return  # let go here
-        self._revival.take(mine, theirs)
-        key = self._writing.rows.key(theirs)
+        self._add_wins.take(mine, theirs)
+        key = self._batch.rows.key(theirs)
         self._note(mine or theirs)
         if mine is None:
             self._portion.new.append((key, theirs))
@@ -448,7 +446,7 @@ class _Merge:
             self._portion.changes.append((self._places[changer], number, *key))
 
     def _alter(self, key: tuple[int, int], mine: Row, row: Row) -> None:
-        batch = self._writing
+        batch = self._batch
         is_out_of_sight = row.ended < self._now_ms - STALE_MS or row.until <= batch.rows.expired
         if mine.ended == NEVER and is_out_of_sight and mine.content.root == row.content.root and _is_file(mine):
             self._lost.append(mine)
@@ -462,7 +460,7 @@ class _Merge:
         """Write what `_take` has decided. Updates go in one statement, since SQLite journals each singly."""
         portion, db = self._portion, self._table.db
         self._portion = _Portion()
-        self._writing.rows.insert_copies(portion.new)
+        self._batch.rows.insert_copies(portion.new)
         if portion.joined:
             db.executemany("INSERT INTO joined VALUES(?, ?, ?, ?, ?, ?, ?)", portion.joined)
             for is_erased in {each[-1] for each in portion.joined}:
@@ -470,13 +468,13 @@ class _Merge:
             db.execute("DELETE FROM joined")
         db.executemany("INSERT OR IGNORE INTO changes VALUES(?, ?, ?, ?)", portion.changes)
         note_paths(self._table, portion.paths)
-        self._writing.rows.drain(self._writing.touched)
+        self._batch.rows.drain(self._batch.touched)
 
     def _let_go(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
         """Rows whose numbers the other has seen, and which it has not any more."""
-        rows = self._writing.rows
+        rows = self._batch.rows
         where = f"r.writer = :writer AND r.number BETWEEN :first AND :last ORDER BY r.number LIMIT {_PORTION}"
-        for place, (_, _, seen, _), runs in zip(self._places, self._news.writers, held, strict=True):
+        for place, (_, _, seen, _), runs in zip(self._places, self._delta.writers, held, strict=True):
             for start, last in missing_runs((run for run in runs if run[0] <= seen), 1, min(seen, NEVER)):
                 first = start
                 while gone := list(self._table.rows(where, writer=place, first=first, last=last)):
@@ -484,7 +482,7 @@ class _Merge:
                     for row in gone:
                         self._note(row)
                         rows.touch(row.path, row.content.root)
-                        self._revival.take_expired(row)
+                        self._add_wins.take_expired(row)
                         if row.ended == NEVER and _is_file(row):
                             self._lost.append(row)
                     rows.drop([(place, row.id.number) for row in gone])
@@ -492,11 +490,11 @@ class _Merge:
 
     def _take_options(self) -> None:
         """Take the later default options of each top-level name. Of two written at once, the larger copy count wins."""
-        table, batch = self._table, self._writing
-        their_seen = {place: each[2] for place, each in zip(self._places, self._news.writers, strict=True)}
-        for name, copies, priority, origin, said, place, number in self._news.entries:
+        table, batch = self._table, self._batch
+        their_seen = {place: each[2] for place, each in zip(self._places, self._delta.writers, strict=True)}
+        for name, copies, priority, origin, said, place, number in self._delta.entries:
             options = [copies, priority, origin]
-            entry, writer = table.entry(name), self._news.writers[place][0]
+            entry, writer = table.entry(name), self._delta.writers[place][0]
             query = "SELECT copies, priority, origin, said, writer, number FROM entries WHERE id = ?"
             *mine, my_said, my_writer, my_number = table.db.execute(query, (entry,)).fetchone()
             is_later = (said, writer) > (my_said, table.writer_of(my_writer) if my_writer else b"")
@@ -516,11 +514,11 @@ class _Merge:
 
 
 class _WholeMerge(_Merge):
-    def __init__(self, batch: WriteBatch, news: Delta, holes: RowSet | None) -> None:
-        self._is_level = news.is_level_with(batch.table)
-        super().__init__(batch, news)
+    def __init__(self, batch: WriteBatch, delta: Delta, gaps: RowSet | None) -> None:
+        self._is_level = delta.is_level_with(batch.table)
+        super().__init__(batch, delta)
         self.differing_count = 0
-        self._holes = holes
+        self._gaps = gaps
         self._runs: dict[Writer, list[tuple[int, int]]] = {}
         """The numbers of the rows that were sent, as (first, last)."""
         self._refilled: set[Dot] = set()
@@ -536,7 +534,7 @@ class _WholeMerge(_Merge):
             runs.append((number, number))
         if super()._is_known(theirs.id):
             if mine is None:
-                if self._holes is not None and theirs.id in self._holes:
+                if self._gaps is not None and theirs.id in self._gaps:
                     self._refilled.add(theirs.id)
             elif not is_same_version(mine, theirs):
                 self._part(mine, theirs)
@@ -545,11 +543,11 @@ class _WholeMerge(_Merge):
 
     def _part(self, mine: Row, theirs: Row) -> None:
         """Give up a number that stands for two versions. A salvaged row yields; otherwise nobody knows which is right."""
-        rows = self._writing.rows
+        rows = self._batch.rows
         self._note(mine)
         rows.touch(mine.path, mine.content.root)
         rows.drop([rows.key(mine)])
-        if self._holes is not None:
+        if self._gaps is not None:
             self._refilled.add(theirs.id)
             return
         self.differing_count += 1
@@ -559,7 +557,7 @@ class _WholeMerge(_Merge):
                 rows.insert_copy(rows.next_key(), row)
 
     def _held(self) -> Sequence[Sequence[tuple[int, int]]]:
-        return [self._runs.get(each[0], ()) for each in self._news.writers]
+        return [self._runs.get(each[0], ()) for each in self._delta.writers]
 
     def _let_go(self, held: Sequence[Sequence[tuple[int, int]]]) -> None:
         before = len(self._lost)

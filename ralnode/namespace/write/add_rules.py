@@ -77,7 +77,7 @@ class _Add:
     """If so many files meet a row, and none is equal, they are taken for other files and not for new versions."""
 
     def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
-        self._writing, self._table, self._files, self._place = batch, batch.table, files, place
+        self._batch, self._table, self._files, self._place = batch, batch.table, files, place
         self._is_single = len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
         self._path = next(filter(self._is_free, numbered_paths(place.path))) if place.keeps_both else place.path
         self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
@@ -93,7 +93,7 @@ class _Add:
         self._stored_as = {} if self._path == place.path else {place.path: self._path}
 
     def run(self) -> Outcome:
-        batch, place, path, counts = self._writing, self._place, self._path, self._counts
+        batch, place, path, counts = self._batch, self._place, self._path, self._counts
         if path.startswith(HIDDEN) or not ("/" in path or place.asked or batch.policies.along(path)):
             batch.claim(entry_of(path), place.copies, place.priority)
         self._check()
@@ -118,19 +118,19 @@ class _Add:
 
     def _is_free(self, path: str) -> bool:
         if self._is_single:
-            return _is_free_for(self._writing, path, self._files[0])
+            return _is_free_for(self._batch, path, self._files[0])
         return self._table.kind_at(path) in (None, Kind.FOLDER)
 
     def _check(self) -> None:
         place, before = self._place, self._before
-        _check_known(self._writing, self._named)
+        _check_known(self._batch, self._named)
         if place.mirrors and before and all(file.content.kind is Kind.FOLDER for file in self._files):
             raise RefusedError(
                 "the folder that you add is empty. Nothing was removed: is its disk mounted? "
                 f"To remove all of {place.path}: ralnode rm {place.path}"
             )
         if before and not (place.replaces or place.keeps_both or self._fills_new_folder()):
-            _check(self._writing, place, {name: row.content.root for name, row in before.items()}, self._named)
+            _check(self._batch, place, {name: row.content.root for name, row in before.items()}, self._named)
 
     def _fills_new_folder(self) -> bool:
         """Tell whether a folder is added onto an empty one that no add has made, such as that of `set --create`."""
@@ -145,15 +145,15 @@ class _Add:
         if self._newcomers:
             self._move_aside(self._path)
         else:
-            self._writing.delete(self._path)
+            self._batch.delete(self._path)
             self._counts["removed"] += sum(row.content.kind is not Kind.FOLDER for row in self._before.values())
         self._before.clear()
 
     def _create(self) -> None:
-        self._writing.check_free(self._path, self._files[0].content.kind if self._is_single else Kind.FOLDER, None)
+        self._batch.check_free(self._path, self._files[0].content.kind if self._is_single else Kind.FOLDER, None)
         for name, file in self._named:
-            self._writing.check_name(name)
-            self._writing.put_new(name, file.content, file.facts)
+            self._batch.check_name(name)
+            self._batch.put_new(name, file.content, file.facts)
             self._count("new", file)
 
     def _update(self) -> None:
@@ -162,13 +162,13 @@ class _Add:
         matched = [(name, file, self._before.pop(name, None)) for name, file in self._named]
         alike = [has_content(row, file.content, file.facts) for _, file, row in matched if row and row.content.root]
         is_unrelated = len(alike) >= self._UNRELATED_FILES_MIN and not any(alike)
-        clashing = []
+        conflicting = []
         for name, file, row in matched:
-            if self._clashes(name, file, row, is_unrelated=is_unrelated):
-                clashing.append((name, file))
+            if self._conflicts(name, file, row, is_unrelated=is_unrelated):
+                conflicting.append((name, file))
             else:
                 self._put(name, file, row)
-        for name, file in clashing:  # last, so that the names they make up are not those of other added files
+        for name, file in conflicting:  # last, so that the names they make up are not those of other added files
             if self._place.keeps_both:
                 free = self._stored_as[name] = free_path(self._table, name, file.content, file.facts)
                 self._put(free, file, self._before.pop(free, None))
@@ -181,7 +181,7 @@ class _Add:
             if self._before[name].content.kind in (Kind.FILE, Kind.LINK):
                 self._move_aside(name)
 
-    def _clashes(self, name: str, file: NewFile, row: Row | None, *, is_unrelated: bool) -> bool:
+    def _conflicts(self, name: str, file: NewFile, row: Row | None, *, is_unrelated: bool) -> bool:
         """Tell whether a name is taken by something that must not become an old version of this file."""
         since_ms = NEVER if self._place.keeps_both else self._newcomers.get(file.path)
         if since_ms is None or file.content.kind is Kind.FOLDER or has_content(row, file.content, file.facts):
@@ -194,7 +194,7 @@ class _Add:
         self._before.pop(name, None)
         if self._table.kind_at(name) in (None, Kind.FOLDER):
             self._before = {path: row for path, row in self._before.items() if not is_within(path, name)}
-        self._moved_aside[name] = move_aside(self._writing, name)
+        self._moved_aside[name] = move_aside(self._batch, name)
 
     def _put(self, name: str, file: NewFile, row: Row | None) -> None:
         if row is None and file.content.kind is Kind.FOLDER and self._table.has_below(name):
@@ -203,7 +203,7 @@ class _Add:
         if row is not None and row.content == file.content and self._has_facts(row, file):
             self._unchanged.add(row.id)
         else:
-            self._writing.put(name, file.content, file.facts, keeps=True)
+            self._batch.put(name, file.content, file.facts, keeps=True)
 
     def _has_facts(self, row: Row, file: NewFile) -> bool:
         """Tell whether a row needs no update. Earlier releases stored no mode: only a private one is worth a new row."""
@@ -228,14 +228,14 @@ class _Add:
         if not (self._place.mirrors or is_other):
             return
         for name in left:
-            self._writing.delete(name)
+            self._batch.delete(name)
         self._counts["removed"] += len(left)
         old = {folder for name in self._rows for folder in folders_above(name)}
         old |= {name for name, row in self._rows.items() if row.content.kind is Kind.FOLDER}
         wanted = {each for name in (*spared, *dict(self._named)) for each in (*folders_above(name), name)}
         for folder in sorted(old - wanted):
             if folder.startswith(f"{self._path}/") and self._table.exists(folder):
-                self._writing.delete(folder)
+                self._batch.delete(folder)
 
     def _wanted_folders(self) -> set[str]:
         parents = {name if file.content.kind is Kind.FOLDER else split(name)[0] for name, file in self._named}
@@ -243,10 +243,10 @@ class _Add:
 
     def _apply_settings(self) -> None:
         if copies := self._place.asked.get("copies"):  # for every file of this write, whatever its folders had
-            for below, settings in self._writing.policies.within(self._path).items():
+            for below, settings in self._batch.policies.within(self._path).items():
                 if below != self._path and settings.get("copies", copies) < copies:
-                    self._writing.set_policy(below, {"copies": None})
-        self._writing.set_policy(self._path, self._place.asked)
+                    self._batch.set_policy(below, {"copies": None})
+        self._batch.set_policy(self._path, self._place.asked)
 
 
 def _is_free_for(batch: WriteBatch, path: str, file: NewFile) -> bool:

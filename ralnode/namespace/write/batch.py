@@ -258,7 +258,7 @@ class WriteBatch:
         self.end([row for row in twins if row.path not in held])
         self._end_below(path)
         self._emptied.update((path, *folders_above(path), *self.policies.within(path)))
-        self._leave_beside([path, *folders_above(path)])
+        self._flag_conflict_copies([path, *folders_above(path)])
         self._folders.clear()
         self._keep_folder(split(path)[0])
 
@@ -267,7 +267,7 @@ class WriteBatch:
         if path and not path.startswith(HIDDEN) and self.table.kind_at(path) is None:
             self.rows.insert_live(path, Content(Kind.FOLDER), folders.IMPLIED)
 
-    def _leave_beside(self, paths: Iterable[str]) -> None:
+    def _flag_conflict_copies(self, paths: Iterable[str]) -> None:
         """What stood beside one of these must not take the name that is free now."""
         for path in paths:
             parent, name = split(path)
@@ -354,7 +354,7 @@ class WriteBatch:
         self.end(twins)
         live_count = len(twins) + self._end_below(path, erases=True) + self._end_below(path)
         self._blank(f"{CHOSEN} AND (+r.root != x'' OR +r.until BETWEEN {HOLD_MS} AND {NEVER - 1})", {})
-        self._leave_beside([path, *folders_above(path)])
+        self._flag_conflict_copies([path, *folders_above(path)])
         if live_count:
             self._keep_folder(parent)
         return [root for (root,) in self.table.db.execute("SELECT root FROM chosen WHERE root != x''")]

@@ -175,7 +175,7 @@ class _Part(_Add):
     _UNRELATED_FILES_MIN = 1  # the others may be in other parts; in doubt both are kept
 
     def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
-        self._writing, self._table, self._files, self._place = batch, batch.table, files, place
+        self._batch, self._table, self._files, self._place = batch, batch.table, files, place
         self._is_single, self._path = False, place.path
         self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
         self._folders = self._wanted_folders()
@@ -192,24 +192,24 @@ class _Part(_Add):
         """Raise RefusedError unless all that is there is the same. `has_others`: more is there than is added."""
         before = {name: self._before[name].content.root for name, _ in self._named if name in self._before}
         is_refused = has_others and "/" not in self._path
-        _check(self._writing, self._place, {} if is_refused else before, self._named)
+        _check(self._batch, self._place, {} if is_refused else before, self._named)
 
     def check_kinds(self) -> None:
         """Raise OccupiedError where a file has become a folder, or the reverse. The top one gives way by itself."""
         if self._table.kind_at(self._path) in (None, Kind.FOLDER):
             for name, file in self._named:
                 if name not in self._rows or self._rows[name].content.kind is not file.content.kind:
-                    self._writing.check_free(name, file.content.kind, self._rows.get(name))
+                    self._batch.check_free(name, file.content.kind, self._rows.get(name))
 
     def write(self, number: int, *, is_first: bool) -> Outcome:
-        _check_known(self._writing, self._named)
+        _check_known(self._batch, self._named)
         self._clear_other_kind()
         is_blocked = any(self._rows[name].content.kind is not Kind.FOLDER for name in self._folders & self._rows.keys())
         are_new = [not is_blocked and self._is_new(name) for name, _ in self._named]
         for (name, file), is_new in zip(self._named, are_new, strict=True):
             if is_new:
-                self._writing.check_name(name)
-                self._writing.put_new(name, file.content, file.facts)
+                self._batch.check_name(name)
+                self._batch.put_new(name, file.content, file.facts)
                 self._count("new", file)
         self._named = [each for each, is_new in zip(self._named, are_new, strict=True) if not is_new]
         self._update()
@@ -217,7 +217,7 @@ class _Part(_Add):
             self._apply_settings()
         if self._place.is_explicit and self._unchanged:
             folder_rows = {self._rows[name].id for name in self._folders & self._rows.keys()}
-            note_added(self._writing, f"{self._path}\0{number}", self._unchanged | folder_rows)
+            note_added(self._batch, f"{self._path}\0{number}", self._unchanged | folder_rows)
         return Outcome(self._path, moved_aside=self._moved_aside, stored_as=self._stored_as)
 
     def _is_new(self, name: str) -> bool:

@@ -36,7 +36,7 @@ def restore_deleted(batch: WriteBatch, path: str) -> Restored:
     """Bring back what was last deleted at and below a path. A deletion of which nothing can come back is passed over."""
     rows, taken = list[Row](), set[str]()
     for deletion in ReadTransaction(batch.table).deletions(path, with_displaced=True):
-        rows, names = _without_clashes(batch.table, deletion)
+        rows, names = _without_conflicts(batch.table, deletion)
         taken |= names
         if rows:
             break
@@ -53,7 +53,7 @@ def restore_deleted(batch: WriteBatch, path: str) -> Restored:
     return Restored(rows, taken=sorted(taken))
 
 
-def _without_clashes(table: Table, deleted: Sequence[Row]) -> tuple[list[Row], set[str]]:
+def _without_conflicts(table: Table, deleted: Sequence[Row]) -> tuple[list[Row], set[str]]:
     """Return the rows that can come back, and the names that keep the others out. Among them, what went later wins."""
     files, folders, taken = dict[str, Row](), set[str](), set[str]()
     for row in sorted(deleted, key=lambda row: (row.ended, row.path), reverse=True):
