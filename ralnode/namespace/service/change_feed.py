@@ -25,52 +25,52 @@ class ChangeFeed:
         self,
         names: NamespaceStore,
         in_writer: Callable[[Callable[[], Any]], Awaitable[Any]],
-        tell: Callable[[Event], None],
+        emit: Callable[[Event], None],
         on_failure: Callable[[], None],
     ) -> None:
         self.has_failed = False
         """Contents could not be read, so the engine must not take any block for unused until all are told again."""
         self._names = names
         self._in_writer = in_writer
-        self._tell = tell
+        self._emit_event = emit
         self._on_failure = on_failure
         names.told_max = PART_CONTENTS_MAX
 
-    async def tell(self, changed: NamesChanged) -> None:
+    async def emit(self, changed: NamesChanged) -> None:
         """Tell a change that is durable. Its counters come last: peers take them as the word that all of it is known here."""
-        await self.tell_of(changed.untold, changed.untold_erased)
+        await self.emit_contents(changed.untold, changed.untold_erased)
         blocks = changed.blocks
         if len(parts := list(_in_parts(blocks))) > 1:
-            self._tell(ContentsChanged(changed.sources))
+            self._emit_event(ContentsChanged(changed.sources))
             for part in parts:
-                self._tell(ContentsChanged(blocks=part))
+                self._emit_event(ContentsChanged(blocks=part))
                 await self._in_writer(lambda: None)  # lets others use the event loop
             blocks = ()
         is_incomplete = changed.is_incomplete or self.has_failed
-        self._tell(replace(changed, blocks=blocks, untold=(), untold_erased=(), is_incomplete=is_incomplete))
+        self._emit_event(replace(changed, blocks=blocks, untold=(), untold_erased=(), is_incomplete=is_incomplete))
 
-    async def tell_of(self, roots: Iterable[Root], erased: Iterable[Root] = ()) -> None:
+    async def emit_contents(self, roots: Iterable[Root], erased: Iterable[Root] = ()) -> None:
         """Tell what has become of these contents. Those `erased` that have gone were deleted for good."""
         try:
             for each, are_erased in ((iter(erased), True), (iter(roots), False)):
                 while part := set(islice(each, PART_CONTENTS_MAX)):
-                    self._tell(await self._in_writer(partial(self._names.about, part, are_erased=are_erased)))
+                    self._emit_event(await self._in_writer(partial(self._names.about, part, are_erased=are_erased)))
         except RalnodeError:
             self._fail()
 
-    async def tell_next(self, position: Position) -> Position | None:
+    async def emit_next_contents(self, position: Position) -> Position | None:
         """Tell the contents of the next rows. Return where to go on; None when there are no more, or they cannot be read."""
         try:
             sources, following = await self._in_writer(partial(self._names.sources_after, position, PART_CONTENTS_MAX))
         except RalnodeError:
             self._fail()
             return None
-        self._tell(ContentsChanged(tuple(sources)))
+        self._emit_event(ContentsChanged(tuple(sources)))
         return following  # type: ignore[no-any-return]
 
     def _fail(self) -> None:
         self.has_failed = True
-        self._tell(ContentsChanged(has_failed=True))
+        self._emit_event(ContentsChanged(has_failed=True))
         self._on_failure()
 
 

@@ -54,14 +54,14 @@ class _Work(NamedTuple):
 
 
 class NamespaceDb:
-    """`run` is an essential service; `tell` hands an event to the engine at once."""
+    """`run` is an essential service; `emit` hands an event to the engine at once."""
 
     def __init__(
         self,
         names: NamespaceStore,
         folder: Path,
         clock: Callable[[], Instant],
-        tell: Callable[[Event], None],
+        emit: Callable[[Event], None],
         monitor: FolderMonitor | None = None,
     ) -> None:
         self.change_count = 0
@@ -84,7 +84,7 @@ class NamespaceDb:
         self._is_readable.set()
         self._ballast = Ballast(folder)
         self._clock = clock
-        self._feed = ChangeFeed(names, lambda work: self._in(self._writer, work), tell, self.is_damaged.set)
+        self._feed = ChangeFeed(names, lambda work: self._in(self._writer, work), emit, self.is_damaged.set)
         self._writer = Workers("names")
         self._reader = Workers(_READER)
         self._delta_sender = Workers("names told")
@@ -145,7 +145,7 @@ class NamespaceDb:
                 write = partial(self._store.write, [work.run for work in works], self._clock().unix_ms)
                 results, changed = await self._changing(write)
                 good = [work for work, result in zip(works, results, strict=True) if not isinstance(result, Exception)]
-                await self._feed.tell(replace(changed, blocks=tuple(listed for work in good for listed in work.blocks)))
+                await self._feed.emit(replace(changed, blocks=tuple(listed for work in good for listed in work.blocks)))
         except RalnodeError as error:
             results = [error for _ in works]
         resolve_all([work.done for work in works], results)
@@ -176,7 +176,7 @@ class NamespaceDb:
         position: Position | None = START
         while position is not None:
             async with self._lock:
-                position = await self._feed.tell_next(position)
+                position = await self._feed.emit_next_contents(position)
         while True:
             async with self._lock:
                 if not self._feed.has_failed:
@@ -293,9 +293,9 @@ class NamespaceDb:
             for line in lines or [("warning", "the table of names seemed damaged, but is good when read again")]:
                 log_event(*line)
             self._feed.has_failed, position = False, cast("Position | None", START)
-            await self._feed.tell_of(known.roots[number] for number in known.known.numbers())
+            await self._feed.emit_contents(known.roots[number] for number in known.known.numbers())
             while position is not None:
-                position = await self._feed.tell_next(position)
+                position = await self._feed.emit_next_contents(position)
             if not self._feed.has_failed:  # only now: the status says what is missing once this is told
                 self.is_damaged.clear()
             entries = {**dict.fromkeys(known.entries), **found.entries}
@@ -313,7 +313,7 @@ class NamespaceDb:
         async def run() -> NamesChanged:
             async with self._lock:
                 changed = await work()
-                await self._feed.tell(changed)
+                await self._feed.emit(changed)
                 return replace(changed, untold=(), untold_erased=())
 
         return await self._shielded(run())
@@ -353,7 +353,7 @@ class NamespaceDb:
                 if self.is_damaged.is_set():
                     raise PeerError("its list of files is damaged, and is being repaired")
                 if changed := await self._changing(partial(self._store.compare, seen)):
-                    await self._feed.tell(changed)
+                    await self._feed.emit(changed)
 
         await self._shielded(compare())
         await self._reading(self._delta_sender, lambda: self._store.tell(seen, self._delta_table, write))
