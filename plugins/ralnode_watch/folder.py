@@ -205,7 +205,9 @@ class FolderWatcher:
         saved.top_names |= {} if folder.to else renamed_tops(seeds)
         await run(
             partial(
-                index.forget_unseen, folder.index_key, await self._node.namespace.look(lambda names: names.table.seen())
+                index.forget_unseen,
+                folder.index_key,
+                await self._node.namespace.read(lambda names: names.table.version_vector()),
             )
         )
         await run(partial(index.update, folder.index_key, state=asdict(saved)))

@@ -95,7 +95,7 @@ class ReplicationChecker:
         such a file.
         """
         lacking = roots - await self.node.namespace.copies.whole(roots)
-        return await self.node.namespace.look(partial(live_paths, lacking)) if lacking else {}
+        return await self.node.namespace.read(partial(live_paths, lacking)) if lacking else {}
 
     async def _drop_references(self, root: Root) -> bool:
         """Read a referenced block, by which the store notices that its file has gone. Return whether it has."""

@@ -76,7 +76,7 @@ class Publisher:
 
     async def publish(self, batch: Sequence[Candidate]) -> list[LeftOut]:
         """Publish what can be, and return the rest with the reasons."""
-        groups = await self.node.namespace.look(partial(self._group, batch))
+        groups = await self.node.namespace.read(partial(self._group, batch))
         return [
             each
             for (path, is_small), group in groups.items()
@@ -125,7 +125,7 @@ class Publisher:
         assert added.transaction is not None
         async with added.transaction as transaction:
             files = await self.disk.run(partial(self._describe, group, stored, failures))
-            files = await self.node.namespace.look(partial(self._assign_top_names, files))
+            files = await self.node.namespace.read(partial(self._assign_top_names, files))
             entries = [each.now for each in files if self.untouched.has(each.now)]
             files = await self._expand_folders([each for each in files if not self.untouched.has(each.now)], failures)
         dags = [(made.built.cid, made.dag) for made in added.files if made.built and made.dag]
@@ -151,7 +151,7 @@ class Publisher:
         found = await self.disk.run(partial(find_unchanged, items, self.node.file_index, self.folder.index_key))
         if not found:
             return {}
-        live = await self.node.namespace.look(partial(live_paths, {each.root for each in found.values()}))
+        live = await self.node.namespace.read(partial(live_paths, {each.root for each in found.values()}))
         whole = await self.node.namespace.copies.whole(live)
         return {item: content for item, content in found.items() if content.root in whole}
 
@@ -240,7 +240,7 @@ class Publisher:
     async def _expand_folders(self, files: list[LocalFile], failures: list[LeftOut]) -> list[LocalFile]:
         """Turn folders that came by their CID into rows, and return the files that can then be written."""
         parents = {split(each.file.path)[0] for each in files}
-        for folder in await self.node.namespace.look(partial(_dag_folders, parents)):
+        for folder in await self.node.namespace.read(partial(_dag_folders, parents)):
             try:
                 await self.node.namespace.prepare(f"{folder}/")
             except RalnodeError as error:

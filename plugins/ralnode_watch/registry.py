@@ -188,7 +188,7 @@ class FolderRegistry:
         await asyncio.to_thread(check_apart, folder, others)
         check_not_hidden(folder.to)
         paths = [*folders_above(folder.to), folder.to]
-        if files := await self._node.namespace.look(
+        if files := await self._node.namespace.read(
             lambda names: [path for path in paths if names.table.kind_at(path) in (Kind.FILE, Kind.LINK)]
         ):
             raise RefusedError(f"{files[0]} is a file in the pool. Name a folder with --to")

@@ -42,8 +42,8 @@ class RemovalDetector:
 
     async def find(self) -> bool:
         """Bring `paths` up to date. Return False if nothing has changed since the last call."""
-        publisher, look = self._publisher, self._publisher.node.namespace.look
-        seen = await look(lambda names: names.table.seen())
+        publisher, look = self._publisher, self._publisher.node.namespace.read
+        seen = await look(lambda names: names.table.version_vector())
         if seen == self._seen:
             return False
         read_page = partial(publisher.node.file_index.page, publisher.folder.index_key)

@@ -41,7 +41,7 @@ class Fallbacks:
 
     async def last_whole(self, roots: Mapping[str, Root]) -> dict[str, Row]:
         """Find, by path, the latest earlier version that machines online have in full. The others are asked once for all."""
-        earlier = await self._db.look(
+        earlier = await self._db.read(
             lambda txn: {path: _earlier_versions(txn, path, root) for path, root in roots.items()}
         )
         candidates = {row.content.root for rows in earlier.values() for row in rows}

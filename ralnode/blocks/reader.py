@@ -89,11 +89,11 @@ class Reader:
 
     async def _named(self, path: str) -> Reading | None:
         """What the table has under this name, or what is in a folder that came by its CID."""
-        seen = await self._namespace_db.look(lambda txn: txn.stat(path))
+        seen = await self._namespace_db.read(lambda txn: txn.stat(path))
         if seen is not None:
             return await self.opened(Present(self._namespace_db), seen)
         for folder in reversed(folders_above(path)):
-            above = await self._namespace_db.look(partial(ReadTransaction.stat, path=folder))
+            above = await self._namespace_db.read(partial(ReadTransaction.stat, path=folder))
             if above is not None:
                 if above.row is not None and above.row.content.kind is Kind.DAG:
                     return await self.dag(above.row.content.root, path[len(folder) + 1 :], path)
@@ -105,7 +105,7 @@ class Reader:
         path, _, when = reference.rpartition("@")
         path = await self.resolve(path, with_trash=True)
         time_ms = parse_time(when, self._clock().unix_ms)
-        rows = await self._namespace_db.look(lambda txn: txn.at(path, time_ms))
+        rows = await self._namespace_db.read(lambda txn: txn.at(path, time_ms))
         if not rows:
             raise NotFoundError(
                 f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path_argument(path)}"
@@ -128,10 +128,10 @@ class Reader:
         """Says what there is instead, as near as possible."""
         path = await self.resolve(reference.strip("/"))
         for missing in (*folders_above(path), path):
-            if await self._namespace_db.look(partial(ReadTransaction.stat, path=missing)) is None:
+            if await self._namespace_db.read(partial(ReadTransaction.stat, path=missing)) is None:
                 break
         folder, name = split(missing)
-        seen = await self._namespace_db.look(partial(ReadTransaction.page, folder=folder))
+        seen = await self._namespace_db.read(partial(ReadTransaction.page, folder=folder))
         near = suggest(name[:200], [each.name for each in seen]) if seen else ""
         return NotFoundError(f"no file or folder is called {reference[:200]!r}{near} (`ralnode ls` shows all)")
 
@@ -198,7 +198,7 @@ class Present:
     async def list(self, folder: str) -> AsyncIterator[DirEntry]:
         start = ""
         while True:
-            page = await self._namespace_db.look(partial(ReadTransaction.page, folder=folder, start=start, limit=_PAGE))
+            page = await self._namespace_db.read(partial(ReadTransaction.page, folder=folder, start=start, limit=_PAGE))
             for seen in page:
                 yield seen
             if len(page) < _PAGE:

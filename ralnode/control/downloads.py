@@ -135,7 +135,7 @@ class Downloads:
     async def _lost_file(self, reference: str) -> ListingLine | None:
         namespace = self._node.namespace
         path = await namespace.reader.resolve(reference.strip("/"))
-        seen = await namespace.look(partial(ReadTransaction.stat, path=path))
+        seen = await namespace.read(partial(ReadTransaction.stat, path=path))
         return None if seen is None or seen.is_folder else replace(line_of(seen), unreadable_count=1)
 
     async def watch(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
@@ -168,7 +168,7 @@ class Downloads:
         join code it is for those who own the machine, and only on the socket."""
         parse_query(Nothing, query, "backup")
         node = self._node
-        if node.engine.files.is_lost and await node.namespace_db.look(lambda txn: has_gaps(txn.table)):
+        if node.engine.files.is_lost and await node.namespace_db.read(lambda txn: has_gaps(txn.table)):
             raise incomplete_names()
         state = await node.storage.load_state(PREFIX)
         names = await node.namespace_db.delta_for({})

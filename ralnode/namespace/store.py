@@ -72,7 +72,7 @@ class NamespaceStore:
         self._conflict_copies: dict[int, set[str]] = {}
         """Names that were told of what stands beside an entry."""
         self._me: Writer = self.node + token
-        self._at_start = self._told = self.table.seen().get(self._me, 0)
+        self._at_start = self._told = self.table.version_vector().get(self._me, 0)
         """Own numbers that others may know: nobody can know higher ones than this node has used and told."""
         with self._transaction():
             if not self.table.value("is_used"):
@@ -193,11 +193,15 @@ class NamespaceStore:
         misdated: Gap | None,
     ) -> NamesChanged:
         with self._transaction():
-            if asked and repair_state.beyond(asked, self.table.seen()):
+            if asked and repair_state.beyond(asked, self.table.version_vector()):
                 raise PeerError("the names were asked for before this table was repaired; they will be asked for again")
             theirs = {writer: seen for writer, _, seen, _ in delta.writers}
             self._renumber_if_rolled_back(theirs)
-            if asked and repair_state.beyond(theirs, asked) and not repair_state.beyond(theirs, self.table.seen()):
+            if (
+                asked
+                and repair_state.beyond(theirs, asked)
+                and not repair_state.beyond(theirs, self.table.version_vector())
+            ):
                 delta = replace(delta, rows=lambda _text="": iter(()))  # another peer has sent them meanwhile
             batch = self._new_batch(now_ms)
             self._renew_trash(batch, misdated)  # first, since the news may move the date of the trash
@@ -246,7 +250,7 @@ class NamespaceStore:
         if lost_ms and self.table.db.execute("SELECT 1 FROM rows WHERE born < ? LIMIT 1", (lost_ms,)).fetchone():
             self.table.set_value(loss_wait.LOST, 0)
 
-    def tend(self, until: int, now_ms: int) -> NamesChanged:
+    def expire_trash(self, until: int, now_ms: int) -> NamesChanged:
         """Move the date of the trash forward to a date that has certainly passed."""
         return self.change(lambda batch: batch.rows.expire(until), now_ms)[1]
 
@@ -264,7 +268,7 @@ class NamespaceStore:
             limit_ms = max(now_ms + CLOCK_AHEAD_MS_MAX, shared_until_ms)
             if self.table.value("clock") > limit_ms:
                 date_repair.redate(batch, now_ms, limit_ms, nodes)
-            is_alone = all(node_of(writer) in nodes for writer in self.table.seen())
+            is_alone = all(node_of(writer) in nodes for writer in self.table.version_vector())
             if is_alone and batch.rows.expired > now_ms + AHEAD_MS_MAX + DAY_MS:
                 self.table.set_value("expired", now_ms)  # no other machine would take this table
 
@@ -284,12 +288,12 @@ class NamespaceStore:
 
     # --- exchange ---------------------------------------------------------------------------------------------------
 
-    def seen(self) -> dict[Writer, int]:
-        return self.table.seen()
+    def version_vector(self) -> dict[Writer, int]:
+        return self.table.version_vector()
 
     def version_vector_for_request(self) -> dict[Writer, int]:
-        """Return `seen`, or nothing while the table has holes, which only all of a peer's rows can fill."""
-        return {} if repair_state.has_gaps(self.table) else self.table.seen()
+        """Return the version vector, or nothing while the table has holes, which only all of a peer's rows can fill."""
+        return {} if repair_state.has_gaps(self.table) else self.table.version_vector()
 
     def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
         """Tell whether the sender of these merged news has the same rows. None: one side has seen more than the other."""
@@ -298,19 +302,19 @@ class NamespaceStore:
             return True
         return delta.digest == digest_of(self.table.db) if delta.is_level_with(self.table) else None
 
-    def mark(self) -> bytes:
+    def vector_digest(self) -> bytes:
         """Equal where two tables are."""
-        return _mark(self.table.seen(), self.table.value("expired"))
+        return _vector_digest(self.table.version_vector(), self.table.value("expired"))
 
     def delta_for(self, seen: Mapping[Writer, int]) -> bytes:
         """What a node lacks that has seen this much."""
         self.compare(seen)
         frames: list[bytes] = []
-        self.tell(seen, self.table, frames.append)
+        self.write_delta(seen, self.table, frames.append)
         return b"".join(frames)
 
     def compare(self, seen: Mapping[Writer, int]) -> NamesChanged | None:
-        """To be done before `tell`. Returns the change if holes had to be closed, since the asker has nothing to fill them."""
+        """To be done before `write_delta`. Returns the change if holes had to be closed, since the asker has nothing to fill them."""
         with self._transaction():
             self._renumber_if_rolled_back(seen)
             if seen or not repair_state.has_gaps(self.table):
@@ -320,7 +324,7 @@ class NamespaceStore:
             batch.rows.finish()
             return self._changed(batch.touched)
 
-    def tell(self, seen: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
+    def write_delta(self, seen: Mapping[Writer, int], table: Table, write: Callable[[bytes], None]) -> None:
         """Hand `delta_for` to `write` bit by bit. `table`: a second connection, beside which this one goes on writing."""
         if not self.table.is_checked:
             raise PeerError("its list of files is being checked")
@@ -328,7 +332,7 @@ class NamespaceStore:
         try:
             if repair_state.has_gaps(table):
                 raise PeerError("its list of files is being repaired from the other machines")
-            self._told = max(self._told, table.seen().get(self._me, 0))
+            self._told = max(self._told, table.version_vector().get(self._me, 0))
             for frame in frames_for(table, seen):
                 write(frame)
         finally:
@@ -375,7 +379,7 @@ class NamespaceStore:
         self, sources: Iterable[Source], gone: tuple[Root, ...], erased: frozenset[Root], entries: Iterable[int]
     ) -> NamesChanged:
         names = [each for entry in sorted(entries) for each in self._entries(entry)]
-        seen = self.table.seen()
+        seen = self.table.version_vector()
         latest_ms, expired_ms, lost_ms, remaining_ms, *flags = self.table.values(
             "clock", "expired", loss_wait.LOST, loss_wait.REMAINING, *repair_state.FLAGS
         )
@@ -387,7 +391,7 @@ class NamespaceStore:
             entries={name: entry for name, entry in names if name and not name.startswith(HIDDEN)},
             keys=keys_in(self.table) if any(name == KEYS for name, _ in names) else None,
             seen=seen,
-            mark=_mark(seen, expired_ms),
+            mark=_vector_digest(seen, expired_ms),
             latest_ms=latest_ms,
             expired_ms=expired_ms,
             is_lost=loss_wait.is_waiting(lost_ms, remaining_ms, latest_ms),
@@ -455,7 +459,7 @@ class NamespaceStore:
             if db.in_transaction:
                 db.execute("ROLLBACK")
             self.table.clear_caches()
-            if self._me != numbers[0]:  # only then: `tell` may have raised `_told` meanwhile, in another thread
+            if self._me != numbers[0]:  # only then: `write_delta` may have raised `_told` meanwhile, in another thread
                 self._me, self._at_start, self._told = numbers
             if isinstance(error, sqlite3.Error):
                 raise damage_in(error) or database_error("the table of names cannot be written", error) from error
@@ -473,7 +477,7 @@ class NamespaceStore:
             return
         old, db = self.table.number_of(self._me), self.table.db
         token = hashlib.blake2b(self._me + theirs.to_bytes(8, "big"), digest_size=4).digest()
-        since, last = self._at_start, self.table.seen().get(self._me, 0)
+        since, last = self._at_start, self.table.version_vector().get(self._me, 0)
         self._me = self._me[:32] + token
         new = self.table.number_of(self._me, self.machine)
         values = {"old": old, "new": new, "since": since}
@@ -495,6 +499,6 @@ class NamespaceStore:
         self._at_start = self._told = 0
 
 
-def _mark(seen: Mapping[Writer, int], expired_ms: int) -> bytes:
+def _vector_digest(seen: Mapping[Writer, int], expired_ms: int) -> bytes:
     facts = b"".join(writer + number.to_bytes(8, "big") for writer, number in sorted(seen.items()))
     return hashlib.blake2b(facts + expired_ms.to_bytes(8, "big"), digest_size=16).digest()

@@ -190,7 +190,7 @@ class Api:
 
     async def add(self, content: Content, pieces: AsyncIterator[bytes]) -> Mapping[str, Any]:
         node, options = self._node, await self._options(content)
-        there = await node.namespace.look(partial(ReadTransaction.stat, path=options.place.path))
+        there = await node.namespace.read(partial(ReadTransaction.stat, path=options.place.path))
         if there is not None and there.is_folder:
             raise RefusedError(f"{options.place.path} is a folder here; choose another name. Nothing was stored")
         entry = UploadEntry(
@@ -227,7 +227,7 @@ class Api:
             return found.content.root
 
         async with self._node.writes.syncing(path):
-            if await self._node.namespace.look(lambda names: rows_with_root(names.table)):
+            if await self._node.namespace.read(lambda names: rows_with_root(names.table)):
                 await self._node.namespace.prepare(path)
             await self._node.namespace.replacements.check_copy(
                 lambda names: [(path, row) for row in rows_with_root(names.table)]
@@ -304,7 +304,7 @@ class Api:
         await self._derived.save(_state_scope(owner) + name, data)
 
     async def pool_settings(self, owner: str) -> Mapping[str, str]:
-        return await self._node.namespace.look(partial(read_settings, owner=owner))
+        return await self._node.namespace.read(partial(read_settings, owner=owner))
 
     async def change_pool_settings(self, owner: str, changes: Mapping[str, str | None]) -> None:
         await self._node.namespace.change(partial(write_settings, owner=owner, changes=changes))

@@ -53,7 +53,7 @@ def unequal_names(node: SimulatedNode, other: SimulatedNode) -> str:
             s.root: _kept(s) for s in one.engine.files.all()
         }:
             return f"the engine of {one.name} does not know its own files"
-    if node.names.names.mark() != other.names.names.mark():
+    if node.names.names.vector_digest() != other.names.names.vector_digest():
         return f"{node.name} and {other.name} know different changes of names"
     mine, theirs = (sorted(each.disk.table.rows("1"), key=lambda row: row.id) for each in (node, other))
     if mine != theirs or node.tree() != other.tree():

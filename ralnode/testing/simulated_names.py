@@ -48,7 +48,7 @@ class SimulatedNames:
 
     def tend(self, until_ms: int) -> None:
         """Moves the clock of the trash."""
-        self._changed(self.names.tend(until_ms, self._node.now.unix_ms), by_user=False)
+        self._changed(self.names.expire_trash(until_ms, self._node.now.unix_ms), by_user=False)
 
     def _changed(self, changed: ev.NamesChanged, *, by_user: bool) -> None:
         self._node.world.watch.named(self._node, by_user=by_user)
@@ -63,7 +63,7 @@ class SimulatedNames:
             node.later(seconds, self._pulled, effect, reason)
         else:
             node.world.counters["pulls"] += 1
-            node.later(seconds, self._ask, effect, holder, holder.run, self.names.seen())
+            node.later(seconds, self._ask, effect, holder, holder.run, self.names.version_vector())
 
     def _ask(self, effect: ev.PullNames, holder: Machine, run: int, seen: dict[bytes, int]) -> None:
         node = self._node

@@ -252,7 +252,7 @@ class FakeControl:
         return self._node.status()
 
     async def pool_settings(self, owner: str) -> Mapping[str, str]:
-        return await self._node.namespace.look(partial(read_settings, owner=owner))
+        return await self._node.namespace.read(partial(read_settings, owner=owner))
 
     async def change_pool_settings(self, owner: str, changes: Mapping[str, str | None]) -> None:
         await self._node.namespace.change(partial(write_settings, owner=owner, changes=changes))
@@ -422,7 +422,9 @@ class ControlNode:
     def _pull(self, effect: ev.PullNames) -> None:
         assert effect.peer.id is not None
         other = self.wire.nodes[effect.peer.id].machine.names
-        self.machine.tell(self.machine.names.merge(other.delta_for(self.machine.names.seen()), self.now.unix_ms))
+        self.machine.tell(
+            self.machine.names.merge(other.delta_for(self.machine.names.version_vector()), self.now.unix_ms)
+        )
         self.tell(ev.NamesPulled(effect.peer.id))
 
     def loses(self, other: ControlNode) -> None:

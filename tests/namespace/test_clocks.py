@@ -131,7 +131,7 @@ def test_whatever_one_clock_does_history_stays_and_the_pool_recovers(names, firs
         history.check()
         for node in lab.nodes:
             assert not node.fault
-            assert node.names.mark() == lab.nodes[0].names.mark()
+            assert node.names.vector_digest() == lab.nodes[0].names.vector_digest()
             assert node.files.latest_ms <= lab.true_ms + 900_000
             check_all(node.table.db)
 

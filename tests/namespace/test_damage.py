@@ -66,7 +66,7 @@ def pool(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pool]:
             put(current, "plan", "long/" + "/".join(["ä" * 100] * 5), *(f"docs/{n}" for n in range(4)), now=START + 1)
             meet(names, current, away)
             names.change(lambda batch: (batch.delete("old"), remove_key(batch, "removed")), START + 2)
-            names.tend(NOW, NOW)
+            names.expire_trash(NOW, NOW)
         with closing(start(stopped)) as names:
             names.change(lambda batch: batch.set_policy("docs/1", {"copies": 4}), NOW)
             names.change(lambda batch: (batch.delete("album/3.jpg"), batch.move("docs/2", "moved")), NOW)
@@ -96,7 +96,7 @@ def harm(rng: Random, path: Path, kind: str) -> None:
 
 def tell_while_damaged(rng: Random, pool: Pool, folder: Path, kind: str) -> None:
     """Damage the file under a node's reader. What it then tells a new peer, or one that was away, must be right."""
-    seen = rng.choice([{}, pool.away.seen()])
+    seen = rng.choice([{}, pool.away.version_vector()])
 
     def tell() -> tuple[Any, ...]:
         with closing(Table(folder / FILE, is_reader=True)) as reader:

@@ -193,7 +193,7 @@ class World:
         if node is peer:
             return
         before = node.tree()
-        node.names.merge(peer.names.delta_for(node.names.seen()), self.now + node.behind_ms)
+        node.names.merge(peer.names.delta_for(node.names.version_vector()), self.now + node.behind_ms)
         node.past |= peer.past
         self.check_trash(node, before.values())
 
@@ -230,7 +230,7 @@ class World:
 
 def dump(names: NamespaceStore) -> tuple[Any, ...]:
     found = sorted(names.table.rows("1"), key=lambda row: row.id)
-    return names.seen(), names.table.value("expired"), found, sorted(names.txn.everything())
+    return names.version_vector(), names.table.value("expired"), found, sorted(names.txn.everything())
 
 
 def run(clocks: list[int], steps: list[Any], check: Callable[[World], None]) -> None:
@@ -247,7 +247,7 @@ def check_meeting(world: World) -> None:
     world.meet()
     tables = [dump(node.names) for node in world.nodes]
     assert all(table == tables[0] for table in tables), "the nodes disagree"
-    assert len({node.names.mark() for node in world.nodes}) == 1
+    assert len({node.names.vector_digest() for node in world.nodes}) == 1
     assert len({digest_of(node.names.table.db) for node in world.nodes}) == 1
     for node in world.nodes:
         check_all(node.names.table.db)
@@ -266,9 +266,9 @@ def check_order(world: World) -> None:
     for order in (world.nodes, world.nodes[::-1]):
         names = NamespaceStore(":memory:", b"x" * 32, "x", b"0000")
         for node in (*order, *order):
-            names.merge(node.names.delta_for(names.seen()), 1 << 40)
+            names.merge(node.names.delta_for(names.version_vector()), 1 << 40)
         rows_of = {row.id: row for row in names.table.rows("r.ended = :never", never=NEVER)}
-        results.append((names.seen().keys() - {b"x" * 32 + b"0000"}, rows_of, sorted(names.txn.everything())))
+        results.append((names.version_vector().keys() - {b"x" * 32 + b"0000"}, rows_of, sorted(names.txn.everything())))
         names.close()
     assert results[0] == results[1], "the order matters"
 

@@ -67,7 +67,7 @@ class Machine:
 
     def hear(self, other: Machine) -> None:
         self.now = max(self.now, other.now)
-        self.names.merge(other.names.delta_for(self.names.seen()), self.now)
+        self.names.merge(other.names.delta_for(self.names.version_vector()), self.now)
 
     def tree(self) -> dict[str, str]:
         return {path: text_of(row.content.root) for path, row in self.names.txn.everything() if not is_implied(row)}
@@ -101,7 +101,7 @@ def meet(one: Machine, other: Machine) -> None:
     one.hear(other)
     other.hear(one)
     assert one.tree() == other.tree()
-    assert one.names.mark() == other.names.mark()
+    assert one.names.vector_digest() == other.names.vector_digest()
 
 
 # --- time -----------------------------------------------------------------------------------------------------------
@@ -111,30 +111,30 @@ def test_of_a_days_versions_the_first_and_the_latest_are_kept_for_a_month_and_al
     attic: Machine,
 ) -> None:
     attic.put("plan=first", "plan=second", "plan=third", "plan=fourth")
-    attic.names.tend(attic.now + DAY_MS, attic.now)
+    attic.names.expire_trash(attic.now + DAY_MS, attic.now)
     assert attic.kept("plan") == ["fourth", "third", "second", "first"]
     (hold,) = retention.holds(attic.names.table)
     attic.do("release", hold.released_by({root("third")}))
-    attic.names.tend(attic.now + DAY_MS, attic.now)
+    attic.names.expire_trash(attic.now + DAY_MS, attic.now)
     assert attic.kept("plan") == ["fourth", "third", "first"]
-    attic.names.tend(attic.now + 10 * KEEP_MS, attic.now)
+    attic.names.expire_trash(attic.now + 10 * KEEP_MS, attic.now)
     assert attic.kept("plan") == ["fourth", "third"], "the current version is not confirmed"
 
 
 def test_what_was_deleted_is_kept_for_a_month_however_young(attic: Machine) -> None:
     attic.put("plan")
     attic.do("delete", "plan")
-    attic.names.tend(attic.now + KEEP_MS - HOUR_MS, attic.now + KEEP_MS)
+    attic.names.expire_trash(attic.now + KEEP_MS - HOUR_MS, attic.now + KEEP_MS)
     assert [each.path for each in attic.names.txn.deleted("", 10)] == ["plan"]
-    changed = attic.names.tend(attic.now + KEEP_MS, attic.now + KEEP_MS)
+    changed = attic.names.expire_trash(attic.now + KEEP_MS, attic.now + KEEP_MS)
     assert attic.names.txn.deleted("", 10) == []
     assert changed.gone == (root("plan"),)
     assert not changed.erased, "its blocks become cache"
 
 
 def test_the_clock_of_the_trash_never_goes_back(attic: Machine, barn: Machine) -> None:
-    attic.names.tend(NOON + DAY_MS, NOON)
-    attic.names.tend(NOON, NOON)
+    attic.names.expire_trash(NOON + DAY_MS, NOON)
+    attic.names.expire_trash(NOON, NOON)
     assert attic.names.everything().expired_ms == NOON + DAY_MS
     barn.hear(attic)
     assert barn.names.everything().expired_ms == NOON + DAY_MS
@@ -357,7 +357,7 @@ def test_what_is_told_while_a_change_is_refused_stays_told(barn: Machine, tmp_pa
 
         def refused(_: object) -> None:
             frames: list[bytes] = []
-            attic.names.tell(barn.names.seen(), second, frames.append)
+            attic.names.write_delta(barn.names.version_vector(), second, frames.append)
             barn.names.merge(b"".join(frames), attic.now)
             raise RefusedError("no")
 
@@ -472,11 +472,11 @@ def test_a_name_is_a_file_or_a_folder(attic: Machine) -> None:
 
 def test_a_change_that_fails_halfway_leaves_nothing_behind(attic: Machine) -> None:
     attic.put("a/one", "a/two", "b/two/file")
-    before = attic.names.mark()
+    before = attic.names.vector_digest()
     with pytest.raises(RefusedError):
         attic.do("move", "a", "b")
     assert sorted(attic.tree()) == ["a/one", "a/two", "b/two/file"]
-    assert attic.names.mark() == before
+    assert attic.names.vector_digest() == before
 
 
 # --- what `add` may replace -----------------------------------------------------------------------------------------
@@ -505,7 +505,7 @@ def test_adding_something_else_under_a_name_in_use_is_refused_unless_it_replaces
     assert attic.add(HOME, a="a", b="b").new_count == 1, "and it does not become the place that files come from"
     attic.add(Place("photos", "barn:/photos", replaces=True), a="other")
     assert attic.tree() == {"photos/a": "other"}, "of what came from elsewhere nothing stays"
-    attic.names.tend(attic.now + 2 * DAY_MS, attic.now)
+    attic.names.expire_trash(attic.now + 2 * DAY_MS, attic.now)
     assert attic.kept("photos/a") == ["other", "a"], "what an add replaces is kept for a month"
 
 
@@ -559,7 +559,7 @@ def test_options_that_others_would_refuse_are_refused_here(attic: Machine, optio
 def test_what_a_move_replaces_is_kept_for_a_month(attic: Machine) -> None:
     attic.put("plan=mine", "draft=better")
     attic.do("move", "draft", "plan")
-    attic.names.tend(attic.now + 2 * DAY_MS, attic.now)
+    attic.names.expire_trash(attic.now + 2 * DAY_MS, attic.now)
     assert attic.kept("plan") == ["better", "mine"]
 
 
@@ -614,7 +614,7 @@ def test_malformed_and_absurd_news_are_refused_whole(attic: Machine, barn: Machi
         with pytest.raises(PeerError):
             barn.names.merge(data, NOON)
         assert barn.tree() == {}, number
-    assert barn.names.seen() == {}
+    assert barn.names.version_vector() == {}
 
 
 def test_what_is_said_of_a_file_survives_and_has_a_limit() -> None:

@@ -90,15 +90,15 @@ def test_a_row_that_vanishes_under_a_node_is_not_told_as_a_removal(
 ) -> None:
     attic = keep(start(tmp_path))
     attic.change(lambda batch: batch.delete("album/0"), NOW)
-    attic.tend(NOW + 31 * DAY_MS, NOW + 31 * DAY_MS)
+    attic.expire_trash(NOW + 31 * DAY_MS, NOW + 31 * DAY_MS)
     edit(tmp_path, "DELETE FROM rows WHERE name = '3'")
-    for seen in (barn.seen(), {}):
+    for seen in (barn.version_vector(), {}):
         with pytest.raises(DamagedError, match="rows are missing"):
             attic.delta_for(seen)
 
 
 def test_numbers_out_of_order_from_a_damaged_636bb0d_remove_nothing(barn: NamespaceStore) -> None:
-    ((writer, seen),) = barn.seen().items()
+    ((writer, seen),) = barn.version_vector().items()
     head = dagcbor.encode([1, 0, 0, [[writer, "a", seen, 1]], [], [[1, 3, 68, 1, 5, 7]]])
     with pytest.raises(PeerError, match="out of order"):
         barn.merge(len(head).to_bytes(4) + head, NOW)
@@ -110,7 +110,7 @@ def test_a_row_lost_before_the_upgrade_goes_to_the_trash_with_a_warning_and_a_ke
 ) -> None:
     edit(tmp_path, OLD_START, "DELETE FROM rows WHERE name IN ('3', 'phone')")
     attic = keep(start(tmp_path))
-    assert attic.mark() == barn.mark()
+    assert attic.vector_digest() == barn.vector_digest()
     meet(attic, barn)
     assert barn.everything().differing_count == 1
     for names in (attic, barn):
@@ -141,7 +141,7 @@ def test_what_a_lone_node_lacks_is_no_removal_and_what_it_removed_stays_removed(
     attic = keep(start(tmp_path))
     assert warns(attic) and "album/3" not in tree(attic)
     with pytest.raises(PeerError, match="being repaired"):
-        attic.delta_for(barn.seen())
+        attic.delta_for(barn.version_vector())
     if is_accepted:
         attic.accept_loss(NOW)
         assert not warns(attic)
@@ -155,7 +155,7 @@ def test_what_a_lone_node_lacks_is_no_removal_and_what_it_removed_stays_removed(
 
 
 def test_news_that_were_asked_for_before_a_repair_are_refused(tmp_path: Path, barn: NamespaceStore, keep: Keep) -> None:
-    asked = barn.seen()
+    asked = barn.version_vector()
     edit(tmp_path, "DELETE FROM rows WHERE name = '3'")
     pull(attic := keep(start(tmp_path)), keep(peer("c")))
     with pytest.raises(PeerError, match="asked for again"):

@@ -116,7 +116,7 @@ class LabNode:
 
     def pull(self, peer):
         try:
-            self._turn(self.names.merge(peer.names.delta_for(self.names.seen()), self.now.unix_ms))
+            self._turn(self.names.merge(peer.names.delta_for(self.names.version_vector()), self.now.unix_ms))
         except PeerError as error:
             assert any(each in str(error) for each in ("dated ahead", "clock of the trash", "may be behind"))
 

@@ -64,7 +64,7 @@ def meet(*all_names: NamespaceStore) -> None:
             for other in all_names:
                 if other is not names:
                     pull(names, other)
-        if len({(each.mark(), digest_of(each.table.db)) for each in all_names}) == 1:
+        if len({(each.vector_digest(), digest_of(each.table.db)) for each in all_names}) == 1:
             return
     raise AssertionError("they do not agree")
 

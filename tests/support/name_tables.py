@@ -40,7 +40,7 @@ class Node:
         self.change(lambda w: w.rows.expire(until))
 
     def pull(self, other):
-        self._hear(self.names.merge(other.names.delta_for(self.names.seen()), self.pool.now))
+        self._hear(self.names.merge(other.names.delta_for(self.names.version_vector()), self.pool.now))
 
     def _hear(self, told):
         self.told = told
@@ -62,7 +62,7 @@ class Tables:
     def meet(self):
         for _, (one, other) in itertools.product(range(3), itertools.permutations(self.nodes, 2)):
             one.pull(other)
-        assert len({node.names.mark() for node in self.nodes}) == 1
+        assert len({node.names.vector_digest() for node in self.nodes}) == 1
 
     def close(self):
         for node in self.nodes:

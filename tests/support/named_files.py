@@ -42,7 +42,7 @@ class Machine:
         await self.namespace_db.change(lambda batch: batch.put(path, file(content or path)))
 
     async def paths(self) -> list[str]:
-        return await self.namespace_db.look(lambda txn: [path for path, _ in txn.everything()])
+        return await self.namespace_db.read(lambda txn: [path for path, _ in txn.everything()])
 
 
 MakeMachine = Callable[[str], Machine]

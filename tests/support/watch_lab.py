@@ -79,7 +79,7 @@ class Lab:
         await self.node.namespace_db.change(lambda batch: batch.delete(path))
 
     async def rows(self):
-        return await self.node.namespace_db.look(lambda names: dict(names.everything(self.folder.to)))
+        return await self.node.namespace_db.read(lambda names: dict(names.everything(self.folder.to)))
 
     async def pool(self):
         return {
@@ -89,7 +89,7 @@ class Lab:
         }
 
     async def versions(self, path):
-        return await self.node.namespace_db.look(lambda names: names.versions_at(path))
+        return await self.node.namespace_db.read(lambda names: names.versions_at(path))
 
     def left_out(self):
         return {each.path.decode("latin-1"): each.reason for each in self.watcher.left_out()}

@@ -61,7 +61,7 @@ def upgrade():
 
 def exchange(one, other):
     for source, target in ((one, other), (other, one)) * 2:
-        target.merge(source.delta_for(target.seen()), NOW_MS)
+        target.merge(source.delta_for(target.version_vector()), NOW_MS)
 
 
 def files(names):

@@ -29,7 +29,7 @@ async def make_way(namespace: NamespaceAccess, added: Added, log_event: Callable
     place = added.place
     if "/" in place.path or place.replaces or place.keeps_both or not place.origin:
         return
-    seen, origin = await namespace.look(lambda txn: (txn.stat(place.path), txn.origin(place.path)))
+    seen, origin = await namespace.read(lambda txn: (txn.stat(place.path), txn.origin(place.path)))
     old = seen.row.content if seen and seen.row else None
     is_dag = old is not None and old.kind is Kind.DAG
     is_known = is_dag and is_same_origin(origin, place.origin)
@@ -38,7 +38,7 @@ async def make_way(namespace: NamespaceAccess, added: Added, log_event: Callable
     files = await asyncio.to_thread(new_files, added.files)
     single = files[0].content.root if len(files) == 1 and not files[0].path else b""
     if old is None or not old.root:  # the folder has become rows since
-        is_known = await namespace.look(partial(_has_same_files, folder=place.path, files=files))
+        is_known = await namespace.read(partial(_has_same_files, folder=place.path, files=files))
     elif not is_known:
         is_known = old.root in ({single} if single else await asyncio.to_thread(_roots, files))
     if is_known:

@@ -54,7 +54,7 @@ class Untouched:
     ) -> Untouched:
         def without_rows(names: ReadTransaction) -> list[str]:
             table = names.table
-            if not table.seen():  # the table was lost: nobody has removed anything
+            if not table.version_vector():  # the table was lost: nobody has removed anything
                 return []
             return [
                 name
@@ -62,7 +62,7 @@ class Untouched:
                 if table.kind_at(seed.path) is Kind.DAG or not table.exists(seed.path)
             ]
 
-        checked_ns, asked = time.time_ns(), await namespace.look(without_rows)
+        checked_ns, asked = time.time_ns(), await namespace.read(without_rows)
         same = await disk.run(lambda: [name for name in asked if signature_of(folder / name) == seeds[name].signature])
         return cls(set(map(os.fsencode, same)), checked_ns)
 

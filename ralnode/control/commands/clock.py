@@ -34,7 +34,7 @@ async def _describe(node: Node) -> ClockAnswer:
     state = "wrong" if fault else "jumped" if jump else "confirmed" if clocks.is_confirmed(now) else "unconfirmed"
     limit_ms, nodes = max(now.unix_ms + CLOCK_AHEAD_MS_MAX, clocks.ages(now).shared_until_ms), clocks.own_nodes()
 
-    counts = await node.namespace_db.look(
+    counts = await node.namespace_db.read(
         lambda txn: date_repair.count_affected(txn.table, now.unix_ms, limit_ms, nodes)
     )
     return ClockAnswer(

@@ -38,7 +38,7 @@ async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
     if is_in_dag and now:
         return ChangePreview(path, (f"Deletes {path} from all machines, at once.",), ("This cannot be undone.",))
     if now:  # also what is in the trash already
-        count, size_bytes = await node.namespace.look(lambda names: totals.version_totals(names.table, path))
+        count, size_bytes = await node.namespace.read(lambda names: totals.version_totals(names.table, path))
         if not count:
             await node.namespace.stat(path)  # raises, unless it is an empty folder
         line = f"Deletes {path} with all its versions ({format_size(size_bytes)}) from all machines, at once."
@@ -46,9 +46,9 @@ async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
     what = path
     if not is_in_dag:
         await node.namespace.stat(path)
-        _, size_bytes = await node.namespace.look(lambda names: totals.shown_totals(names.table, path))
+        _, size_bytes = await node.namespace.read(lambda names: totals.shown_totals(names.table, path))
         what = f"{path} ({format_size(size_bytes)})"
-    kept = await node.namespace.look(lambda names: totals.keep_times(names.table, path))
+    kept = await node.namespace.read(lambda names: totals.keep_times(names.table, path))
     if not min(kept):
         return ChangePreview(path, (f"Deletes {what}.",), (undo_sentence(kept),))
     return ChangePreview(path, (f"Moves {what} to the trash. {undo_sentence(kept)}",))

@@ -99,7 +99,7 @@ class EarlierAdds:
     async def _stored(self, entries: Sequence[IndexEntry]) -> _Stored:
         if not entries:
             return {}
-        live = await self._names.look(partial(_live_contents, roots={entry.digest for entry in entries}))
+        live = await self._names.read(partial(_live_contents, roots={entry.digest for entry in entries}))
         whole = await self._whole(live) if live else set()
         return {entry.path: (entry, live[entry.digest]) for entry in entries if entry.digest in whole}
 

@@ -140,7 +140,7 @@ class _InParts:
         return self._names.outcome
 
     async def _check(self) -> None:
-        if await self._writes.names.look(self._names.look):
+        if await self._writes.names.read(self._names.needs_check):
             for page in (pages := self._files.pages):
                 files = await asyncio.to_thread(new_files, await asyncio.to_thread(self._files.files_of, page))
                 check = partial(self._names.check, files=files, is_last=page is pages[-1])

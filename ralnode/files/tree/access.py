@@ -58,19 +58,19 @@ class NamespaceAccess:
         """See `NamespaceDb.change_count`."""
         return self._namespace_db.change_count
 
-    async def look(self, question: Callable[[ReadTransaction], T]) -> T:
-        return await self._namespace_db.look(question)
+    async def read(self, question: Callable[[ReadTransaction], T]) -> T:
+        return await self._namespace_db.read(question)
 
     async def stat(self, path: str) -> DirEntry:
         """Return the entry at a path. Raises NotFoundError that suggests similar names."""
-        seen = await self.look(partial(ReadTransaction.stat, path=await self.reader.resolve(path.strip("/"))))
+        seen = await self.read(partial(ReadTransaction.stat, path=await self.reader.resolve(path.strip("/"))))
         if seen is None or not seen.path:
             raise await self.reader.unknown(path)
         return seen
 
     async def below(self, path: str) -> Sequence[Row]:
         """List the row of a file, or all rows in a folder."""
-        return await self.look(lambda txn: [row for _, row in txn.below(path)])
+        return await self.read(lambda txn: [row for _, row in txn.below(path)])
 
     # --- changes ----------------------------------------------------------------------------------------------------
 

@@ -56,12 +56,12 @@ class Browser:
         return replace(folder, entries=entries, unreadable_count=count)
 
     async def _list(self, path: str, start: str, limit: int) -> FolderAnswer:
-        seen = await self._namespace.look(partial(ReadTransaction.stat, path=path))
+        seen = await self._namespace.read(partial(ReadTransaction.stat, path=path))
         if seen is None or (seen.row is not None and seen.row.content.kind is Kind.DAG):
             return replace(await self._list_dag(path, start, limit), is_fixed=seen is None)
         if not seen.is_folder:
             return FolderAnswer(path, is_folder=False)
-        return await self._namespace.look(partial(_folder, path=path, start=start, limit=limit))
+        return await self._namespace.read(partial(_folder, path=path, start=start, limit=limit))
 
     async def _list_dag(self, path: str, start: str, limit: int) -> FolderAnswer:
         opened = await self._namespace.reader.open(path)
@@ -88,7 +88,7 @@ class Browser:
             return find_step(View(txn), Walk(folder, place), pattern, limit - len(found))
 
         while len(found) < limit:
-            more, place = await self._namespace.look(step)
+            more, place = await self._namespace.read(step)
             found += more
             if not place:
                 break

@@ -112,17 +112,17 @@ class DamageIndex:
     async def _row_path(self, typed: str) -> str:
         """Return the stored path; for one inside a folder that came by its CID, that folder. Raises NotFoundError."""
         path = await self._reader.resolve(typed)
-        if await self._db.look(partial(ReadTransaction.stat, path=path)) is not None:
+        if await self._db.read(partial(ReadTransaction.stat, path=path)) is not None:
             return path
         for folder in folders_above(path):
-            above = await self._db.look(partial(ReadTransaction.stat, path=folder))
+            above = await self._db.read(partial(ReadTransaction.stat, path=folder))
             if above is not None and above.row is not None and above.row.content.kind is Kind.DAG:
                 return folder
         raise await self._reader.unknown(typed)
 
     async def _files_with(self, roots: Sequence[Root]) -> Sequence[_File]:
         runs = [
-            await self._db.look(partial(_shown_with, roots=roots[at : at + _ROOTS_PER_QUERY]))
+            await self._db.read(partial(_shown_with, roots=roots[at : at + _ROOTS_PER_QUERY]))
             for at in range(0, len(roots), _ROOTS_PER_QUERY)
         ]
         # One sort of all would hold the GIL, and with it the event loop, from start to end.

@@ -40,7 +40,7 @@ class DagExpander:
     async def above(self, path: str, *, must_exist: bool = False) -> bool:
         """Before something is written at this path: if a folder above it came by its CID, that becomes rows. `must_exist`: only if it has
         this path in it. Returns whether there was one. Raises RefusedError for names that the pool cannot have, UnavailableError; nothing was changed then."""
-        found = await self._namespace_db.look(partial(_dag_above, path=path))
+        found = await self._namespace_db.read(partial(_dag_above, path=path))
         if found is None or (must_exist and not await self.is_within(path)):
             return False
         folder, root = found
@@ -53,7 +53,7 @@ class DagExpander:
 
     async def is_within(self, path: str) -> bool:
         """Whether this is in a folder that came by its CID and is no rows yet."""
-        found = await self._namespace_db.look(partial(_dag_above, path=path))
+        found = await self._namespace_db.read(partial(_dag_above, path=path))
         if found is None:
             return False
         folder, root = found

@@ -45,14 +45,14 @@ class History:
             return tuple(_version(each, policies) for each in txn.history(name, limit, until_ms))
 
         whole = await self._namespace.reader.resolve(path, with_trash=True)
-        versions = await self._namespace.look(partial(read, name=whole))
-        is_known = bool(versions) or await self._namespace.look(lambda txn: txn.table.exists(whole))
+        versions = await self._namespace.read(partial(read, name=whole))
+        is_known = bool(versions) or await self._namespace.read(lambda txn: txn.table.exists(whole))
         if is_known:
             return LogAnswer(whole, versions)
         path, until_ms = await self._split_time(path)
         if until_ms is None:
             raise await self._namespace.reader.unknown(path)
-        if not (versions := await self._namespace.look(partial(read, name=path, until_ms=until_ms))):
+        if not (versions := await self._namespace.read(partial(read, name=path, until_ms=until_ms))):
             raise NotFoundError(
                 f"nothing is kept of {path!r} from that time or before. Its versions: ralnode log {path_argument(path)}"
             )
@@ -77,7 +77,7 @@ class History:
             folder_bytes = retention.usage(txn.table, folder)[1] if folder else size_bytes
             return TrashAnswer(folder, tuple(lines), size_bytes, folder_bytes)
 
-        return await self._namespace.look(read)
+        return await self._namespace.read(read)
 
     async def remove(self, path: str, *, for_good: bool = False) -> RemovedAnswer:
         path = await self._namespace.reader.resolve(path, with_trash=for_good)
@@ -85,10 +85,10 @@ class History:
         await self._namespace.expander.above(path, must_exist=True)
         kept: tuple[int, ...] = (0,)
         if for_good:
-            found = await self._namespace.look(lambda names: totals.version_totals(names.table, path))
+            found = await self._namespace.read(lambda names: totals.version_totals(names.table, path))
         else:
             await self._namespace.stat(path)
-            found, kept = await self._namespace.look(
+            found, kept = await self._namespace.read(
                 lambda names: (totals.shown_totals(names.table, path), totals.keep_times(names.table, path))
             )
 
@@ -107,7 +107,7 @@ class History:
             raise UsageError(
                 "to move later files to the trash, give a time, as in photos@yesterday. Nothing was changed"
             )
-        if not await self._namespace.look(
+        if not await self._namespace.read(
             lambda names: any(
                 names.deletions(path, with_displaced=True) if time_ms is None else names.at(path, time_ms)
             )
@@ -134,7 +134,7 @@ class History:
     async def _split_time(self, reference: str) -> tuple[str, int | None]:
         """Split `PATH@TIME`, unless the whole is the name of something."""
         path = await self._namespace.reader.resolve(reference, with_trash=True)
-        if "@" not in path or await self._namespace.look(
+        if "@" not in path or await self._namespace.read(
             lambda names: bool(names.stat(path) or names.deleted_last(path))
         ):
             return path, None
@@ -151,7 +151,7 @@ class History:
             )
         return RefusedError(
             f"nothing was deleted in {path!r}. Its versions: ralnode log {name}; to bring one back: ralnode undelete {name}@TIME"
-            if await self._namespace.look(partial(ReadTransaction.stat, path=path))
+            if await self._namespace.read(partial(ReadTransaction.stat, path=path))
             else f"nothing that was called {path!r} is in the trash. What is there: ralnode ls --deleted"
         )
 
@@ -164,7 +164,7 @@ class History:
             size_bytes = trash_summary.freed_bytes(batch.table)
             return RemovedAnswer(path, count, size_bytes, is_for_good=True, keep_seconds=(0,)), batch.clock
 
-        if not await self._namespace.look(
+        if not await self._namespace.read(
             lambda names: (
                 names.stat(path) or totals.version_totals(names.table, path)[0] or former_bytes(names.table, path)
             )

@@ -35,7 +35,7 @@ class NameFinder:
         top, time_ms = await self.locate(reference)
         time_ms, place = resumed(top.path, time_ms, start)
         walk = Walk(top.path, place, search.depth)
-        return await self._namespace.look(lambda txn: _find(txn, top, time_ms, walk, search, limit))
+        return await self._namespace.read(lambda txn: _find(txn, top, time_ms, walk, search, limit))
 
     async def usage(self, reference: str, depth: int = 1, start: str = "") -> UsagePage:
         top, time_ms = await self.locate(reference)
@@ -53,7 +53,7 @@ class NameFinder:
             trash = _trash_bytes(txn, top.path) if time_ms is None and not start else 0
             return UsagePage(top.path, time_ms, folders, trash, next_of(time_ms, following))
 
-        return await self._namespace.look(step)
+        return await self._namespace.read(step)
 
     async def folder_sizes(self, paths: Sequence[str], time_ms: int | None = None) -> Mapping[str, FolderSize]:
         found: Totals = {}
@@ -68,11 +68,11 @@ class NameFinder:
                 work_left -= work
 
         while waiting:
-            await self._namespace.look(step)
+            await self._namespace.read(step)
         return {path: FolderSize(path, *each) for path, each in found.items()}
 
     async def count_later(self, path: str, time_ms: int) -> int:
-        return await self._namespace.look(lambda txn: totals.later_count(txn.table, path, time_ms))
+        return await self._namespace.read(lambda txn: totals.later_count(txn.table, path, time_ms))
 
     async def locate(self, reference: str) -> tuple[DirEntry, int | None]:
         """Return what `PATH` or `PATH@TIME` names, and that time. What exists as it is written goes first."""
@@ -80,13 +80,13 @@ class NameFinder:
         path = await reader.resolve(typed)
         if FORBIDDEN_IN_NAMES.search(path) or path.startswith(HIDDEN):
             raise NotFoundError(f"no file or folder is called {reference[:200]!r} (`ralnode ls` shows all)")
-        if seen := await self._namespace.look(partial(ReadTransaction.stat, path=path)):
+        if seen := await self._namespace.read(partial(ReadTransaction.stat, path=path)):
             return seen, None
         if "@" not in typed:
             raise await self._missing(path)
         name, _, when = typed.rpartition("@")
         path, time_ms = await reader.resolve(name.rstrip("/"), with_trash=True), parse_time(when, self._now().unix_ms)
-        if seen := await self._namespace.look(lambda txn: view_of(txn, time_ms).stat(path)):
+        if seen := await self._namespace.read(lambda txn: view_of(txn, time_ms).stat(path)):
             return seen, time_ms
         raise NotFoundError(
             f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path_argument(path)}"
@@ -94,7 +94,7 @@ class NameFinder:
 
     async def _missing(self, path: str) -> NotFoundError | RefusedError:
         for folder in folders_above(path):
-            seen = await self._namespace.look(partial(ReadTransaction.stat, path=folder))
+            seen = await self._namespace.read(partial(ReadTransaction.stat, path=folder))
             if seen is not None and seen.row is not None and seen.row.content.kind is Kind.DAG:
                 return RefusedError(
                     f"{folder!r} came by its CID, so the names in it cannot be searched or counted. "

@@ -124,7 +124,7 @@ class NodeTree:
         if self._known_at != self._namespace.change_count or len(self._known) >= _KNOWN_MAX:
             self._known, self._known_at = {}, self._namespace.change_count
         known = self._known  # after a change it is another one, which this answer must not get into
-        found = known.get(path) or await self._namespace.look(partial(item_at, path=path))
+        found = known.get(path) or await self._namespace.read(partial(item_at, path=path))
         if found is not None and len(found.facts.meta) <= _KNOWN_META_MAX:
             known[path] = found
         return found
@@ -145,7 +145,7 @@ class NodeTree:
         if not (await self.stat(folder)).is_folder:
             raise OccupiedError(f"{folder} is a file, no folder")
         await self._namespace.expander.above(joined(folder, "-"))
-        return await self._namespace.look(partial(list_items, folder=folder, start=start, limit=limit))
+        return await self._namespace.read(partial(list_items, folder=folder, start=start, limit=limit))
 
     async def list_kept(self, folder: str, start: str = "", limit: int = 1000) -> Sequence[Item]:
         try:
@@ -155,7 +155,7 @@ class NodeTree:
         return await self._versions.with_deleted(present, folder, start, limit)
 
     async def versions(self, path: str) -> Sequence[Item]:
-        rows = await self._namespace.look(partial(version_rows, path=path))
+        rows = await self._namespace.read(partial(version_rows, path=path))
         if not rows:
             raise NotFoundError(f"there is no file {path[:200]!r}, and no old version of one")
         return [item_of(path, row) for row in rows.values()]

@@ -40,7 +40,7 @@ class PathPolicies:
 
     async def at(self, path: str) -> Policy:
         """Return the policy in force at a path, whether or not anything is there yet."""
-        return await self._namespace.look(lambda txn: Policies(txn.table).for_write(path, self._default_copies))
+        return await self._namespace.read(lambda txn: Policies(txn.table).for_write(path, self._default_copies))
 
     async def describe(self, path: str) -> PolicyAnswer:
         path = await self._namespace.reader.resolve(path)
@@ -57,7 +57,7 @@ class PathPolicies:
             below = {each: dict(settings) for each, settings in inside if each != path and table.exists(each)}
             return PolicyAnswer(path, policies.for_write(own, self._default_copies), quotas, below)
 
-        answer = await self._namespace.look(read)
+        answer = await self._namespace.read(read)
         return replace(answer, warnings=tuple(self._warnings(answer)))
 
     def _warnings(self, answer: PolicyAnswer) -> Iterator[str]:
@@ -83,7 +83,7 @@ class PathPolicies:
         if "keep_seconds" not in change:
             return PolicyPreview()
         now_ms = self._now().unix_ms
-        return await self._namespace.look(
+        return await self._namespace.read(
             partial(_expiring, path=path, keep_seconds=change["keep_seconds"], now_ms=now_ms)
         )
 
@@ -91,7 +91,7 @@ class PathPolicies:
         path = await self._namespace.reader.resolve(path)
         _check(path, change)
         has_key = any(is_within(key.folder, path) for key in self._engine.files.keys.values())
-        is_there = await self._namespace.look(partial(ReadTransaction.stat, path=path))
+        is_there = await self._namespace.read(partial(ReadTransaction.stat, path=path))
         if not (is_there or makes_folder or has_key or await self._namespace.expander.is_within(path)):
             raise NotFoundError(f"{await self._namespace.reader.unknown(path)}. To make this folder: --create")
         if not (change or makes_folder):

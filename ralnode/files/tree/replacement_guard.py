@@ -63,7 +63,7 @@ class ReplacementGuard:
             policies = Policies(names.table)
             return {path for path in contents if policies.at(path).keep_seconds * 1000 < DAY_MS}
 
-        unkept = await self._names.look(find_unkept)
+        unkept = await self._names.read(find_unkept)
         whole = await self._copies.whole(content.root for path, content in contents.items() if path not in unkept)
         return {path: content for path, content in contents.items() if path in unkept or content.root not in whole}
 
@@ -74,7 +74,7 @@ class ReplacementGuard:
             files = [(path, row.content) for path, row in sources(names) if row.content.kind is Kind.FILE]
             return {path: new for path, new in files if new.root and _has_other_content(names, path, new.root)}
 
-        return await self._names.look(find)
+        return await self._names.read(find)
 
     async def _unreadable(self, contents: Mapping[str, Content]) -> list[str]:
         return sorted([path for path, content in contents.items() if not await self._is_readable(content)])

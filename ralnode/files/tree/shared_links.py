@@ -66,7 +66,7 @@ class SharedLinks:
             live = (each for each in rows.links_in(txn) if rows.is_live(each, pool, now_ms))
             return [(each, rows.find_through(txn, each) is not None) for each in live]
 
-        return await self._namespace.look(question)
+        return await self._namespace.read(question)
 
     async def remove(self, word: str) -> SharedLink:
         """Revoke a link by its id or URL. Raises NotFoundError, RefusedError."""
@@ -81,7 +81,7 @@ class SharedLinks:
         self._namespace.check_clock()  # a wrong clock cannot tell what has expired
         if not _SECRET.fullmatch(secret) or (rest and not _is_path(rest)):
             raise NotFoundError(_NOTHING)
-        link, found = await self._namespace.look(partial(self._find, digest=self._digest(secret), rest=rest))
+        link, found = await self._namespace.read(partial(self._find, digest=self._digest(secret), rest=rest))
         reader, row = self._namespace.reader, found.entry.row
         if row is not None and found.rest:
             opened: Reading = await reader.dag(row.content.root, found.rest, found.rest)
@@ -122,7 +122,7 @@ class _SharedRows(Present):
             if entry.row is not None and not entry.is_folder:
                 is_shared = rows.is_shared_row(self._link, entry.row)
             else:
-                is_shared = await self._namespace_db.look(partial(rows.is_shared, link=self._link, entry=entry))
+                is_shared = await self._namespace_db.read(partial(rows.is_shared, link=self._link, entry=entry))
             if is_shared:
                 yield entry
 

@@ -73,7 +73,7 @@ class Trash:
                 await self._namespace_db.run_expiry_task(task)
             self._expiry.done(self._engine.files, dates)
         await self.release_holds()
-        if await self._namespace_db.look(lambda txn: retention.overdue(txn.table, now.unix_ms)):
+        if await self._namespace_db.read(lambda txn: retention.overdue(txn.table, now.unix_ms)):
             await self._namespace_db.remove(lambda batch: batch.evict(retention.overdue(batch.table, now.unix_ms)))
 
     async def wait_for_release(self, path: str) -> None:
@@ -81,14 +81,14 @@ class Trash:
         deadline = self._clock().seconds + _RELEASE_SECONDS
         await self.look()
         while len(self._engine.live()) > 1 and self._clock().seconds < deadline:
-            if not await self._namespace_db.look(lambda names: any(row.is_held for row in names.versions_at(path))):
+            if not await self._namespace_db.read(lambda names: any(row.is_held for row in names.versions_at(path))):
                 return
             await asyncio.sleep(ROOM_SECONDS)
             await self.look()
 
     async def release_holds(self) -> None:
         """Release the versions whose successors have as many copies as the members, online or not, allow."""
-        holds = await self._namespace_db.look(lambda txn: retention.holds(txn.table))
+        holds = await self._namespace_db.read(lambda txn: retention.holds(txn.table))
         if not holds:
             return
         engine = self._engine
@@ -146,7 +146,7 @@ class Trash:
         files = self._engine.files
         if files.trash_bytes and self._advised_turn != files.turn:
             turn = files.turn
-            roots = await self._namespace_db.look(lambda txn: retention.largest_trash(txn.table, _ADVISED_MAX))
+            roots = await self._namespace_db.read(lambda txn: retention.largest_trash(txn.table, _ADVISED_MAX))
             sizes = [source.size_bytes if (source := files.get(root)) else None for root in roots]
             if None in sizes or not self._engine.is_listed():
                 return retention.trash_advice(files.trash_bytes)
@@ -160,7 +160,7 @@ class Trash:
             return []
         if self._engine.is_freeing_paused:  # the trash would go without freeing any room
             return []
-        return await self._namespace_db.look(lambda txn: retention.victims(txn.table, now.unix_ms, path))
+        return await self._namespace_db.read(lambda txn: retention.victims(txn.table, now.unix_ms, path))
 
     def _freed_by(self, victims: Sequence[retention.Victim]) -> np.ndarray[tuple[int], np.dtype[np.int64]]:
         made = self._engine.made

@@ -26,16 +26,16 @@ class FileVersions:
     async def with_deleted(self, present: Sequence[Item], folder: str, start: str, limit: int) -> Sequence[Item]:
         """Add what is only kept to a page of `Tree.list`."""
         found = {item.name + "/" * item.is_folder: item for item in present}
-        for name in await self._namespace.look(lambda names: kept_names(names.table, folder, start, limit)):
+        for name in await self._namespace.read(lambda names: kept_names(names.table, folder, start, limit)):
             if name not in found or found[name].is_vacant:
                 found[name] = Item(joined(folder, name.removesuffix("/")), is_folder=name.endswith("/"))
         return [found[name] for name in sorted(found)[:limit]]
 
     async def timeline(self, path: str) -> Sequence[FileVersion]:
-        return await self._namespace.look(lambda names: [_version(path, step) for step in timeline(names.table, path)])
+        return await self._namespace.read(lambda names: [_version(path, step) for step in timeline(names.table, path)])
 
     async def deletion(self, path: str) -> FileVersion | None:
-        step = await self._namespace.look(lambda names: deletion(names.table, path))
+        step = await self._namespace.read(lambda names: deletion(names.table, path))
         return _version(path, step) if step else None
 
     async def add_deletion(self, path: str, only_if: Condition = ANY) -> FileVersion | None:
@@ -58,7 +58,7 @@ class FileVersions:
             return found, earlier.content.root if earlier else b"", batch.policies.at(path).sync
 
         await self._namespace.prepare(path)
-        steps = await self._namespace.look(lambda names: timeline(names.table, path))
+        steps = await self._namespace.read(lambda names: timeline(names.table, path))
         async with self._contents.syncing(path) if version_delete.successor(steps, is_chosen) else nullcontext():
             found, root, has_sync = await self._namespace.remove(work)
         if root:

@@ -31,7 +31,7 @@ class WriteChecks:
         self._check_clock()
         check_not_hidden(path)
         if is_too_deep(folder := split(path)[0]):
-            await self._names.look(lambda names: check_depth(names.table, folder))
+            await self._names.read(lambda names: check_depth(names.table, folder))
         if adds_content:
             self._names.check_room()
             self._check_block_count()

@@ -76,11 +76,11 @@ class Destinations:
             ]
             return Destination(path, policy, asked, has_sync, tuple(quota_folders))
 
-        return await self._names.look(read)
+        return await self._names.read(read)
 
     async def quota_folders(self) -> QuotaFolders:
         """Return all paths of the pool that have a quota."""
-        found = await self._names.look(lambda names: Policies(names.table).within(""))
+        found = await self._names.read(lambda names: Policies(names.table).within(""))
         return QuotaFolders(frozenset(path for path, settings in found.items() if "quota_bytes" in settings))
 
     async def least_charged_bytes(self, path: str, size_bytes: int) -> int:
@@ -95,7 +95,7 @@ class Destinations:
             is_file = names.table.kind_at(path) is Kind.FILE
             return size_bytes if is_file else size_bytes - _shown_bytes(names, path, size_bytes)
 
-        return await self._names.look(read)
+        return await self._names.read(read)
 
     async def wanted_copies(self, path: str) -> dict[Root, int]:
         """Return the contents at and below a path, with the most copies that one of their files there inherits."""
@@ -108,7 +108,7 @@ class Destinations:
                     found[root] = max(policies.at(row.path, inherited).copies, found.get(root, 0))
             return found
 
-        return await self._names.look(read)
+        return await self._names.read(read)
 
     async def under_sync(self, destination: Destination, files: Iterable[tuple[str, Content]]) -> dict[Content, int]:
         """Return the contents of those files whose paths have `sync`, with the copies that each needs."""
@@ -123,7 +123,7 @@ class Destinations:
                     found[content] = max(copies, destination.asked.get("copies") or 0, found.get(content, 0))
             return found
 
-        return await self._names.look(read)
+        return await self._names.read(read)
 
 
 def _shown_bytes(names: ReadTransaction, path: str, limit_bytes: int) -> int:

@@ -495,7 +495,7 @@ class WritePath:
             self.sync.check_machines(path, destination.policy.copies)
         yield
         if destination.has_sync:
-            files = await self.names.look(lambda names: [(row.path, row.content) for _, row in names.below(path)])
+            files = await self.names.read(lambda names: [(row.path, row.content) for _, row in names.below(path)])
             destination = await self.destinations.resolve(Place(path))  # a move brings settings along
             await self.sync.confirm(path, await self.destinations.under_sync(destination, files))
 

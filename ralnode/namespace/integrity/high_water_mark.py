@@ -57,7 +57,7 @@ class HighWaterMarkFile:
     def write(self, table: Table) -> None:
         """Record the table's state after a commit. That stands even if this fails, as on a full disk."""
         with suppress(OSError, OverflowError, struct.error, table.db.Error):
-            counters = b"".join(_COUNTER.pack(*each) for each in table.seen().items())
+            counters = b"".join(_COUNTER.pack(*each) for each in table.version_vector().items())
             body = digest_of(table.db).to_bytes(_DIGEST_BYTES) + counters
             if body != self._written:
                 descriptor = self._open()

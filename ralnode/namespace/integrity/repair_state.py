@@ -77,7 +77,7 @@ def close_gaps(batch: WriteBatch, filled_by: Sequence[tuple[Writer, str, int, in
     doubted = (RowSet.load(table, OPTIONS_AMONG) if _lack_options(table) else None) or gaps
     ended = dict((RowSet.load(table, ENDED) or RowSet({})).runs)
     for writer, runs in doubted.runs.items():
-        filled, before = theirs.get(writer, 0), table.seen().get(writer, 0)
+        filled, before = theirs.get(writer, 0), table.version_vector().get(writer, 0)
         if (seen := next((max(first - 1, filled) for first, last in runs if last > filled), None)) is not None:
             live = _set_back(batch, writer, seen)
             paths.update(row.path for row in live)
@@ -137,7 +137,7 @@ def end_returned(batch: WriteBatch) -> None:
     batch.touched.add_roots(resolve(table, {row.path for row in found}))
     if settings := {path_in(row.facts) for row in found if row.path.startswith(POLICIES)}:
         batch.policy_changed(settings)
-    seen = table.seen()
+    seen = table.version_vector()
     left = {writer: [run for run in runs if run[1] > seen.get(writer, 0)] for writer, runs in ended.runs.items()}
     if any(left.values()):
         RowSet(left).store(table, ENDED)
@@ -152,7 +152,7 @@ def beyond(counters: Mapping[Writer, int], seen: Mapping[Writer, int]) -> dict[W
 
 def want(table: Table, counters: Mapping[Writer, int], *, also_if_seen: bool = False) -> None:
     """Record that the table once had these counters. `also_if_seen`: they are holes."""
-    if new := counters if also_if_seen else beyond(counters, table.seen()):
+    if new := counters if also_if_seen else beyond(counters, table.version_vector()):
         wanted = _wanted(table)
         table.set_value(WANTED, json.dumps({each.hex(): n for each, n in (wanted | beyond(new, wanted)).items()}))
 
@@ -170,7 +170,7 @@ def want_options(table: Table, names: Iterable[str], writers: Mapping[Writer, in
 
 def end_wait_if_complete(table: Table) -> None:
     """End the wait for whatever a merge has brought back."""
-    if (wanted := _wanted(table)) and not has_gaps(table) and not beyond(wanted, table.seen()):
+    if (wanted := _wanted(table)) and not has_gaps(table) and not beyond(wanted, table.version_vector()):
         table.set_value(WANTED, 0)
     if table.value(OPTIONS_LOST) and not _lack_options(table):
         table.set_value(OPTIONS_LOST, 0)

@@ -207,7 +207,7 @@ class Table:
         found = self.db.execute("SELECT machine FROM writers WHERE writer = ?", (writer,)).fetchone()
         return found[0] if found else ""
 
-    def seen(self) -> dict[Writer, int]:
+    def version_vector(self) -> dict[Writer, int]:
         """For every writer the number up to which all is here."""
         return dict(self.db.execute("SELECT writer, seen FROM writers WHERE seen > 0"))
 

@@ -55,7 +55,7 @@ class TrashExpiry:
             )
         today = dates.certain_date_ms // DAY_MS * DAY_MS
         if today > max(files.expired_ms, EARLIEST_MS):
-            tasks.append(partial(NamespaceStore.tend, until=today, now_ms=now.unix_ms))
+            tasks.append(partial(NamespaceStore.expire_trash, until=today, now_ms=now.unix_ms))
         if dates.ages_alone and files.latest_ms and now.seconds >= self._age_at:
             self._age_at = now.seconds + _AGEING_SECONDS
             tasks.append(partial(NamespaceStore.age_trash, now_ms=now.unix_ms))

@@ -356,19 +356,19 @@ class NamespaceDb:
                     await self._feed.emit(changed)
 
         await self._shielded(compare())
-        await self._reading(self._delta_sender, lambda: self._store.tell(seen, self._delta_table, write))
+        await self._reading(self._delta_sender, lambda: self._store.write_delta(seen, self._delta_table, write))
 
     async def agrees_with(self, data: bytes | DeltaSpool) -> bool | None:
         """See `NamespaceStore.agrees_with`."""
         async with self._lock:
             return await self._in(self._writer, partial(self._store.agrees_with, data))
 
-    async def seen(self) -> Mapping[bytes, int]:
+    async def version_vector(self) -> Mapping[bytes, int]:
         """Return the counters to ask a peer with."""
         async with self._lock:
             return await self._in(self._writer, self._store.version_vector_for_request)
 
-    async def look(self, question: Callable[[ReadTransaction], T]) -> T:
+    async def read(self, question: Callable[[ReadTransaction], T]) -> T:
         """Beside changes that are under way, and with all that were answered."""
         async with self._monitor.unless_stalled(_READER):
             return await self._reading(self._reader, lambda: question(self._txn))

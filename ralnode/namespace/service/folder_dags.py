@@ -63,13 +63,13 @@ class FolderDags:
         self._lock = asyncio.Lock()
 
     async def load(self) -> None:
-        self._made = await self._namespace_db.look(_remembered)
+        self._made = await self._namespace_db.read(_remembered)
 
     async def cid_of(self, path: str, *, stores: bool = True) -> Root:
         """Of a folder that people see; empty: of everything. 100,000 files take two seconds of a thread.
 
         Without `stores` its blocks take no room until somebody reads them."""
-        time_ms, entries = await self._namespace_db.look(partial(_now, path=path))
+        time_ms, entries = await self._namespace_db.read(partial(_now, path=path))
         root, blocks = await asyncio.to_thread(_build, path, entries)
         if stores:
             await self._store(blocks)
@@ -80,7 +80,7 @@ class FolderDags:
 
     async def roots(self) -> Sequence[Root]:
         """Of the folders that were made here and can be made again."""
-        return await self._namespace_db.look(
+        return await self._namespace_db.read(
             lambda txn: [r for (r,) in txn.table.db.execute("SELECT DISTINCT root FROM folders")]
         )
 
@@ -104,7 +104,7 @@ class FolderDags:
             return False
         async with self._lock:
             lacking = await self._lacking(keys)
-            for path, time_ms in await self._namespace_db.look(partial(_places_of, keys=lacking)):
+            for path, time_ms in await self._namespace_db.read(partial(_places_of, keys=lacking)):
                 await self._make_again(path, time_ms, lacking)
             lost = await self._lacking(lacking)
             if len(lost):  # something of that time was deleted for good
@@ -119,7 +119,7 @@ class FolderDags:
     async def _make_again(self, path: str, time_ms: int, lacking: Keys) -> None:
         """As it was then; or as it is now, if names clashed then: which ones people saw is known of the present alone."""
         for look in (partial(_then, time_ms=time_ms), _now):
-            _, entries = await self._namespace_db.look(partial(look, path=path))
+            _, entries = await self._namespace_db.read(partial(look, path=path))
             _, blocks = await asyncio.to_thread(_build, path, entries)
             if within(lacking, distinct(cids.short_keys(block.key for block in blocks))).any():
                 await self._store(blocks)

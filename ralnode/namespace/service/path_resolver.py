@@ -24,7 +24,7 @@ async def resolve_path(db: NamespaceDb, get: Get, path: str, *, with_trash: bool
         path = re.sub(r"^(\./+)+", "", path) or path
     if spelling.has_one_spelling(path):
         return path
-    path, root, rest = await db.look(partial(_resolve_in_table, path=path, with_trash=with_trash))
+    path, root, rest = await db.read(partial(_resolve_in_table, path=path, with_trash=with_trash))
     return joined(path, await resolve_in_dag(root, rest, get)) if root else path
 
 

@@ -153,9 +153,9 @@ class NamespaceSync:
             self._pull_count -= 1
 
     async def _merge_delta(self, peer: Peer) -> bool | None:
-        if not (seen := await self._namespace_db.seen()):
+        if not (seen := await self._namespace_db.version_vector()):
             async with self._first_pull:
-                if not (seen := await self._namespace_db.seen()):
+                if not (seen := await self._namespace_db.version_vector()):
                     return await self._merge_from(peer, seen)
         return await self._merge_from(peer, seen)
 

@@ -179,7 +179,7 @@ class Delta:
     def is_level_with(self, table: Table) -> bool:
         """Tell whether both sides have seen the same changes, so that their rows must be equal."""
         seen = {writer: seen for writer, _, seen, _ in self.writers if seen}
-        return seen == table.seen() and self.expired == table.value("expired")
+        return seen == table.version_vector() and self.expired == table.value("expired")
 
 
 def _rows_in(
@@ -364,7 +364,7 @@ class _Merge:
         batch.rows.expired = max(batch.rows.expired, delta.expired)
         self._now_ms = max(self._latest, batch.rows.expired)
         """The date as the pool has it."""
-        self._seen = self._table.seen()
+        self._seen = self._table.version_vector()
         self._places = [self._table.number_of(writer, machine) for writer, machine, _, _ in delta.writers]
         self._lost: list[Row] = []
         """Live here until now."""

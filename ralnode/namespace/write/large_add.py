@@ -30,7 +30,7 @@ _PAGE_ENTRIES: Final = 2000
 
 
 class LargeAdd:
-    """One folder. Call `look`, `check` for each part if that says so, `write` for each part, and `settle` until it is done."""
+    """One folder. Call `needs_check`, `check` for each part if that says so, `write` for each part, and `settle` until it is done."""
 
     def __init__(self, place: Place, *, has_files: bool) -> None:
         self.part_count = 0
@@ -55,7 +55,7 @@ class LargeAdd:
         new, changed, same, missing, removed = numbers
         return Outcome(self._place.path, new, changed, same, missing, removed, self._moved_aside, self._stored_as)
 
-    def look(self, names: ReadTransaction) -> bool:
+    def needs_check(self, names: ReadTransaction) -> bool:
         """Tell whether a part may be refused for what is there. Raises RefusedError."""
         place = self._place
         if not _has_rows(names.table, place.path):

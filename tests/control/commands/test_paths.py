@@ -61,7 +61,7 @@ async def run(node: Node, name: str, path: str = "", **params: Any) -> Any:
 
 async def tree(node: Node) -> dict[str, bytes]:
     """Every file that people see, with its content."""
-    paths = await node.namespace_db.look(lambda txn: [path for path, row in txn.everything() if row.content.root])
+    paths = await node.namespace_db.read(lambda txn: [path for path, row in txn.everything() if row.content.root])
     return {path: await whole(node, path) for path in paths}
 
 
@@ -127,7 +127,7 @@ async def test_adding_into_a_folder_replaces_nothing_unasked(attic: Node, photos
 
 async def lose(node: Node, path: str) -> None:
     """All blocks of a file, as a failing disk does."""
-    (row,) = await node.namespace_db.look(lambda txn: [row for _, row in txn.below(path)])
+    (row,) = await node.namespace_db.read(lambda txn: [row for _, row in txn.below(path)])
     keys = await node.storage.find(node.engine.table.leaves_of(row.content.root))
     await node.storage.delete(keys)
     await node.inbox.put(BlocksGone(short_keys(keys)))

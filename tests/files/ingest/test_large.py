@@ -54,7 +54,7 @@ class Lab:
         return [answer[what] for what in COUNTS]
 
     async def rows(self, name):
-        rows = await self.node.writes.names.look(lambda names: list(names.everything(name)))
+        rows = await self.node.writes.names.read(lambda names: list(names.everything(name)))
         return {path.removeprefix(f"{name}/"): (row.content, row.facts) for path, row in rows}
 
     async def texts(self, name):
@@ -247,7 +247,7 @@ async def test_an_add_whose_names_exceed_a_quota_says_how_many_files_stay_and_wh
     await lab.node.policies.set("inner", {"quota_bytes": 8000}, makes_folder=True)
     with pytest.raises(StorageFullError, match="does not fit the quota") as raised:
         await lab.add("x", to="inner")
-    used = await lab.node.namespace_db.look(lambda names: retention.usage(names.table, "inner"))
+    used = await lab.node.namespace_db.read(lambda names: retention.usage(names.table, "inner"))
     assert f" {format_size(used.used_bytes)} of 8.0 kB are used" in str(raised.value)
     assert str(raised.value).endswith(f". {len(await lab.texts('inner/x'))} of 25 files were added before that")
     assert "Nothing was" not in str(raised.value)

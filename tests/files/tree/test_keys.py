@@ -30,7 +30,7 @@ def node() -> Iterator[Callable[[str], NamespaceStore]]:
 
 def meet(one: NamespaceStore, other: NamespaceStore) -> None:
     for here, there in ((one, other), (other, one)):
-        here.merge(there.delta_for(here.seen()), NOW)
+        here.merge(there.delta_for(here.version_vector()), NOW)
 
 
 def test_a_key_is_known_everywhere_until_somebody_removes_it(node: Callable[[str], NamespaceStore]) -> None:

@@ -81,14 +81,14 @@ async def test_a_change_whose_caller_has_gone_harms_nobody(attic: Machine) -> No
 async def test_what_another_node_says_is_taken_in_whole_or_refused(make_machine: MakeMachine, attic: Machine) -> None:
     cellar = make_machine("cellar")
     await asyncio.gather(attic.put("a"), cellar.put("b"))
-    news = await cellar.namespace_db.delta_for(await attic.namespace_db.seen())
+    news = await cellar.namespace_db.delta_for(await attic.namespace_db.version_vector())
     for bad in (news[:-1], b"", b"\x80", news + b"\0"):
         with pytest.raises(PeerError, match="malformed"):
             await attic.namespace_db.merge(bad)
     cellar.now = attic.now._replace(unix_ms=attic.now.unix_ms + 10 * 86_400_000)
     await cellar.put("late")
     with pytest.raises(PeerError, match="clocks is wrong"):
-        await attic.namespace_db.merge(await cellar.namespace_db.delta_for(await attic.namespace_db.seen()))
+        await attic.namespace_db.merge(await cellar.namespace_db.delta_for(await attic.namespace_db.version_vector()))
     assert await attic.paths() == ["a"]
     assert isinstance(await attic.namespace_db.merge(news), NamesChanged)
     assert await attic.paths() == ["a", "b"]
@@ -97,7 +97,7 @@ async def test_what_another_node_says_is_taken_in_whole_or_refused(make_machine:
 
 async def test_names_that_are_no_text_are_refused(attic: Machine) -> None:
     with pytest.raises(UsageError, match="not valid UTF-8"):
-        await attic.namespace_db.look(lambda txn: txn.stat("\udcff"))
+        await attic.namespace_db.read(lambda txn: txn.stat("\udcff"))
     with pytest.raises(UsageError, match="not valid UTF-8"):
         await attic.namespace_db.change(lambda batch: batch.delete("\udcff"))
     await attic.put("good")
@@ -110,34 +110,34 @@ async def test_the_engine_hears_of_a_change_whose_caller_has_gone(
     """Ctrl-C while old files go to make room."""
     await attic.put("film")
     await attic.namespace_db.change(lambda batch: batch.delete("film"))
-    tend, begun = attic.names.tend, threading.Event()
+    tend, begun = attic.names.expire_trash, threading.Event()
 
     def slow(*dates: int) -> NamesChanged:
         begun.set()
         time.sleep(0.1)
         return tend(*dates)
 
-    monkeypatch.setattr(attic.names, "tend", slow)
+    monkeypatch.setattr(attic.names, "expire_trash", slow)
     attic.now = Instant(attic.now.seconds, attic.now.unix_ms + 2 * KEEP_MS)
     caller = asyncio.create_task(
-        attic.namespace_db.run_expiry_task(lambda names: names.tend(attic.now.unix_ms, attic.now.unix_ms))
+        attic.namespace_db.run_expiry_task(lambda names: names.expire_trash(attic.now.unix_ms, attic.now.unix_ms))
     )
     await asyncio.to_thread(begun.wait)
     caller.cancel()
     await asyncio.wait([caller])
-    await attic.namespace_db.seen()
+    await attic.namespace_db.version_vector()
     assert not len(attic.files)
 
 
 async def test_changes_go_on_while_another_node_is_told(attic: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     await attic.put("film")
-    may_end, tell = threading.Event(), attic.names.tell
+    may_end, tell = threading.Event(), attic.names.write_delta
 
     def slow(*arguments: Any) -> None:
         assert may_end.wait(10)
         tell(*arguments)
 
-    monkeypatch.setattr(attic.names, "tell", slow)
+    monkeypatch.setattr(attic.names, "write_delta", slow)
     telling = asyncio.create_task(attic.namespace_db.delta_for({}))
     await asyncio.sleep(0)
     await attic.put("book")
@@ -150,4 +150,4 @@ def test_a_keeper_that_cannot_open_its_readers_closes_the_table(tmp_path: Path) 
     with pytest.raises(LocalError, match="cannot open"):
         NamespaceDb(names, tmp_path / "gone", lambda: START, print)
     with pytest.raises(sqlite3.ProgrammingError, match="closed"):
-        names.table.seen()
+        names.table.version_vector()

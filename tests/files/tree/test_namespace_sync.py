@@ -155,7 +155,7 @@ async def test_the_engine_hears_of_contents_that_waited_on_the_disk(sides, monke
     monkeypatch.setattr(merge_overflow, "_IN_MEMORY_MAX", 100)
     events: list[Any] = []
     one.machine.names.told_max = 1000
-    monkeypatch.setattr(one.machine.namespace_db._contents, "_tell", events.append)
+    monkeypatch.setattr(one.machine.namespace_db._feed, "_emit_event", events.append)
     roots = {file(str(each)).root for each in range(1200)}
     assert await one.pull() == ""
     assert {source.root for event in events for source in event.sources} == roots
@@ -181,7 +181,7 @@ async def test_options_do_not_bring_all_contents_into_memory(sides, monkeypatch,
         return added_to(self, changed, touched)
 
     one.machine.names.told_max = 100
-    monkeypatch.setattr(one.machine.namespace_db._contents, "_tell", events.append)
+    monkeypatch.setattr(one.machine.namespace_db._feed, "_emit_event", events.append)
     monkeypatch.setattr(merge_overflow.MergeOverflow, "added_to", counting)
     assert await one.pull() == ""
     assert max(kept_counts) <= 100
@@ -224,8 +224,8 @@ async def test_a_full_disk_still_sends_its_names(sides: tuple[Side, Side], monke
 async def test_news_may_take_longer_than_a_request(sides: tuple[Side, Side], monkeypatch) -> None:
     one, two = sides
     await two.machine.put("film")
-    may_end, tell = threading.Event(), two.machine.names.tell
-    monkeypatch.setattr(two.machine.names, "tell", lambda *arguments: may_end.wait(20) and tell(*arguments))
+    may_end, tell = threading.Event(), two.machine.names.write_delta
+    monkeypatch.setattr(two.machine.names, "write_delta", lambda *arguments: may_end.wait(20) and tell(*arguments))
     monkeypatch.setattr(module, "_ANSWER_SECONDS", 0.001)
     of_636bb0d = asyncio.create_task(two.namespace_sync.answer(b"o" * 32, dagcbor.encode([1, 4, b"", 0, 0])))
 

@@ -91,7 +91,7 @@ async def test_a_clock_that_is_wrong_by_years_moves_nothing(bench: Bench) -> Non
     bench.others = None
     bench.pass_days(10)
     assert await bench.date() == date, "the other machines say something else"
-    assert await bench.machine.namespace_db.look(lambda txn: len(txn.deleted("", 10))) == 1
+    assert await bench.machine.namespace_db.read(lambda txn: len(txn.deleted("", 10))) == 1
 
 
 async def test_a_jump_counts_only_when_another_machine_agrees(bench: Bench) -> None:
@@ -121,7 +121,7 @@ async def test_a_date_that_an_earlier_release_moved_years_ahead_comes_back_once_
     bench: Bench,
 ) -> None:
     now_ms = bench.machine.now.unix_ms
-    await bench.machine.namespace_db.run_expiry_task(lambda names: names.tend(now_ms + 3650 * DAY_MS, now_ms))
+    await bench.machine.namespace_db.run_expiry_task(lambda names: names.expire_trash(now_ms + 3650 * DAY_MS, now_ms))
     bench.others = 1
     assert await bench.date() == bench.today
 
@@ -135,7 +135,7 @@ async def test_who_knows_others_waits_for_them_to_move_it_far(bench: Bench, make
 
 async def test_deleted_files_go_after_30_days_and_stay_for_a_week_however_short_room_is(bench: Bench) -> None:
     async def deleted() -> int:
-        return await bench.machine.namespace_db.look(lambda txn: len(txn.deleted("", 10)))
+        return await bench.machine.namespace_db.read(lambda txn: len(txn.deleted("", 10)))
 
     await bench.machine.namespace_db.change(lambda batch: batch.delete("film"))
     await bench.trash.make_room(1)
@@ -171,7 +171,7 @@ async def test_what_was_deleted_long_ago_does_not_come_back_with_an_old_backup(
     await restored.namespace_db.merge(backup)
     assert await restored.paths() == ["film"]
     for one, two in ((restored, bench.machine), (bench.machine, restored)):
-        await one.namespace_db.merge(await two.namespace_db.delta_for(await one.namespace_db.seen()))
+        await one.namespace_db.merge(await two.namespace_db.delta_for(await one.namespace_db.version_vector()))
     assert await restored.paths() == await bench.machine.paths() == ["book"]
 
 

@@ -196,7 +196,7 @@ async def test_a_measured_add_takes_only_the_trash_that_its_new_blocks_need(tmp_
 
 async def is_kept(node, path):
     return bool(
-        await node.namespace_db.look(lambda names: [row for row in names.versions_at(path) if row.content.root])
+        await node.namespace_db.read(lambda names: [row for row in names.versions_at(path) if row.content.root])
     )
 
 

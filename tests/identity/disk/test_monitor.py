@@ -95,7 +95,7 @@ async def test_a_table_that_cannot_be_read_is_named_and_not_repaired(home, monke
         with monkeypatch.context() as patch:
             patch.setattr(database, "require_readable", raising(OSError(errno.EIO, "Input/output error")))
             with pytest.raises(LocalError, match="Input/output error"):
-                await a.namespace_db.look(raising(DamagedError("database disk image is malformed")))
+                await a.namespace_db.read(raising(DamagedError("database disk image is malformed")))
             assert problems(a) == {FILE_FAILING: "names.db: Input/output error (EIO)"}
             assert not a.namespace_db.is_damaged.is_set()
         await until(lambda: not problems(a))
@@ -172,7 +172,7 @@ async def test_reads_of_a_table_that_hangs_fail_unless_only_a_write_hangs(home, 
             a.data.monitor._timeout_seconds = 0.5
             await until(lambda: FILE_FAILING in problems(a))
             assert len(await whole(a, "letter")) == 1000
-            for read in (lambda: a.namespace_db.look(lambda _: answers.wait()), lambda: whole(a, "letter")):
+            for read in (lambda: a.namespace_db.read(lambda _: answers.wait()), lambda: whole(a, "letter")):
                 with pytest.raises(LocalError, match="does not answer"):
                     await asyncio.wait_for(read(), 20)
         finally:

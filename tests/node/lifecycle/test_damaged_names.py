@@ -74,7 +74,7 @@ async def test_a_flipped_number_removes_nothing_on_a_node_that_returns(home: Hom
             await add(a, tmp_path / "note")
         await a.namespace_db.change(lambda batch: batch.rows.update(batch.table.ever_at("note")[:1], "until = ended"))
         await a.namespace_db.run_expiry_task(
-            lambda names: names.tend(clock().unix_ms + DAY_MS // 2, clock().unix_ms)
+            lambda names: names.expire_trash(clock().unix_ms + DAY_MS // 2, clock().unix_ms)
         )  # the first version expires
     edit(home.path / "a", "UPDATE rows SET number = number + 256 WHERE name = 'photo-036'")
     async with home.node("a") as a:
@@ -83,7 +83,7 @@ async def test_a_flipped_number_removes_nothing_on_a_node_that_returns(home: Hom
             await until(lambda: "note" in b.engine.files.entries and not problems(a) and not problems(b))
             assert photos(a) == photos(b) == COUNT
             assert await whole(a, "album/photo-036") == b"photo 36"
-            assert not await b.namespace_db.look(lambda txn: txn.deleted("", 10))
+            assert not await b.namespace_db.read(lambda txn: txn.deleted("", 10))
 
 
 async def test_damage_under_a_running_node_is_healed_when_read_and_by_verify(home: Home, album: Path) -> None:

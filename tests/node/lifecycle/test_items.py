@@ -120,17 +120,17 @@ async def test_a_small_file_keeps_its_block_when_an_equal_one_is_erased_before_i
 async def test_an_answer_that_a_change_has_overtaken_is_not_remembered(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tree, look = node.api.tree, node.namespace.look
+    tree, read_namespace = node.api.tree, node.namespace.read
 
     async def late(question: Any) -> Any:
-        monkeypatch.setattr(node.namespace, "look", look)
-        found = await look(question)
+        monkeypatch.setattr(node.namespace, "read", read_namespace)
+        found = await read_namespace(question)
         await write(tree, "home/a", b"new")
         await tree.stat("home")
         return found
 
     await write(tree, "home/a", b"old")
-    monkeypatch.setattr(node.namespace, "look", late)
+    monkeypatch.setattr(node.namespace, "read", late)
     await tree.stat("home/a")
     assert await read(tree, await tree.stat("home/a")) == b"new"
 

@@ -210,7 +210,7 @@ async def test_a_folder_that_came_by_its_cid_becomes_files_when_somebody_writes_
             return [listed.name async for listed in (await b.api.open(path)).entries()]
 
         async def row(path: str) -> Row | None:
-            return await b.namespace_db.look(lambda txn: txn.table.shown_at(path))
+            return await b.namespace_db.read(lambda txn: txn.table.shown_at(path))
 
         with pytest.raises(NotFoundError):
             await b.api.command("rm", {"path": "came/one/typo"})

@@ -13,7 +13,7 @@ FILES = {"d/a": b"a", "d/b": b"b", "d/sub/c": b"c"}
 
 
 async def moment(lab):
-    clock = await lab.node.namespace_db.look(lambda names: names.table.value("clock"))
+    clock = await lab.node.namespace_db.read(lambda names: names.table.value("clock"))
     return f"d@{datetime.fromtimestamp(clock / 1000, UTC).isoformat()}"
 
 
