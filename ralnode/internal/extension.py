@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from ralnode.identity.data_dir import DataDir
     from ralnode.identity.identity import NodeIdentity
     from ralnode.namespace.service.database import NamespaceDb
-    from ralnode.namespace.service.folder_dags import Folders
+    from ralnode.namespace.service.folder_dags import FolderDags
     from ralnode.namespace.write.add_rules import Outcome
 
 
@@ -45,9 +45,9 @@ class NodeAccess(Protocol):
     """The storage plugin's own object, for testing which optional protocols it implements."""
     dag: DagIndex
     engine: Engine
-    keeper: NamespaceDb
+    namespace_db: NamespaceDb
     namespace: NamespaceAccess
-    folders: Folders
+    folders: FolderDags
     writes: WritePath
     ingest: Ingest
     file_index: FileIndex
