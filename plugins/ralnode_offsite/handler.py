@@ -10,8 +10,8 @@ from typing import Final
 from ralnode.api import UsageError
 from ralnode.api.offsite import OffsiteStatus
 from ralnode.core.clock import clock
-from ralnode.node.node import Node
-from ralnode_offsite.record import OWNER
+from ralnode.internal.extension import NodeAccess
+from ralnode_offsite.record import OWNER, record_of
 
 _WITHIN_SECONDS: Final = 3 * 86400
 """The default age limit. It lets a nightly copy fail once or twice before the status warns."""
@@ -31,17 +31,17 @@ class OffsiteParams:
     """The reason for the failure, for `fail`."""
 
 
-async def offsite(node: Node, params: OffsiteParams) -> OffsiteStatus:
+async def offsite(node: NodeAccess, params: OffsiteParams) -> OffsiteStatus:
     """Show or change what the pool knows of its off-site copy."""
-    values = await node.offsite.load(node.api)
+    values = await record_of(node).load(node.api)
     if changes := _changes(node, params, is_new="expect" not in values):
         await node.api.change_pool_settings(OWNER, changes)
-        await node.offsite.load(node.api)
-    return node.offsite.current or OffsiteStatus()
+        await record_of(node).load(node.api)
+    return record_of(node).current or OffsiteStatus()
 
 
-def _changes(node: Node, params: OffsiteParams, *, is_new: bool) -> dict[str, str | None]:
-    now_ms, known = clock().unix_ms, node.offsite.current or OffsiteStatus()
+def _changes(node: NodeAccess, params: OffsiteParams, *, is_new: bool) -> dict[str, str | None]:
+    now_ms, known = clock().unix_ms, record_of(node).current or OffsiteStatus()
     match params.action:
         case "show":
             return {}

@@ -18,6 +18,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from ralnode.api import ClusterStatus, Health, NodeApi, RalnodeError
 from ralnode.api.offsite import OffsiteStatus
@@ -46,6 +47,14 @@ class OffsiteRecord:
             with suppress(RalnodeError):
                 await self.load(node)
             await asyncio.sleep(POLL_SECONDS)
+
+
+_RECORDS: Final = WeakKeyDictionary[object, OffsiteRecord]()
+
+
+def record_of(node: object) -> OffsiteRecord:
+    """Return the one record that a node's status and its command `offsite` share."""
+    return _RECORDS.setdefault(node, OffsiteRecord())
 
 
 def _parse(values: Mapping[str, str]) -> OffsiteStatus | None:

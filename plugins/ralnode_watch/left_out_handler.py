@@ -13,7 +13,7 @@ from typing import Final
 from ralnode.api.filenames import escape_path
 from ralnode.api.left_out import FolderSummary, LeftOutFile, LeftOutPage
 from ralnode.api.problems import WATCH_FAILED, WATCH_MISSING
-from ralnode.node.node import Node
+from ralnode.internal.extension import NodeAccess
 from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.problems import problems_of
 
@@ -37,7 +37,7 @@ class LeftOutParams:
             raise ValueError("start must be the `next` of an earlier page")
 
 
-async def left_out(node: Node, params: LeftOutParams) -> LeftOutPage:
+async def left_out(node: NodeAccess, params: LeftOutParams) -> LeftOutPage:
     """Return a page in the order of the paths, so that changes between two pages skip nothing."""
     start = bytes.fromhex(params.start)
     found = (

@@ -16,9 +16,9 @@ from typing import Final
 
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
 from ralnode.files.write.checks import check_not_hidden
+from ralnode.internal.extension import NodeAccess
 from ralnode.localfs.excludes import check_syntax
 from ralnode.namespace.model.rows import Kind, folders_above
-from ralnode.node.node import Node
 from ralnode_watch.files import DirectFiles
 from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.folder_list import check_apart, parse_target, read_folders, real_path, write_folders
@@ -36,7 +36,7 @@ class FolderRegistry:
     durable on return.
     """
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: NodeAccess) -> None:
         self.reader = ReaderAddress.from_environment(os.environ)
         self._node = node
         self._saved: dict[str, WatchedFolder] = {}

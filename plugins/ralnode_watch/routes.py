@@ -20,7 +20,7 @@ from ralnode.control.app import read_params
 from ralnode.control.peer_user import is_owner
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.core.config.parsing import parse_request
-from ralnode.node.node import Node
+from ralnode.internal.extension import NodeAccess
 from ralnode_watch.folder import FolderWatcher
 from ralnode_watch.messages import (
     FolderLine,
@@ -34,7 +34,7 @@ from ralnode_watch.originals import unlink_if_copied
 from ralnode_watch.registry import FolderRegistry
 
 
-def folder_routes(node: Node, registry: FolderRegistry) -> list[Route]:
+def folder_routes(node: NodeAccess, registry: FolderRegistry) -> list[Route]:
     async def show(request: Request) -> Response:
         lines = sorted(map(_describe, node.watchers), key=lambda line: line.path)
         return _answer(FoldersAnswer(tuple(lines), is_owner(request), os.getpid(), registry.reader is not None))

@@ -183,7 +183,9 @@ class Uploads:
             raise UsageError(f"add-from: {error}") from None
 
         def work(report: Report) -> Awaitable[list[Added]]:
-            return _listed(self._node.puller.pull(root, asked.places, options, report, insecure=asked.insecure))
+            return _listed(
+                self._node.extensions.importer().pull(root, asked.places, options, report, insecure=asked.insecure)
+            )
 
         await self._tell(answer, work)
 

@@ -7,14 +7,14 @@ loads and calls it. The group is separate from `ralnode.plugins`, so extensions 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, runtime_checkable
 
 if TYPE_CHECKING:
     from starlette.routing import Route
 
-    from ralnode.api import BlockKey, ClusterStatus, Document, Gateway, Metric, NodeApi, NodeCommand, Storage
+    from ralnode.api import BlockKey, ClusterStatus, Gateway, Metric, NodeApi, NodeCommand, Storage
     from ralnode.api.problems import Problem
     from ralnode.blocks.dag_index import DagIndex
     from ralnode.core.config.effective import Config
@@ -52,6 +52,8 @@ class NodeAccess(Protocol):
     ingest: Ingest
     file_index: FileIndex
     gateways: Sequence[Named[Gateway]]
+    watchers: list[Any]
+    """The running folder watchers. The watch plugin fills this list, and the greeting of `ralnode run` reads it."""
 
     def say(self, level: str, text: str) -> None:
         """Write a line to the log and the event log. `level` is info, warning or error."""
@@ -73,6 +75,9 @@ class NodeExtension:
     `start` or `run` ends the node.
     """
 
+    commands: ClassVar[Sequence[NodeCommand]] = ()
+    """Control commands, which take precedence over those of other plugins. Their target is the `NodeAccess`."""
+
     def __init__(self, node: NodeAccess) -> None:
         self.node = node
 
@@ -92,10 +97,6 @@ class NodeExtension:
         """Return routes for the control socket. control/streams.py streams; control/peer_user.py identifies the caller."""
         return ()
 
-    def commands(self) -> Iterable[NodeCommand]:
-        """Return control commands, which take precedence over those of other plugins. Their target is the `NodeApi`."""
-        return ()
-
     def problems(self) -> Iterable[Problem]:
         """Return problems for this node's record. The node asks every second and for every status, so do no IO."""
         return ()
@@ -108,14 +109,10 @@ class NodeExtension:
         """Return the status as this node shows it. Peers do not learn of the changes."""
         return status
 
-    def watched_paths(self) -> Iterable[Path]:
-        """Return the local folders that the extension watches, for the greeting of `ralnode run`."""
-        return ()
-
 
 @runtime_checkable
 class Importer(Protocol):
-    """An extension that fetches from outside the pool. `NodeApi.pull` and `NodeApi.download` delegate to it."""
+    """An extension that fetches from outside the pool. `NodeApi.pull` and `add --from` delegate to it."""
 
     async def pull(
         self,
@@ -129,6 +126,3 @@ class Importer(Protocol):
         size_bytes: int | None = None,
     ) -> Added:
         """Fetch the DAG below `root` into a write transaction, which the caller publishes."""
-
-    async def download(self, url: str, headers: Mapping[str, str], bytes_max: int) -> Document | None:
-        """GET a small document. Return None for 304 Not Modified."""

@@ -251,7 +251,9 @@ class Api:
         folder, name = split(path)
         options = AddOptions(name, to=folder, replaces=replace)
         return await self._publish(
-            await node.puller.pull(cid, places, options, lambda _progress: None, dialled=address, size_bytes=size_bytes)
+            await node.extensions.importer().pull(
+                cid, places, options, lambda _progress: None, dialled=address, size_bytes=size_bytes
+            )
         )
 
     async def _publish(self, added: Added) -> Mapping[str, Any]:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import cache
 from typing import Final
 
-from ralnode.api import RalnodeError, UnavailableError
+from ralnode.api import NodeCommand, RalnodeError, UnavailableError
 from ralnode.api.problems import WATCH_FAILED, Problem
 from ralnode.core.plugins.finder import OWN_DISTRIBUTION
 from ralnode.core.supervision.background import plugin_errors
@@ -32,6 +32,16 @@ def entry_points() -> list[importlib.metadata.EntryPoint]:
     return sorted(
         (each for each in points if each.dist and each.dist.name == OWN_DISTRIBUTION), key=lambda each: each.name
     )
+
+
+@cache
+def extension_commands() -> list[NodeCommand]:
+    """Return the control commands of all extensions that can be imported."""
+    commands: list[NodeCommand] = []
+    for point in entry_points():
+        with suppress(RalnodeError), plugin_errors():  # `Extensions.load` reports the failure
+            commands += point.load().commands
+    return commands
 
 
 class Extensions:

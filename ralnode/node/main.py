@@ -30,8 +30,6 @@ from ralnode.core.process.memory import freeze_gc, keep_buffers
 from ralnode.identity.disk.stalls import StartWatch
 from ralnode.node.api import new_node
 from ralnode.node.node import Node
-from ralnode_watch.registry import FolderRegistry
-from ralnode_watch.routes import folder_routes
 
 try:
     from uvloop import new_event_loop
@@ -54,7 +52,7 @@ def run_process(
 ) -> int:
     """Runs a node until it is told to stop; returns the exit code. Only for the main thread of a process of its own: it
     takes over signals and logging, and ends the process when closing takes longer than limits.STOP_SECONDS. `sources`: see
-    `FolderRegistry.start`."""
+    `NodeExtension.start`."""
     logs.set_up(config.node.log_level, environ)
     faulthandler.enable()  # systemd's watchdog ends us with SIGABRT: say where we hung
     keep_buffers()
@@ -126,15 +124,12 @@ async def _main(
     async def extras(stack: AsyncExitStack) -> None:
         nonlocal config, is_first
         config = _with_ports_of(node)
-        folders = FolderRegistry(node)
-        stack.push_async_callback(folders.close)
-        await folders.start(sources if is_first or no_sources else (), forgets_flags=no_sources)
+        await node.extensions.check_watch(node, has_sources=bool(sources))
         for extension in node.extensions:
             stack.push_async_callback(extension.close)
             await extension.start(sources if is_first or no_sources else (), no_sources=no_sources)
         receiver = FdReceiver(socket_path)
         app = control_app(node, logs.logger("control"), receiver.take)
-        app.routes.extend(folder_routes(node, folders))
         app.routes.extend(route for extension in node.extensions for route in extension.routes())
         await stack.enter_async_context(serve_control(app, socket_path))
         await stack.enter_async_context(receiver)

@@ -143,10 +143,6 @@ from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
 from ralnode.node.metrics.table import sample
 from ralnode.node.problems import ProblemReporter
-from ralnode_import.pull import Puller
-from ralnode_offsite.record import OffsiteRecord, with_offsite
-from ralnode_watch.folder import FolderWatcher
-from ralnode_watch.problems import WatchProblems
 
 T = TypeVar("T")
 
@@ -197,7 +193,6 @@ class Node:
     program_keys: ProgramKeys
     ingest: Ingest
     file_index: FileIndex
-    puller: Puller
     finder: BlockFinder
     verify_job: VerifyJob
 
@@ -222,11 +217,10 @@ class Node:
         """Set from the first reason to stop on."""
         self.reopens = False
         """It stops only to be opened again at once, by another `Node`."""
-        self.watchers: list[FolderWatcher] = []
+        self.watchers: list[Any] = []
         self.inbox, self.border, self.gc_guard = Inbox(), Border(), GcGuard()
         self.extensions = Extensions()
-        self.problems = ProblemReporter(WatchProblems(lambda: self.watchers), self.extensions.problems)
-        self.offsite = OffsiteRecord()
+        self.problems = ProblemReporter(self.extensions.problems)
         self.udp = UdpEndpoint(self.inbox)
         self.bandwidth = BandwidthLimit(config.node.bandwidth_limit) if config.node.bandwidth_limit else None
         self._environ = environ
@@ -391,7 +385,7 @@ class Node:
         reporting = Tasks(self.fail)  # ends before the watchers do, so that their last state stands
         closing("the report of problems", reporting.close, limits.TASKS_STOP_SECONDS)
         reporting.spawn("problems", self.problems.run(self.engine, self.inbox))
-        reporting.spawn("off-site copy", self.offsite.follow(self.api))
+        reporting.spawn("off-site copy", self.extensions.check_offsite(self))
         for name, extension in self.extensions.loaded.items():
             reporting.spawn(f"plugin {name}", extension.run())
 
@@ -559,7 +553,6 @@ class Node:
         self.file_index = FileIndex(self.data.path, self.data.monitor)
         before = partial(EarlierAdds, self.file_index, self.namespace_db, self.namespace.copies.whole)
         self.ingest = Ingest(self.writes, before)
-        self.puller = Puller(self.writes, [each.service for each in self.gateways])
         self.staging = Staging(self.writes, lambda root, size_bytes: self.namespace.reader.content(root, 0, size_bytes))
         contents = ContentWriter(self.namespace, self.staging, self.writes, self.trash, self.engine, clock)
         browser = Browser(self.namespace, self.policies, self.engine, self.finder, self.status)
@@ -643,7 +636,7 @@ class Node:
         )
         for extension in self.extensions:
             status = extension.amend_status(status)
-        return with_offsite(status, self.offsite.current)
+        return status
 
     def readers(self) -> Readers:
         """What this machine's configuration says, else what a user has decided for the cluster."""

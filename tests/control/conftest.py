@@ -81,12 +81,11 @@ from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.node.extensions import Extensions
 from ralnode.node.node import Node
 from ralnode.testing.content import Blocks, build_file
 from ralnode.testing.fake_identity import FakeIdentity
 from ralnode.testing.memory_storage import MemoryStorage
-from ralnode_import.pull import Puller
-from ralnode_offsite.record import OffsiteRecord
 
 LOG = logging.getLogger("test of the control socket")
 LEAVES = [b"leaf %d" % i for i in range(10)]
@@ -379,9 +378,10 @@ class ControlNode:
         self.ingest = Ingest(self.writes)
         self.config = Config(NodeOptions(name=name, group="lab", copies=2), UseOptions())
         self.data = SimpleNamespace(path=Path("/nowhere"))
-        self.puller = Puller(self.writes, [])
+        self.gateways = getattr(self, "gateways", [])
         self.api = FakeControl(self)
-        self.offsite = OffsiteRecord()
+        self.extensions = Extensions()
+        self.extensions.load(self)
         self.page = FakePage()
         self.pages = [Named("ui fake", self.page)]
         self.gateways: list[Named[Any]] = []

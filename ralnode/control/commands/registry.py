@@ -63,9 +63,8 @@ from ralnode.control.protocol.wire import VERSION, decode, decode_answer, encode
 from ralnode.core.config.parsing import parse_request, suggest
 from ralnode.core.plugins.host import PluginSet
 from ralnode.core.supervision.background import plugin_errors
+from ralnode.node.extensions import extension_commands
 from ralnode.node.node import Node
-from ralnode_offsite.handler import OffsiteParams, offsite
-from ralnode_watch.left_out_handler import LeftOutParams, left_out
 
 
 class Origin(StrEnum):
@@ -108,7 +107,6 @@ _TABLE: Final = (
     Command("log", paths.log, PathParams, from_page=True),
     Command("trash", paths.trash, PathParams, from_page=True),
     Command("damaged", paths.damaged, DamagedParams, from_page=True),
-    Command("left_out", left_out, LeftOutParams, from_page=True),
     Command("plugins", showing.plugins, from_page=True),
     Command("config", showing.config),
     Command("plan", planning.plan, from_page=True),
@@ -133,7 +131,6 @@ _TABLE: Final = (
     Command("verify", changing.verify, VerifyParams, from_page=True),
     Command("replace", departure.replace, ReplaceParams),
     Command("clock", show_or_confirm, ClockParams),
-    Command("offsite", offsite, OffsiteParams),
     Command("hint_peer", changing.hint_peer, HintParams),
     # These give out the secret: only for the owners of the machine, and "invite" and "token" for admins of its page.
     Command("invite", changing.invite, from_peer=False, from_page=True),
@@ -157,7 +154,12 @@ COMMANDS: Final[Mapping[str, Command]] = {command.name: command for command in _
 
 def all_commands(plugins: PluginSet) -> Mapping[str, Command]:
     """Return the core's commands and those that plugins add, by name."""
-    return {**{name: _of_plugin(command) for name, (_, command) in plugins.node_commands.items()}, **COMMANDS}
+    bundled = {c.name: Command(c.name, c.run, c.params, c.from_peer, c.from_page) for c in extension_commands()}
+    return {
+        **{name: _of_plugin(command) for name, (_, command) in plugins.node_commands.items()},
+        **COMMANDS,
+        **bundled,
+    }
 
 
 def _of_plugin(command: NodeCommand) -> Command:

@@ -190,9 +190,9 @@ async def test_dates_and_permissions_that_kubo_keeps_come_along(attic: Node) -> 
     script = pb.encode([], unixfs.encode_leaf(b"hello") + b"\x38\xed\x03\x42\x02\x08\x07")
     run_me = Made(cid.make(cid.DAG_PB, script), {cid.make(cid.DAG_PB, script): script}, b"hello")
     trip = folder_of({"run-me": run_me})
-    attic.puller = Puller(attic.writes, [MemorySource(trip.blocks)])
+    puller = Puller(attic.writes, [MemorySource(trip.blocks)])
     for root, name in ((run_me.root, "run-me"), (trip.root, "trip")):
-        await attic.publish(await attic.puller.pull(root, ["ipfs"], AddOptions(name), lambda _progress: None))
+        await attic.publish(await puller.pull(root, ["ipfs"], AddOptions(name), lambda _progress: None))
     for path in ("run-me", "trip/run-me"):
         found = await attic.namespace.reader.open(path)
         assert (found.mtime_ms, found.is_executable) == (7000, True)

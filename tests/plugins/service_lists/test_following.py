@@ -61,7 +61,7 @@ class World:
         return self.home.node("attic")
 
     def connect(self, node: Node) -> Node:
-        node.puller = Puller(node.writes, [self.others])
+        node.extensions.importer().pull = Puller(node.writes, [self.others]).pull
         return node
 
     async def follow(self, node: Node, **options: Any) -> None:

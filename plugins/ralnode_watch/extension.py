@@ -1,0 +1,37 @@
+"""Connects watching to the node: starts the watchers, and offers their routes, their command and their problems."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from starlette.routing import Route
+
+from ralnode.api import NodeCommand
+from ralnode.api.problems import Problem
+from ralnode.internal.extension import NodeAccess, NodeExtension
+from ralnode_watch.left_out_handler import LeftOutParams, left_out
+from ralnode_watch.problems import WatchProblems
+from ralnode_watch.registry import FolderRegistry
+from ralnode_watch.routes import folder_routes
+
+
+class WatchExtension(NodeExtension):
+    commands = (NodeCommand("left_out", left_out, LeftOutParams, from_peer=True, from_page=True),)
+
+    def __init__(self, node: NodeAccess) -> None:
+        super().__init__(node)
+        self._registry = FolderRegistry(node)
+        self._problems = WatchProblems(lambda: node.watchers)
+
+    async def start(self, sources: Sequence[Path], *, no_sources: bool) -> None:
+        await self._registry.start(sources, forgets_flags=no_sources)
+
+    async def close(self) -> None:
+        await self._registry.close()
+
+    def routes(self) -> Iterable[Route]:
+        return folder_routes(self.node, self._registry)
+
+    def problems(self) -> Iterable[Problem]:
+        return self._problems()
