@@ -58,9 +58,9 @@ from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.peer_sync import is_request
 from ralnode.namespace.write.add_rules import NewFile, Place, add
 from ralnode.namespace.write.batch import WriteBatch
+from ralnode.node.download import download
 from ralnode.node.extensions import RESERVED_COMMANDS
 from ralnode.node.node import Node
-from ralnode_import.pull.download import download
 
 _ORDERED_ON_PURPOSE_KEYS: Final = 8
 """So many keys of a file are in order once in 40,320 times."""

@@ -8,8 +8,8 @@ import pytest
 
 from ralnode.api import UnavailableError
 from ralnode.api.httpaddress import GatewayAddress
+from ralnode.internal.http_client import BlockingClient
 from ralnode_doctor.service import judge_filter
-from ralnode_import.pull.client import BlockingClient
 
 LIFT = "sudo systemctl set-property ralnode@disk-2 IPAddressAllow=any"
 

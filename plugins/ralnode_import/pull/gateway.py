@@ -1,4 +1,4 @@
-"""This module adapts the blocking HTTP client (client.py) to the asynchronous `BlockClient` interface that a pull uses,
+"""This module adapts the blocking HTTP client (internal/http_client.py) to the asynchronous `BlockClient` interface that a pull uses,
 by running its calls in a pool of threads.
 """
 
@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 
 from ralnode.api import BlockKey, PeerError
 from ralnode.api.limits import MIB
-from ralnode_import.pull.client import BlockingClient, NoCarError
+from ralnode.internal.http_client import BlockingClient, NoCarError
 
 THREADS: Final = 8
 """The number of concurrent requests. Each fetches one block, so they hold at most 16 MiB."""

@@ -15,7 +15,7 @@ from ralnode.dag import cid as cids
 from ralnode.files.ingest import Added, AddOptions
 from ralnode.files.ingest.model import Report
 from ralnode.files.write.transaction import WritePath
-from ralnode_import.pull.client import GATEWAY, KUBO_RPC, BlockingClient
+from ralnode.internal.http_client import GATEWAY, KUBO_RPC, BlockingClient
 from ralnode_import.pull.gateway import GatewayClient
 from ralnode_import.pull.pull import Pull
 

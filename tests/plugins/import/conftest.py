@@ -21,8 +21,8 @@ from ralnode.api.httpaddress import GatewayAddress
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.dag import cid as cids
 from ralnode.files.ingest import AddOptions, Progress
+from ralnode.internal.http_client import BlockingClient
 from ralnode.testing.memory_storage import MemoryStorage
-from ralnode_import.pull.client import BlockingClient
 from ralnode_import.pull.gateway import GatewayClient
 from ralnode_import.pull.pull import Pull
 

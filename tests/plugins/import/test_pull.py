@@ -29,8 +29,8 @@ from ralnode.dag.pb import Link
 from ralnode.dag.profile import choose
 from ralnode.dag.unixfs import Kind
 from ralnode.files.ingest.model import DIRECTORY
+from ralnode.internal.http_client import TRIES_MAX, BlockingClient
 from ralnode.namespace.write.add_rules import Place
-from ralnode_import.pull.client import TRIES_MAX, BlockingClient
 
 
 def node_of(kind: Kind, links: list[tuple[bytes, bytes, int]], sizes: list[int] | None = None) -> tuple[bytes, bytes]:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from ralnode.api import LocalError, PeerError, UnavailableError, UsageError
-from ralnode_import.pull.download import download
+from ralnode.node.download import download
 from ralnode_service_lists import listfile
 from ralnode_service_lists.listfile import FileList, Listed, decode, encode
 from ralnode_service_lists.reader import ListReader

@@ -1,5 +1,5 @@
 """This module is a blocking HTTP client that fetches blocks and CAR streams from a trustless IPFS gateway or Kubo's
-RPC, and small documents from any web server. gateway.py and download.py call it in threads, each request on its own
+RPC, and small documents from any web server. gateway.py and node/download.py call it in threads, each request on its own
 connection.
 
 It sends no cookies, and sends credentials only to the origin that they were given for. Sizes, redirects, retries, the

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from ralnode.api import Document
 from ralnode.api.httpaddress import GatewayAddress
-from ralnode_import.pull.client import DOCUMENTS, BlockingClient
+from ralnode.internal.http_client import DOCUMENTS, BlockingClient
 
 
 async def download(url: str, headers: Mapping[str, str], bytes_max: int) -> Document | None:
