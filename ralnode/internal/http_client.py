@@ -1,5 +1,5 @@
 """This module is a blocking HTTP client that fetches blocks and CAR streams from a trustless IPFS gateway or Kubo's
-RPC, and small documents from any web server. gateway.py and node/download.py call it in threads, each request on its own
+RPC, and small documents from any web server. Pulls and `NodeApi.download` call it in threads, each request on its own
 connection.
 
 It sends no cookies, and sends credentials only to the origin that they were given for. Sizes, redirects, retries, the
@@ -52,9 +52,7 @@ _NOT_THERE: Final = (404, 410, 451)
 
 
 class BlockingClient:
-    """A thread-safe client of one server, which reuses idle connections. `GatewayClient` wraps it for the event
-    loop.
-    """
+    """A thread-safe client of one server, which reuses idle connections."""
 
     def __init__(
         self,

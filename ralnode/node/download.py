@@ -1,4 +1,6 @@
-"""Fetches a small document over HTTP for a plugin, with the client that pulls use."""
+"""This module implements `NodeApi.download`, which fetches a small document over HTTP for a plugin, such as a list that
+is followed. It runs the blocking client of internal/http_client.py in a thread.
+"""
 
 from __future__ import annotations
 
