@@ -148,6 +148,7 @@ def test_two_of_three_die_then_are_forgotten_and_replaced(pool: Pool) -> None:
     assert attic.cli.ok("ls", "--damaged").out.count("no known machine has the missing part") == len(lost)
 
 
+@pytest.mark.needs_plugin("import")
 def test_two_of_four_die_and_everything_else_is_saved(pool: Pool) -> None:
     pool.join("attic", "bedroom", "cellar", "garage", grace="10m")
     small = {f"home/small/{number}": 1000 for number in range(400)}

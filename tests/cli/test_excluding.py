@@ -17,7 +17,7 @@ def _home(tmp_path, monkeypatch):
     (tmp_path / "app/app").mkdir(parents=True)
 
 
-@pytest.mark.parametrize("command", ["cid", "watch add"])
+@pytest.mark.parametrize("command", ["cid", pytest.param("watch add", marks=pytest.mark.needs_plugin("watch"))])
 @pytest.mark.parametrize("pattern", ["./build", "code/build/", "./code/build", "~/code/build", "{}/code/build"])
 def test_a_shell_path_is_refused_with_the_pattern_to_write(command, pattern, tmp_path, capsys):
     assert main(["--socket", "none", *command.split(), "code", "--exclude", pattern.format(tmp_path)]) == 64

@@ -90,6 +90,7 @@ def test_a_long_list_is_whole_and_may_be_left_early(node: NodeProcess) -> None:
         assert (process.stderr.read(), process.wait()) == ("", 141)
 
 
+@pytest.mark.needs_plugin("import")
 def test_a_folder_that_came_by_its_cid_is_named_as_left_out(node: NodeProcess, then: str) -> None:
     node.cli.ok("export", "trip/b", "-o", "b.car")
     node.cli.ok("import", "b.car", "--name", "fixed")

@@ -118,6 +118,7 @@ def test_what_the_first_run_prints_is_enough_to_sign_in_and_to_join_a_second_mac
 
 
 @pytest.mark.slow
+@pytest.mark.needs_plugin("watch")
 def test_the_watched_folder_is_remembered_until_it_is_to_be_forgotten(cli: Cli, machines: list[Path]) -> None:
     photos = machines[1] / "photos"
     photos.mkdir()

@@ -17,10 +17,26 @@ def test_run_refuses_a_path_that_names_no_folder(flag: str, text: str, message: 
         typer.main.get_command(app).make_context("run", [flag, text])
 
 
-FOLDER_LINES = ["backup --data", "restore x --data", "move-data x", "watch add"]
+FOLDER_LINES = [
+    "backup --data",
+    "restore x --data",
+    "move-data x",
+    pytest.param("watch add", marks=pytest.mark.needs_plugin("watch")),
+]
 
 
-@pytest.mark.parametrize("line", [*FOLDER_LINES, "add", "add --move", "cid", "get x -o", "export x -o", "import"])
+@pytest.mark.parametrize(
+    "line",
+    [
+        *FOLDER_LINES,
+        "add",
+        "add --move",
+        "cid",
+        "get x -o",
+        pytest.param("export x -o", marks=pytest.mark.needs_plugin("import")),
+        pytest.param("import", marks=pytest.mark.needs_plugin("import")),
+    ],
+)
 def test_an_empty_path_is_not_the_working_directory(line, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     assert main(["--socket", "none", *line.split(), ""]) != 0

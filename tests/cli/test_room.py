@@ -39,6 +39,7 @@ def run(small, monkeypatch, capsys):
         run("rm", "--now", "--yes", entry["name"])
 
 
+@pytest.mark.needs_plugin("import")
 def test_a_changed_image_is_stored_and_a_new_one_is_refused_with_the_exact_shortage(run, tmp_path):
     image, data = tmp_path / "image", bytearray(os.urandom(16 * MIB))
     image.write_bytes(data)

@@ -169,6 +169,7 @@ def test_get_restores_names_and_link_targets_of_any_bytes(here: Cli) -> None:
     assert found == {name: ascii(name) for name in odd} | {"link": ascii(odd[0])}
 
 
+@pytest.mark.needs_plugin("import")
 def test_commands_find_a_name_by_its_other_spelling(here: Cli) -> None:
     stored, typed = "Ko\u0308ln", "K\xf6ln"
     (here.home / stored).mkdir()
@@ -248,6 +249,7 @@ def test_an_interrupted_add_goes_on_where_it_stopped(here: Cli, node: NodeProces
     here.ok("rm", "--now", "--yes", "big")
 
 
+@pytest.mark.needs_plugin("import")
 def test_a_folder_survives_as_a_car_file(here: Cli) -> None:
     top = tree(here.home / "box", "box")
     here.ok("add", "box")
@@ -271,6 +273,7 @@ def test_a_car_file_goes_through_a_pipe(here: Cli) -> None:
     assert json.loads(done.stdout)["path"] == "piped-again"
 
 
+@pytest.mark.needs_plugin("import")
 def test_a_damaged_car_file_is_refused_before_anything_is_sent(here: Cli) -> None:
     (here.home / "f").write_bytes(Random("damaged").randbytes(300_000))
     here.ok("add", "f", "--name", "to-damage")

@@ -445,6 +445,7 @@ async def bring(client: NodeClient, car: bytes, **params: Any) -> list[dict[str,
     return [line["result"] for line in lines if "result" in line]
 
 
+@pytest.mark.needs_plugin("import")
 async def test_what_is_exported_can_be_imported_elsewhere(
     client: NodeClient, node: ControlNode, tmp_path: Path
 ) -> None:
@@ -462,6 +463,7 @@ async def test_what_is_exported_can_be_imported_elsewhere(
     assert found["deep/er/large"] == (tmp_path / "t/deep/er/large").read_bytes()
 
 
+@pytest.mark.needs_plugin("import")
 async def test_each_root_of_a_car_becomes_a_source(client: NodeClient, node: ControlNode) -> None:
     one, two = cid.make(cid.RAW, b"one"), cid.make(cid.RAW, b"two")
     car = encode_header([one, two]) + encode_section(one, b"one") + encode_section(two, b"two")
@@ -522,6 +524,7 @@ def bad_cars() -> dict[str, bytes]:
 
 
 @pytest.mark.parametrize("name", list(bad_cars()))
+@pytest.mark.needs_plugin("import")
 async def test_a_bad_car_is_refused_and_publishes_nothing(
     client: NodeClient, node: ControlNode, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -534,6 +537,7 @@ async def test_a_bad_car_is_refused_and_publishes_nothing(
 
 
 @pytest.mark.usefixtures("no_wait_for_room")
+@pytest.mark.needs_plugin("import")
 async def test_a_car_that_does_not_fit_is_refused_before_anything_is_stored(
     client: NodeClient, node: ControlNode
 ) -> None:
@@ -543,6 +547,7 @@ async def test_a_car_that_does_not_fit_is_refused_before_anything_is_stored(
     assert node.storage.usage() == before
 
 
+@pytest.mark.needs_plugin("import")
 async def test_exporting_what_is_out_of_reach_ends_with_the_reason(
     client: NodeClient, node: ControlNode, tmp_path: Path
 ) -> None:
@@ -554,6 +559,7 @@ async def test_exporting_what_is_out_of_reach_ends_with_the_reason(
         await car_of(client, "t")
 
 
+@pytest.mark.needs_plugin("import")
 async def test_a_single_block_can_be_exported_by_its_cid(client: NodeClient, node: ControlNode) -> None:
     await node.storage.put([Block(cid.make(cid.RAW, b"alone"), b"alone")])
     alone = cid.make(cid.RAW, b"alone")
@@ -570,6 +576,7 @@ WHOLE = sorted(
 
 
 @pytest.mark.parametrize("name", WHOLE)
+@pytest.mark.needs_plugin("import")
 async def test_cars_of_other_tools_come_back_byte_for_byte(client: NodeClient, node: ControlNode, name: str) -> None:
     node.storage.capacity_bytes = 10**8
     data = (FIXTURES / name).read_bytes()
@@ -577,6 +584,7 @@ async def test_cars_of_other_tools_come_back_byte_for_byte(client: NodeClient, n
     assert await car_of(client, result["root"]) == data
 
 
+@pytest.mark.needs_plugin("import")
 async def test_a_carv2_brings_what_its_carv1_would(client: NodeClient, node: ControlNode) -> None:
     inner = (FIXTURES / "subdir-with-two-single-block-files.car").read_bytes()
     head = bytes.fromhex("0aa16776657273696f6e02") + bytes(16)
@@ -587,6 +595,7 @@ async def test_a_carv2_brings_what_its_carv1_would(client: NodeClient, node: Con
     assert await car_of(client, results[0]["root"]) == inner
 
 
+@pytest.mark.needs_plugin("import")
 async def test_everything_goes_into_one_car(client: NodeClient, node: ControlNode) -> None:
     await off_loop(lambda: client.command("rm", {"path": "book"}))  # it is in a file that is not there
     one, two = cid.make(cid.RAW, b"first"), cid.make(cid.RAW, b"second")

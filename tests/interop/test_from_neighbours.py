@@ -70,6 +70,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
         yield Home(lan, tmp_path_factory.mktemp("lan"))
 
 
+@pytest.mark.needs_plugin("import")
 def test_a_folder_is_fetched_from_the_address_that_ipfs_id_prints(home: Home) -> None:
     cid = home.add_to_kubo("trip", 10)
     addresses = json.loads(home.kubo("id"))["Addresses"]

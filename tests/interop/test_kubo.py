@@ -132,6 +132,7 @@ def test_what_kubo_exports_we_import(kubo: Kubo, pool: Pool, tmp_path: Path) -> 
     assert files_of(tmp_path / "back") == files_of(folder)
 
 
+@pytest.mark.needs_plugin("import")
 def test_our_node_pulls_from_kubos_gateway(kubo: Kubo, pool: Pool, tmp_path: Path) -> None:
     (tmp_path / "report").write_bytes(Random(5).randbytes(5_000_000))
     root = kubo("add", "--quieter", tmp_path / "report").strip()
@@ -140,6 +141,7 @@ def test_our_node_pulls_from_kubos_gateway(kubo: Kubo, pool: Pool, tmp_path: Pat
     assert (tmp_path / "back").read_bytes() == (tmp_path / "report").read_bytes()
 
 
+@pytest.mark.needs_plugin("import")
 def test_everything_of_a_kubo_comes_over(ipfs: Path, tmp_path: Path) -> None:
     """Its MFS with a folder of which a block is missing, pins with and without names, and what is no file."""
     folder = tmp_path / "trip"

@@ -109,6 +109,7 @@ def test_the_dht_of_the_network_names_the_nodes(home: Home) -> None:
     assert len(providers) >= len(NODES)
 
 
+@pytest.mark.needs_plugin("import")
 def test_a_node_reads_from_whoever_has_it_on_the_network(home: Home) -> None:
     content = random.Random(2).randbytes(3_000_000)
     (home.folder / "notes").write_bytes(content)

@@ -30,6 +30,7 @@ def is_dialled_by_us(kubo: StockKubo) -> bool:
     return any("/10.77.0.1/" in line and not line.endswith("outbound") for line in lines)
 
 
+@pytest.mark.needs_plugin("import")
 def test_a_kubo_that_has_never_met_us_finds_a_file_and_we_find_its(tmp_path: Path) -> None:
     program = tool("ipfs")
     try:

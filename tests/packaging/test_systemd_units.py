@@ -15,7 +15,6 @@ from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
 from ralnode.identity.join_source import CREDENTIAL
 from ralnode.internal.layout import Layout
 from ralnode_service_notify.relay import RELAY_VARIABLE
-from ralnode_watch.reader.client import GRANTS_VARIABLE, SOCKET_VARIABLE
 
 UNITS = Path(__file__).parents[2] / "systemd"
 SERVICES = ("ralnode.service", "ralnode@.service")
@@ -133,7 +132,10 @@ def test_the_relay_is_where_the_nodes_look_and_is_as_closed_as_they_are(tmp_path
 
 
 @needs_analyze
+@pytest.mark.needs_plugin("watch")
 def test_the_reader_is_where_the_nodes_look_and_has_no_network(tmp_path: Path) -> None:
+    from ralnode_watch.reader.client import GRANTS_VARIABLE, SOCKET_VARIABLE  # noqa: PLC0415 - the plugin may be absent
+
     layout, names = Layout(), ("ralnode-reader.service", "ralnode-reader.socket", "ralnode-watch-upgrade.service")
     grants = str(layout.reader_grants(layout.config)).replace("ralnode.", "%N.")
     environment = f"Environment={SOCKET_VARIABLE}={layout.reader_socket} {GRANTS_VARIABLE}={grants}"

@@ -72,6 +72,7 @@ def test_a_folder_comes_back_with_its_permissions_odd_names_and_trash(upgraded):
     assert (out / "empty").is_dir()
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_watched_folder_resumes_with_its_excludes_and_adds_nothing_twice(upgraded):
     machine, recorded = upgraded
     camera = machine.folder / "camera"

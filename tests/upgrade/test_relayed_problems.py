@@ -10,6 +10,7 @@ from ralnode.api.left_out import explain_failure
 
 
 @pytest.mark.release
+@pytest.mark.needs_plugin("watch")
 def test_problems_reach_a_new_machine_through_an_old_one():
     with Pool() as pool:
         old, laptop, attic = map(pool.machine, ("old", "laptop", "attic"))

@@ -28,7 +28,6 @@ from ralnode.files.ingest import AddOptions
 from ralnode.files.ingest.publish import added_by_root
 from ralnode.namespace.write.add_rules import machine_mark
 from ralnode.node.node import Node
-from ralnode_import.pull import Puller
 
 SIZE_BYTES = 3_000_000
 
@@ -185,7 +184,10 @@ async def test_a_folder_with_files_that_have_no_blocks_stays_as_it_came(attic: N
     assert await whole(attic, "came/a.txt") == b"hello"
 
 
+@pytest.mark.needs_plugin("import")
 async def test_dates_and_permissions_that_kubo_keeps_come_along(attic: Node) -> None:
+    from ralnode_import.pull import Puller  # noqa: PLC0415 - the plugin may be absent
+
     """`ipfs add --preserve-mtime --preserve-mode`."""
     script = pb.encode([], unixfs.encode_leaf(b"hello") + b"\x38\xed\x03\x42\x02\x08\x07")
     run_me = Made(cid.make(cid.DAG_PB, script), {cid.make(cid.DAG_PB, script): script}, b"hello")

@@ -6,7 +6,7 @@ import os
 import tarfile
 
 import pytest
-from watch_lab import watch_lab
+from home_nodes import Home
 
 from ralnode.api import Facts, PeerError
 from ralnode.cli.download_writer import unpack
@@ -27,19 +27,29 @@ FRAMES = [
 ]
 
 
-@pytest.fixture(params=["watch", "add"])
+def make_files(top):
+    for name in ("d/key", "d/plain", "d/ro/run"):
+        (top / name).parent.mkdir(parents=True, exist_ok=True)
+        (top / name).write_text(name)
+    (top / "d/empty").mkdir()
+    for name, mode in MODES.items():
+        (top / name).chmod(mode)
+
+
+@pytest.fixture(params=[pytest.param("watch", marks=pytest.mark.needs_plugin("watch")), "add"])
 async def node(tmp_path, request):
-    async with watch_lab(tmp_path) as lab:
-        for name in ("d/key", "d/plain", "d/ro/run"):
-            lab.write(name, name.encode())
-        (lab.path / "d/empty").mkdir()
-        for name, mode in MODES.items():
-            (lab.path / name).chmod(mode)
-        if request.param == "watch":
+    if request.param == "watch":
+        from watch_lab import watch_lab  # noqa: PLC0415 - the plugin may be absent
+
+        async with watch_lab(tmp_path) as lab:
+            make_files(lab.path)
             await lab.settle()
-        else:
-            await lab.node.publish(await lab.node.ingest.add_path(lab.path / "d", AddOptions("d")))
-        yield lab.node
+            yield lab.node
+    else:
+        async with Home(tmp_path).node("pi", "100 MB") as node:
+            make_files(tmp_path / "local")
+            await node.publish(await node.ingest.add_path(tmp_path / "local/d", AddOptions("d")))
+            yield node
 
 
 async def modes(node, reference="d"):
@@ -131,7 +141,10 @@ async def test_a_download_reaches_the_disk_with_its_modes(node, tmp_path):
     assert {name: (tmp_path / name).stat().st_mode & 0o777 for name in unusual} == unusual
 
 
+@pytest.mark.needs_plugin("watch")
 async def test_log_tells_new_permissions_from_new_content(tmp_path):
+    from watch_lab import watch_lab  # noqa: PLC0415 - the plugin may be absent
+
     async with watch_lab(tmp_path) as lab:
         for data, mode in ((b"one", 0o644), (None, 0o600), (b"other", 0o640)):
             if data:

@@ -15,7 +15,7 @@ from made_dags import Made, file_of, folder_of
 from ralnode.dag import cid as cids
 from ralnode.dag import pb
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.needs_plugin("import")]
 
 
 class FakeKubo:

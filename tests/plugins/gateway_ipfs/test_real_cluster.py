@@ -190,6 +190,7 @@ async def test_the_cid_of_a_folder_works_on_every_node_and_when_it_was_evicted(t
             assert await a.storage.delete(blocks) == 2
 
 
+@pytest.mark.needs_plugin("import")
 async def test_a_folder_that_came_by_its_cid_becomes_files_when_somebody_writes_into_it(tmp_path: Path) -> None:
     (tmp_path / "photos/in").mkdir(parents=True)
     (tmp_path / "photos/in/a.txt").write_text("hello")

@@ -20,6 +20,8 @@ from ralnode_service_lists import follower
 from ralnode_service_lists.listfile import Listed, encode
 from ralnode_service_lists.model import ListStatus
 
+pytestmark = pytest.mark.needs_plugin("import")
+
 STATE = b"node/lists/"
 """Where 636bb0d keeps what each list has fetched."""
 
