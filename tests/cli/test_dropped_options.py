@@ -30,7 +30,7 @@ def without_a_node(tmp_path, monkeypatch):
         ("key list --scope read", "--scope"),
         ("key remove guest --folder one", "--folder"),
         ("--node attic drain --node cellar", "--node"),
-        ("watch add a --to one --to two", "--to"),
+        pytest.param("watch add a --to one --to two", "--to", marks=pytest.mark.needs_plugin("watch")),
         ("verify --pause --resume", "--resume"),
         ("verify --resume --limit 1MB", "--limit"),
         ("drain --undo --state", "--state"),

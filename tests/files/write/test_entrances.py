@@ -17,6 +17,7 @@ from entrances import ENTRANCES, BrokenOffError, Entrances
 from home_nodes import Home, until
 from interop_pool import free_port
 from releases import Pool, wait_for
+from removed_plugins import ABSENT
 
 from ralnode.api import RalnodeError, StorageFullError, UnavailableError
 from ralnode.cli.client import NodeClient
@@ -26,13 +27,14 @@ from ralnode.control.server import serve_control
 from ralnode.core.process.logs import logger
 from ralnode.dag.tar import write_tar
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode_watch.registry import FolderRegistry
 
 pytestmark = pytest.mark.slow
 MB = 1_000_000
 REFUSALS = (RalnodeError, AssertionError)
 """`Entrances` raises the second for an HTTP status that is neither 503 nor 507."""
 GATEWAY_PORTS = "[gateway.s3]\nport = {s3}\n[gateway.webdav]\nport = {webdav}"
+PLUGINS = {"watcher": ["watch"], "car": ["import"], "pull": ["import"]}
+CASES = {each: pytest.param(each, marks=[*map(pytest.mark.needs_plugin, PLUGINS.get(each, ()))]) for each in ENTRANCES}
 
 
 class SharedPool:
@@ -55,9 +57,12 @@ class SharedPool:
             ]
             app = control_app(small, logger("control"), FdReceiver(folder / "sock").take)
             await stack.enter_async_context(serve_control(app, folder / "sock"))
-            registry = FolderRegistry(small)
-            stack.push_async_callback(registry.close)
-            await registry.start([folder / "watched"])
+            if "watch" not in ABSENT:
+                from ralnode_watch.registry import FolderRegistry  # noqa: PLC0415 - the plugin may be absent
+
+                registry = FolderRegistry(small)
+                stack.push_async_callback(registry.close)
+                await registry.start([folder / "watched"])
             await until(lambda: all(node.engine.made and len(node.engine.made.holders) == 3 for node in self.nodes))
             self.doors = await asyncio.to_thread(Entrances, NodeClient([folder / "sock"]), ports, folder)
             ready.set_result(None)
@@ -79,8 +84,9 @@ def pool():
         ThreadPoolExecutor() as thread,
     ):
         patch.setattr("ralnode.engine.engine._SETTLING_SECONDS", 0.5)
-        patch.setattr("ralnode_watch.backlog.SETTLE_SECONDS", 0.05)
-        patch.setattr("ralnode_watch.folder.GATHER_SECONDS", 0.05)
+        if "watch" not in ABSENT:
+            patch.setattr("ralnode_watch.backlog.SETTLE_SECONDS", 0.05)
+            patch.setattr("ralnode_watch.folder.GATHER_SECONDS", 0.05)
         patch.setattr("ralnode.files.write.admission.ROOM_SECONDS", 0.1)
         serving = thread.submit(asyncio.run, shared.serve(Path(name), ready))
         serving.add_done_callback(lambda _: ready.done() or ready.set_exception(serving.exception()))
@@ -130,7 +136,7 @@ class Case:
         wait_for(lambda: self.pool.run(self.node.writes.admission.fits_here(free_bytes)), 20)
 
 
-@pytest.fixture(params=ENTRANCES)
+@pytest.fixture(params=CASES.values())
 def case(request, pool):
     made = Case(pool, request.param)
     yield made
@@ -243,6 +249,7 @@ def test_an_aborted_write_leaves_nothing(case, monkeypatch):
     case.assert_unchanged()
 
 
+@pytest.mark.needs_plugin("watch", "import")
 def test_a_kill_in_the_middle_of_writes_loses_nothing_and_publishes_no_half():
     with Pool() as machines, ThreadPoolExecutor(len(ENTRANCES)) as threads:
         machine = machines.machine("solo")
@@ -279,7 +286,9 @@ def test_no_entrance_writes_a_small_file_beyond_the_limit_of_blocks(case, monkey
     assert case.pool.doors.read(case.path) == case.old
 
 
-@pytest.mark.parametrize("case", [each for each in ENTRANCES if each not in ("webdav", "watcher")], indirect=True)
+@pytest.mark.parametrize(
+    "case", [CASES[each] for each in ENTRANCES if each not in ("webdav", "watcher")], indirect=True
+)
 def test_no_entrance_nests_folders_too_deep(case):
     """WebDAV and the watcher make folders one at a time, which test_checks.py covers."""
     case.path = f"{case.top}/{'a/' * 128}file"
