@@ -103,10 +103,8 @@ class Publisher:
         failures: list[LeftOut] = []
         if isinstance(refusal, StorageFullError) and len(group) > 1:
             ordered = sorted(group, key=lambda each: each.item.stamp.size_bytes)
-            failures, group = (
-                await self._store_what_fits(path, ordered[: len(group) // 2], is_small=is_small),
-                ordered[len(group) // 2 :],
-            )
+            failures = await self._store_what_fits(path, ordered[: len(group) // 2], is_small=is_small)
+            group = ordered[len(group) // 2 :]
             if all(each.reason is not Reason.REFUSED for each in failures):
                 return failures + await self._store_what_fits(path, group, is_small=is_small)
         return failures + [LeftOut(each.path, Reason.REFUSED, str(refusal)) for each in group]

@@ -182,9 +182,8 @@ class WatchSession:
             self._confirm_at = (
                 now + MOUNT_SECONDS * (1 + len(self.never_copied) / 100) if self.never_copied else float("inf")
             )
-            self._heal_at = (
-                min(self._heal_at, now) if set(self.never_copied) - set(before) else self._heal_at
-            )  # it may have a twin
+            if set(self.never_copied) - set(before):  # another file on the disk may have the same content
+                self._heal_at = min(self._heal_at, now)
             self._count()
         if now >= self._heal_at and (self._publisher.node.engine.is_listed() or now > self._heal_at + RESCAN_SECONDS):
             self.feed.dirty.update(await self._originals.invalidate_incomplete())
