@@ -72,7 +72,6 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
         StarletteRoute("/v1/list", Route(downloads.list, reads_body=False), methods=["GET"]),
         StarletteRoute("/v1/watch", Route(downloads.watch, reads_body=False), methods=["GET"]),
         StarletteRoute("/v1/export", Route(downloads.export, reads_body=False), methods=["GET"]),
-        StarletteRoute("/v1/backup", Route(downloads.backup, reads_body=False), methods=["GET"]),
         StarletteRoute("/v1/add", Route(uploads.add, reads_body=True), methods=["POST"]),
         StarletteRoute("/v1/add-offsets", Route(uploads.offsets, reads_body=True), methods=["POST"]),
         StarletteRoute("/v1/add-room", Route(uploads.room, reads_body=True), methods=["POST"]),

@@ -1,34 +1,36 @@
 """`GET /v1/read`, `/v1/list`, `/v1/watch`: files, folders and the status, streamed with bounded memory."""
 
 from __future__ import annotations
-
-import asyncio
-from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import AsyncIterator
+from collections.abc import Mapping
+from dataclasses import dataclass
+from dataclasses import replace
 from functools import partial
-
-from ralnode.api import Listed, Reading, UnavailableError, UsageError
+from ralnode.api import Listed
+from ralnode.api import Reading
+from ralnode.api import UnavailableError
+from ralnode.api import UsageError
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
 from ralnode.blocks.circuit_breaker import bulk_read
 from ralnode.control.commands.registry import run
-from ralnode.control.protocol.frames import MEDIA_TYPE, Entry, Frame, Tag
+from ralnode.control.protocol.frames import Entry
+from ralnode.control.protocol.frames import Frame
+from ralnode.control.protocol.frames import MEDIA_TYPE
+from ralnode.control.protocol.frames import Tag
 from ralnode.control.protocol.jsonable import to_jsonable
-from ralnode.control.streams import NDJSON, Answer
-from ralnode.control.tree_frames import TreeWriter, entry_of
+from ralnode.control.streams import Answer
+from ralnode.control.streams import NDJSON
+from ralnode.control.tree_frames import TreeWriter
+from ralnode.control.tree_frames import entry_of
 from ralnode.core.config.parsing import parse_query
 from ralnode.dag import cid
-from ralnode.engine.cluster.node_records import PREFIX
 from ralnode.files.tree.name_finder import line_of
-from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.rows import joined
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.node.node import Node
-from ralnode_backup.archive import pack
-from ralnode_backup.collector import Origin, collect, incomplete_names
 from ralnode_import.car_export import car_of
 
-PIECE_BYTES = 256 * 1024
 _SIZED_AT_ONCE = 500
 
 
@@ -60,11 +62,6 @@ class ExportQuery:
 @dataclass(frozen=True, slots=True)
 class WatchQuery:
     old_keys: bool = True
-
-
-@dataclass(frozen=True, slots=True)
-class Nothing:
-    pass
 
 
 class Downloads:
@@ -161,23 +158,4 @@ class Downloads:
             async with self._node.namespace.reader.fallbacks.advising(asked.ref.strip("/"), found.cid):
                 async for piece in car_of(self._node.api, roots):
                     await writer.data(piece)
-            await writer.frame(Frame(Tag.FILE_END))
-
-    async def backup(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
-        """What of this node cannot be had again, as frames of one file. Whoever may ask this can be this node afterwards: like the
-        join code it is for those who own the machine, and only on the socket."""
-        parse_query(Nothing, query, "backup")
-        node = self._node
-        if node.engine.files.is_lost and await node.namespace_db.read(lambda txn: has_gaps(txn.table)):
-            raise incomplete_names()
-        state = await node.storage.load_state(PREFIX)
-        names = await node.namespace_db.delta_for({})
-        contents = await asyncio.to_thread(collect, Origin(node.identity, node.data.path, node.config), state, names)
-        archive = await asyncio.to_thread(pack, contents)
-        node.say("info", "a backup of this node's identity and catalogue was made")
-        await answer.begin(MEDIA_TYPE)
-        async with TreeWriter(answer) as writer:
-            await writer.frame(Entry("", "file", len(archive)).encode())
-            for at in range(0, len(archive), PIECE_BYTES):
-                await writer.data(archive[at : at + PIECE_BYTES])
             await writer.frame(Frame(Tag.FILE_END))
