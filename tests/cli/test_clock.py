@@ -1,14 +1,13 @@
 """Real nodes under libfaketime: the history outlasts a wrong clock, and `ralnode clock` confirms a right one."""
 
 import time
+from importlib import import_module
 from pathlib import Path
 
 import pytest
 
 from ralnode.api import ClusterStatus
 from ralnode.cli.client import NodeClient
-from ralnode_doctor import clock as doctor
-from ralnode_doctor.finding import Level, Target
 
 FAKETIME = next((str(path) for path in Path("/usr/lib").glob("*/faketime/libfaketime.so.1")), "")
 pytestmark = [
@@ -52,6 +51,7 @@ def versions(node, path):
     return [(each["born_unix_ms"], each["ended_unix_ms"]) for each in answer["versions"]]
 
 
+@pytest.mark.needs_plugin("doctor")
 def test_a_machine_that_starts_in_1970_meets_its_peer_and_leaves_the_history_alone(new_node, clock, tmp_path):
     right = new_node("--name", "right", "--capacity", "100MB")
     wrong = new_node(
@@ -70,8 +70,9 @@ def test_a_machine_that_starts_in_1970_meets_its_peer_and_leaves_the_history_alo
     assert wrong.cli("key", "add", "early", "--scope", "view").code == 77
     assert wrong.cli("clock", "--confirm", "--yes").code == 77
     client = NodeClient([wrong.socket])
-    findings = doctor.check(Target(None, client, client.ask(ClusterStatus, "status", {})))
-    assert any(each.level is Level.BAD and "This machine's clock" in each.found for each in findings)
+    doctor, finding = import_module("ralnode_doctor.clock"), import_module("ralnode_doctor.finding")
+    findings = doctor.check(finding.Target(None, client, client.ask(ClusterStatus, "status", {})))
+    assert any(each.level is finding.Level.BAD and "This machine's clock" in each.found for each in findings)
     clock.set(0)
     wrong.wait_for(lambda: wrong.ask("clock")["state"] != "wrong")
     assert versions(right, "film") == versions(wrong, "film") == history

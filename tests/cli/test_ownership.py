@@ -3,6 +3,7 @@
 import errno
 import os
 import tempfile
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,6 @@ import pytest
 from ralnode.cli.download_writer import unpack
 from ralnode.cli.main import main
 from ralnode.control.protocol.frames import Entry, Frame, Tag
-from ralnode_backup import command
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
@@ -107,15 +107,17 @@ def test_a_file_system_without_owners_gets_the_file_and_a_warning(home, monkeypa
     assert owners(home / "new") == {ROOT} and "cannot give" in capsys.readouterr().err
 
 
+@pytest.mark.needs_plugin("backup")
 def test_a_backup_never_goes_to_a_third_user_whose_file_it_replaces(home):
     (home / "backup.tar").touch()
     os.chown(home / "backup.tar", *OTHER)
-    command._write(home / "backup.tar", b"secret", force=True)
+    import_module("ralnode_backup.command")._write(home / "backup.tar", b"secret", force=True)
     assert owners(home / "backup.tar") == {ROOT}
 
 
+@pytest.mark.needs_plugin("backup")
 def test_the_other_commands_that_write_files_give_them_to_the_caller(home):
-    command._write(home / "backup.tar", b"secret", force=False)
+    import_module("ralnode_backup.command")._write(home / "backup.tar", b"secret", force=False)
     assert main(["plugins", "new", "planner", "mine", "--into", "my/plugins"]) == 0
     assert main(["sources", "generate", "my/plugins"]) == 0
     assert main(["plan", "simulate", "--nodes", "1TB*3", "--blocks", "300", "--out", "plans.svg"]) == 0

@@ -11,6 +11,8 @@ from ralnode.engine.blockmap.block_rows import COPY
 from ralnode_backup.collector import Origin, collect
 from ralnode_backup.restore import restore
 
+pytestmark = pytest.mark.needs_plugin("backup")
+
 
 async def test_nothing_deleted_comes_back_and_nothing_added_since_is_lost(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
