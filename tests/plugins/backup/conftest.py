@@ -1,4 +1,3 @@
-"""The fixtures that start nodes as processes."""
+"""Fixtures that run the command line as a process."""
 
-from cli_process import new_node as new_node
-from cli_process import program as program
+from cli_process import cli, new_node, node, program  # noqa: F401
