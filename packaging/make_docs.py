@@ -25,7 +25,7 @@ import typer
 
 from ralnode import __version__
 from ralnode.cli.arguments import hoist
-from ralnode.cli.main import COMPLETION_VARIABLE, build
+from ralnode.cli.assembly import COMPLETION_VARIABLE, build
 from ralnode.core.plugins.finder import Where
 from ralnode.core.plugins.host import load
 

@@ -19,7 +19,8 @@ from interop_recipes import DOCS, filled, recipe
 from releases import ROOT, Pool, wait_for, write_tree
 
 from ralnode.cli.arguments import hoist
-from ralnode.cli.main import build, main
+from ralnode.cli.assembly import build
+from ralnode.cli.main import main
 from ralnode.cliapi import CLUSTER
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.plugins.finder import Where

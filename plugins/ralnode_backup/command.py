@@ -68,9 +68,7 @@ def command(
         typer.Option(metavar="FOLDER", parser=local_path, help="Data folder of a node that is not running."),
     ] = None,
 ) -> None:
-    """Back up this node's identity and settings.
-
-    One small file with its identity, the pool's secret, the list of files and the configuration. Your files themselves are not
+    """One small file with its identity, the pool's secret, the list of files and the configuration. Your files themselves are not
     in it: the other machines have copies. Keep it as safe as a password, or encrypt it: with it anyone can pose as this node.
 
     \b

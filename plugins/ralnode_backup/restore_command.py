@@ -48,9 +48,7 @@ def command(
         Path | None, typer.Option(metavar="FILE", parser=file_path, help="File with the passphrase on its first line.")
     ] = None,
 ) -> None:
-    """Restore a node from its backup.
-
-    The new machine takes the old one's place in the pool, and fetches its blocks from the others once it runs. Never
+    """The new machine takes the old one's place in the pool, and fetches its blocks from the others once it runs. Never
     start the old machine's node again: two nodes with the same identity confuse the pool.
 
     \b

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 from rich.text import Text
 
-from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableError
+from ralnode.api import NotFoundError, RalnodeError, RefusedError, UnavailableError, UsageError
+from ralnode.cli import secret_arguments
 from ralnode.cliapi.content import AddedAnswer, Imported, Job, Pulls
 from ralnode.cliapi.node import NodeClient, node_client
 from ralnode.cliapi.terminal import Meter, clean, count, show
@@ -33,12 +34,27 @@ class KuboReport:
         return [item for item in self.items if item.state == "failed"]
 
 
-def import_from_kubo(ctx: typer.Context, url: str, params: Mapping[str, Any]) -> None:
-    """Import all files and pins of the Kubo at `url` and print the report. `params`: the other options of `import`."""
-    report = take_over(ctx, node_client(ctx), Kubo.at(url), params)
+def import_from_kubo(
+    ctx: typer.Context,
+    params: Mapping[str, Any],
+    *,
+    kubo: Annotated[
+        str, typer.Option("--from-kubo", metavar="URL", help="Take over all files and pins of this Kubo (ipfs).")
+    ] = "",
+) -> KuboReport | None:
+    """Import all files and pins of a Kubo, and print and return the report; return None without `--from-kubo`.
+
+    `params` holds the other options of `ralnode import`.
+    """
+    if not kubo:
+        return None
+    if ctx.params["file"] is not None or ctx.params["name"]:
+        raise UsageError("--from-kubo takes everything under its own name; leave FILE.car and --name out")
+    report = take_over(ctx, node_client(ctx), Kubo.at(secret_arguments.taken(kubo)), params)
     show(ctx, report, format_taken)
     if report.failed:
         raise typer.Exit(1)
+    return report
 
 
 def take_over(ctx: typer.Context, client: NodeClient, kubo: Kubo, params: Mapping[str, Any]) -> KuboReport:

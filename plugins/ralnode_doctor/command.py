@@ -38,9 +38,7 @@ def command(
     ctx: typer.Context,
     strict: Annotated[bool, typer.Option("--strict", help="Exit with code 2 if there are warnings.")] = False,
 ) -> None:
-    """Check this machine for problems and suggest fixes.
-
-    Checks plugins, disk, ports, clock and the connection to the other machines, with or without a running node. Also lists
+    """Checks plugins, disk, ports, clock and the connection to the other machines, with or without a running node. Also lists
     every setting and where it comes from. Exits with code 1 if it finds an error.
 
     \b

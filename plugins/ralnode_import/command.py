@@ -19,8 +19,8 @@ from ralnode.cli.context import node_client
 from ralnode.cli.destination_options import Copies, Name, Priority, Replace, To, placed
 from ralnode.cli.lazy import load
 from ralnode.cli.path_arguments import file_path
+from ralnode.cli.plugin_options import PluginOptions
 from ralnode.cli.progress import Meter, results
-from ralnode.cli.secret_arguments import taken
 from ralnode.cli.upload import fits_unmeasured
 from ralnode.compat.cli.output import show_added
 from ralnode.control.protocol.answers import AddedAnswer
@@ -39,18 +39,14 @@ def command(
             metavar="FILE.car", parser=file_path, help="A CAR file; - is standard input.", show_default=False
         ),
     ] = None,
-    kubo: Annotated[
-        str, typer.Option("--from-kubo", metavar="URL", help="Take over all files and pins of this Kubo (ipfs).")
-    ] = "",
+    plugin_options: PluginOptions,
     name: Name = "",
     to: To = "",
     replace: Replace = False,
     copies: Copies = None,
     priority: Priority = None,
 ) -> None:
-    """Add the contents of a CAR file, or everything that a Kubo has.
-
-    Reads CAR files of versions 1 and 2, from any IPFS tool. The whole file is checked before anything is added. Each root in it
+    """Reads CAR files of versions 1 and 2, from any IPFS tool. The whole file is checked before anything is added. Each root in it
     becomes a file or folder of its own.
 
     With --from-kubo it copies the files and pins of a running Kubo on this machine into the folder from-kubo, and says what it could not
@@ -64,10 +60,7 @@ def command(
       ralnode import --from-kubo http://127.0.0.1:5001
     """
     client, params = node_client(ctx), placed(name, to, copies, priority, replace=replace)
-    if kubo:
-        if file is not None or name:
-            raise UsageError("--from-kubo takes everything under its own name; leave FILE.car and --name out")
-        load("ralnode.cli.plugin_commands", "load_target")("import.from-kubo")(ctx, taken(kubo), params)
+    if plugin_options(params):
         return
     if file is None:
         raise UsageError("which file? ralnode import FILE.car, or --from-kubo http://127.0.0.1:5001")

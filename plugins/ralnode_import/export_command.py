@@ -57,9 +57,7 @@ def command(
     force: Annotated[bool, typer.Option("--force", "-f", help="Overwrite an existing file.")] = False,
     everything: Annotated[bool, typer.Option("--all", help="Export everything into one CAR file.")] = False,
 ) -> None:
-    """Export a file or folder, or everything, as a CAR file.
-
-    IPFS tools can read it (`ipfs dag import`), and so can `ralnode import`. Each block is checked against its hash. CAR files
+    """IPFS tools can read it (`ipfs dag import`), and so can `ralnode import`. Each block is checked against its hash. CAR files
     have no dates and no older versions. The export fails if any file cannot be read; `ralnode get` saves the others.
 
     \b

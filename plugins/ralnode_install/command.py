@@ -57,9 +57,7 @@ def command(
     new_node: Annotated[bool, typer.Option("--new-node", help="Carry no node over; start an empty one.")] = False,
     postinst: Annotated[bool, typer.Option("--postinst", hidden=True, help="For the Debian package.")] = False,
 ) -> None:
-    """Install this executable as a system service.
-
-    Copies it to /opt/ralnode and creates the user ralnode, systemd units, the command in /usr/local/bin, a commented
+    """Copies it to /opt/ralnode and creates the user ralnode, systemd units, the command in /usr/local/bin, a commented
     configuration file, a man page and shell completions. The node that you have run so far becomes the service; stop it
     first. Run this again after changing data_dir, to move the node, or sources_dir. With the Debian package it does only
     that. Run it from a newer executable to upgrade: nodes restart, configuration and data are kept. To undo: ralnode

@@ -59,9 +59,7 @@ class Changed:
 
 @app.callback(invoke_without_command=True)
 def overview(ctx: typer.Context) -> None:
-    """Add, list or remove the disks of this machine's service.
-
-    Each disk is a node of its own. The disks of one machine count as one machine, so the copies of a file go to
+    """Each disk is a node of its own. The disks of one machine count as one machine, so the copies of a file go to
     different machines whenever there are several.
 
     \b

@@ -23,9 +23,7 @@ def command(
     ],
     target: Annotated[Path, typer.Argument(metavar="TO", parser=local_path, help="A new or empty folder.")],
 ) -> None:
-    """Move a stopped node to another data folder.
-
-    The node keeps its identity, files and passwords. If the move is interrupted, run it again. For a service, change
+    """The node keeps its identity, files and passwords. If the move is interrupted, run it again. For a service, change
     data_dir and run sudo ralnode install instead.
 
     \b

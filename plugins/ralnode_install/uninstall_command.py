@@ -36,9 +36,7 @@ def command(
         Path, typer.Option(metavar="FOLDER", parser=file_path, help="Uninstall from this folder, as in install.")
     ] = Path("/"),
 ) -> None:
-    """Undo `ralnode install`; your data is kept.
-
-    Stops the nodes on this machine and removes the program. --purge-data also deletes blocks, keys and configuration, after
+    """Stops the nodes on this machine and removes the program. --purge-data also deletes blocks, keys and configuration, after
     asking for this machine's name. The user ralnode is kept, since files on other disks may belong to it.
 
     \b

@@ -27,9 +27,7 @@ app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
 
 @app.callback(invoke_without_command=True)
 def overview(ctx: typer.Context) -> None:
-    """Keep an encrypted copy of all files outside the house.
-
-    restic makes it, started every night by ralnode-offsite.timer; offsite.md in the manual sets that up.
+    """restic makes it, started every night by ralnode-offsite.timer; offsite.md in the manual sets that up.
     Without a command it shows when the last copy was made.
 
     \b

@@ -10,3 +10,10 @@ changed. `registry.py` owns the list of folders. All stages read a folder throug
 folder that root has granted to the system service. Nothing here writes to a watched folder, and deleting a local file
 does not delete it from the pool.
 """
+
+from ralnode.cli.command_table import BuiltinCommand
+from ralnode.cliapi import FILES
+
+WATCH = BuiltinCommand(
+    "Keep folders of this machine stored in the pool.", "ralnode_watch.command:app", FILES, before="get"
+)

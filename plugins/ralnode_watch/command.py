@@ -45,9 +45,7 @@ Folder = Annotated[str, typer.Argument(metavar="FOLDER", help="A folder on this 
 
 @app.callback(invoke_without_command=True)
 def overview(ctx: typer.Context) -> None:
-    """Keep folders of this machine stored in the pool.
-
-    New and changed files are stored within seconds. What you delete in a watched folder stays in the pool.
+    """New and changed files are stored within seconds. What you delete in a watched folder stays in the pool.
 
     \b
     Examples:

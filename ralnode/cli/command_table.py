@@ -1,91 +1,75 @@
-"""Every core command: its one-line summary and the panel it is listed in.
+"""Declares the core's commands, and the two kinds of declaration that only bundled plugins use.
 
-`ralnode --help` lists this table and imports no command's module. The module of a word
-is `ralnode.cli.commands.<word>` (a dash becomes an underscore; `import` is Python's, so that module is `import_`); its docstring begins with the same line (a test compares).
+A declaration holds the command's summary and names its code without importing it. `ralnode --help` can therefore list
+every command and import none. Bundled plugins declare theirs in entry points of `ralnode.commands`; assembly.py puts
+both together.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
-from ralnode.cliapi import CLUSTER, FILES, NODE
+from ralnode.cliapi import CLUSTER, FILES, NODE, CommandPlugin
 
 
-@dataclass(frozen=True, slots=True)
-class CliCommand:
-    name: str
-    summary: str
-    panel: str
+class BuiltinCommand(CommandPlugin):
+    """The declaration of a core command, or of a bundled plugin's command that is treated like one.
 
-    @property
-    def module(self) -> str:
-        return _MOVED.get(self.name) or f"ralnode.cli.commands.{self.name.replace('-', '_')}"
+    The command's help is the summary followed by the target's docstring, so that docstring does not repeat the summary.
+    If the target is a group, other plugins may add subcommands to it.
+    """
 
 
-_MOVED: Final = {
-    "backup": "ralnode_backup.command",
-    "doctor": "ralnode_doctor.command",
-    "import": "ralnode_import.command",
-    "install": "ralnode_install.command",
-    "offsite": "ralnode_offsite.command",
-    "watch": "ralnode_watch.command",
-    "restore": "ralnode_backup.restore_command",
-    "export": "ralnode_import.export_command",
-    "uninstall": "ralnode_install.uninstall_command",
-    "disk": "ralnode_install.disk_command",
-    "move-data": "ralnode_install.move_data_command",
-}
+class OptionPlugin(CommandPlugin):
+    """The declaration of options that a bundled plugin adds to a command; plugin_options.py describes the target.
+
+    The entry point is named after the command and the main option: `add.from` stands for `ralnode add --from`.
+    """
 
 
-CLI_COMMANDS: Final = (
-    CliCommand("add", "Add files or folders to the pool.", FILES),
-    CliCommand("watch", "Keep folders of this machine stored in the pool.", FILES),
-    CliCommand("get", "Fetch a file or folder from the pool.", FILES),
-    CliCommand("cat", "Write a file, or part of it, to standard output.", FILES),
-    CliCommand("ls", "List the files in the pool, or the contents of a folder.", FILES),
-    CliCommand("find", "Find files and folders by name, at any depth.", FILES),
-    CliCommand("du", "Show which folders take the space, largest first.", FILES),
-    CliCommand("rm", "Remove files or folders from the pool.", FILES),
-    CliCommand("undelete", "Bring back deleted files and folders, or an older version.", FILES),
-    CliCommand("mv", "Rename or move a file or folder. Nothing is copied.", FILES),
-    CliCommand("set", "Set the copies, history, quota and more of a file or folder.", FILES),
-    CliCommand("log", "List the versions of a file, or the latest changes in a folder.", FILES),
-    CliCommand("show", "Show a file or folder in detail, and which machines have it.", FILES),
-    CliCommand("link", "Share a file or folder by a link, or list or revoke links.", FILES),
-    CliCommand("export", "Export a file or folder, or everything, as a CAR file.", FILES),
-    CliCommand("import", "Add the contents of a CAR file, or everything that a Kubo has.", FILES),
-    CliCommand("cid", "Print the CID of a local file or folder; no node needed.", FILES),
-    CliCommand("status", "Show whether your files are safe, and how each machine is doing.", CLUSTER),
-    CliCommand("nodes", "List the machines in the pool.", CLUSTER),
-    CliCommand("plan", "Show which blocks this machine should keep, and why.", CLUSTER),
-    CliCommand("offsite", "Keep an encrypted copy of all files outside the house.", CLUSTER),
-    CliCommand("forget", "Remove a machine that is gone for good.", CLUSTER),
-    CliCommand("share", "Say who may read files without a password.", CLUSTER),
-    CliCommand("invite", "Print the join code for adding another machine.", CLUSTER),
-    CliCommand("join", "Join a pool with its join code.", CLUSTER),
-    CliCommand("rotate", "Change the pool's secret after its join code has leaked.", CLUSTER),
-    CliCommand("run", "Run a node in the foreground.", NODE),
-    CliCommand("stop", "Stop a node.", NODE),
-    CliCommand("drain", "Copy everything off a machine before you retire it.", NODE),
-    CliCommand("replace", "Let this machine take over from an old or dead one.", NODE),
-    CliCommand("password", "Set the password for the status page.", NODE),
-    CliCommand("login-link", "Print a one-time sign-in link for the status page.", NODE),
-    CliCommand("key", "Create, list or remove keys for other programs.", NODE),
-    CliCommand("capacity", "Show or change how much space this machine shares.", NODE),
-    CliCommand("clock", "Show whether this machine's clock is trusted, or confirm it.", NODE),
-    CliCommand("disk", "Add, list or remove the disks of this machine's service.", NODE),
-    CliCommand("verify", "Check every block on disk against its hash.", NODE),
-    CliCommand("rebuild-index", "Rebuild the block index; stop the node first.", NODE),
-    CliCommand("move-data", "Move a stopped node to another data folder.", NODE),
-    CliCommand("backup", "Back up this node's identity and settings.", NODE),
-    CliCommand("restore", "Restore a node from its backup.", NODE),
-    CliCommand("plugins", "List plugins, and why any were refused.", NODE),
-    CliCommand("doctor", "Check this machine for problems and suggest fixes.", NODE),
-    CliCommand("install", "Install this executable as a system service.", NODE),
-    CliCommand("uninstall", "Undo `ralnode install`; your data is kept.", NODE),
-    CliCommand("version", "Print the versions of ralnode, Python and the main libraries.", NODE),
-)
+def _declare(word: str, summary: str, panel: str, target: str = "") -> tuple[str, BuiltinCommand]:
+    """Return a row of the table. By default the target is the function `command` in the word's module in commands/."""
+    return word, BuiltinCommand(summary, target or f"ralnode.cli.commands.{word.replace('-', '_')}:command", panel)
+
+
+CORE_COMMANDS: Final = dict([
+    _declare("add", "Add files or folders to the pool.", FILES),
+    _declare("get", "Fetch a file or folder from the pool.", FILES),
+    _declare("cat", "Write a file, or part of it, to standard output.", FILES),
+    _declare("ls", "List the files in the pool, or the contents of a folder.", FILES),
+    _declare("find", "Find files and folders by name, at any depth.", FILES),
+    _declare("du", "Show which folders take the space, largest first.", FILES),
+    _declare("rm", "Remove files or folders from the pool.", FILES),
+    _declare("undelete", "Bring back deleted files and folders, or an older version.", FILES),
+    _declare("mv", "Rename or move a file or folder. Nothing is copied.", FILES),
+    _declare("set", "Set the copies, history, quota and more of a file or folder.", FILES),
+    _declare("log", "List the versions of a file, or the latest changes in a folder.", FILES),
+    _declare("show", "Show a file or folder in detail, and which machines have it.", FILES),
+    _declare("link", "Share a file or folder by a link, or list or revoke links.", FILES),
+    _declare("cid", "Print the CID of a local file or folder; no node needed.", FILES),
+    _declare("status", "Show whether your files are safe, and how each machine is doing.", CLUSTER),
+    _declare("nodes", "List the machines in the pool.", CLUSTER),
+    _declare("plan", "Show which blocks this machine should keep, and why.", CLUSTER, "ralnode.cli.commands.plan:app"),
+    _declare("forget", "Remove a machine that is gone for good.", CLUSTER),
+    _declare("share", "Say who may read files without a password.", CLUSTER),
+    _declare("invite", "Print the join code for adding another machine.", CLUSTER),
+    _declare("join", "Join a pool with its join code.", CLUSTER),
+    _declare("rotate", "Change the pool's secret after its join code has leaked.", CLUSTER),
+    _declare("run", "Run a node in the foreground.", NODE),
+    _declare("stop", "Stop a node.", NODE),
+    _declare("drain", "Copy everything off a machine before you retire it.", NODE),
+    _declare("replace", "Let this machine take over from an old or dead one.", NODE),
+    _declare("password", "Set the password for the status page.", NODE),
+    _declare("login-link", "Print a one-time sign-in link for the status page.", NODE),
+    _declare("key", "Create, list or remove keys for other programs.", NODE),
+    _declare("capacity", "Show or change how much space this machine shares.", NODE),
+    _declare("clock", "Show whether this machine's clock is trusted, or confirm it.", NODE),
+    _declare("verify", "Check every block on disk against its hash.", NODE),
+    _declare("rebuild-index", "Rebuild the block index; stop the node first.", NODE),
+    _declare("plugins", "List plugins, and why any were refused.", NODE),
+    _declare("version", "Print the versions of ralnode, Python and the main libraries.", NODE),
+])  # fmt: skip
+"""The core's commands by their words, in the order of `ralnode --help`."""
 
 FORMER_NAMES: Final = {"token": "key"}
 """Words that scripts rely on, and the command that each runs. The help does not list them."""
@@ -97,6 +81,3 @@ RESERVED: Final = frozenset({
     "uninstall", "verify", "version",
 })  # fmt: skip
 """The words of release 636bb0d. Any other was free for `register_commands`, so a plugin that took it keeps it."""
-
-BY_NAME: Final = {word.name: word for word in CLI_COMMANDS}
-BY_NAME.update({former: BY_NAME[name] for former, name in FORMER_NAMES.items()})

@@ -11,7 +11,7 @@ import typer
 
 from ralnode.api.errors import LocalError, RalnodeError, UsageError
 from ralnode.cli.arguments import Line
-from ralnode.cli.command_table import BY_NAME
+from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES
 from ralnode.cli.lazy import load
 from ralnode.cli.text import clean
 
@@ -40,7 +40,9 @@ def describe(error: Exception, word: str | None) -> tuple[str, int, str]:
     explain = getattr(error, "format_message", None)
     if callable(explain):  # typer's own complaints about the command line
         text = str(explain())
-        is_known = word in BY_NAME or word in load("ralnode.cli.plugin_commands", "builtin_commands")()
+        is_known = (
+            word in CORE_COMMANDS | FORMER_NAMES or word in load("ralnode.cli.plugin_commands", "builtin_commands")()
+        )
         help_of = f"ralnode {word} --help" if is_known else "ralnode --help"
         return f"{text}{'' if text[-1:] in '.?!' else '.'} See: {help_of}", UsageError.exit_code, UsageError.__name__
     if isinstance(error, OSError):

@@ -15,37 +15,61 @@ from typing import Any, Final
 
 import typer
 
-from ralnode.cli.command_table import BY_NAME, RESERVED
+from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES, RESERVED, BuiltinCommand, OptionPlugin
 from ralnode.cli.lazy import load
 from ralnode.cliapi import COMMAND_GROUP, PLUGINS, CommandPlugin
 
-OPTION_HANDLERS: Final = frozenset({"import.from-kubo"})
-"""Names that stand for an option of a core command, which calls `load_target` itself."""
+DAEMON_GROUP: Final = "ralnode.daemons"
+"""The entry points that `ralnode --NAME FOLDER` runs in place of the command line, for systemd units."""
 
 
-def find_commands(word: str | None) -> tuple[dict[str, CommandPlugin], typer.Typer]:
-    """Return the declared commands by name, and an app with those of `register_commands`; None asks for all words.
+def find_builtin(word: str) -> dict[str, CommandPlugin]:
+    """Return the declaration of the bundled command `word` by its name, or nothing. Raise PluginError if it is broken."""
+    if "." in word or not (declare := builtin_commands().get(word)):
+        return {}
+    with _loading(word):
+        return {word: declare()}
 
-    Raises PluginError if the built-in plugin of `word` is broken; of other broken ones it only warns."""
-    builtin, offered = builtin_commands(), typer.Typer()
-    if word is not None and word in builtin:
-        with _loading(word):
-            return {word: builtin[word]()}, offered
-    found = {}
-    for name in sorted(builtin.keys() - OPTION_HANDLERS):
-        try:
-            with _loading(name):
-                found[name] = builtin[name]()
-        except Exception as error:
-            warn(str(error))
+
+def find_commands(offered: typer.Typer) -> dict[str, CommandPlugin]:
+    """Return all commands that plugins declare, by name, and add those of `register_commands` to `offered`.
+
+    A broken plugin is skipped with a warning. Each `BuiltinCommand` comes first, since others may be listed before it.
+    """
+    builtin, found = builtin_commands(), {}
+    for name in sorted(builtin):
+        with _loading(name, is_required=False):
+            if not isinstance(command := builtin[name](), OptionPlugin):
+                found[name] = command
+    found = dict(sorted(found.items(), key=lambda item: not isinstance(item[1], BuiltinCommand)))
     if may_have_strangers(os.environ):
-        found |= _third_party(offered, {*BY_NAME, *builtin})
-    return found, offered
+        found |= _third_party(offered, {*CORE_COMMANDS, *FORMER_NAMES, *builtin})
+    return found
+
+
+def find_option_handlers(word: str, flags: Collection[str]) -> list[Callable[..., Any]]:
+    """Import the target of each `OptionPlugin` of the command `word`.
+
+    A broken plugin raises PluginError if its option is among the typed `flags`, and is skipped with a warning otherwise.
+    """
+    handlers = []
+    for name, declare in builtin_commands().items():
+        command, _, option = name.partition(".")
+        if command == word and option:
+            with _loading(name, is_required=f"--{option}" in flags):
+                handlers.append(load(*declare().target.split(":")))
+    return handlers
+
+
+def find_daemon(name: str) -> Callable[[Path], None] | None:
+    """Import the daemon `name`. Daemons may run as root, so only ralnode's own distribution can declare one."""
+    declare = builtin_commands(DAEMON_GROUP).get(name)
+    return declare() if declare else None
 
 
 def add_in_place_of_built_in(app: typer.Typer, word: str) -> bool:
     """Add a plugin's command that has the word of a built-in one, and tell whether there is such a command."""
-    if not may_have_strangers(os.environ) or (word not in BY_NAME and word not in builtin_commands()):
+    if not may_have_strangers(os.environ) or (word not in CORE_COMMANDS and word not in builtin_commands()):
         return False
     offered = typer.Typer()
     _ask_plugins(offered)
@@ -56,26 +80,29 @@ def add_in_place_of_built_in(app: typer.Typer, word: str) -> bool:
     return bool(commands or groups)
 
 
-def load_target(name: str, command: CommandPlugin | None = None) -> Any:
-    """Import the code of a command, by default of the built-in one of that name. Raises PluginError."""
-    with _loading(name):
-        module, attribute = (command or builtin_commands()[name]()).target.split(":")
+def load_target(name: str, command: CommandPlugin, *, is_required: bool = True) -> Any:
+    """Import the code of a plugin's command. If that fails, raise PluginError, or warn and return None."""
+    with _loading(name, is_required=is_required):
+        module, attribute = command.target.split(":")
         return load(module, attribute)
 
 
-def builtin_commands() -> dict[str, Callable[[], CommandPlugin]]:
-    """Return, by name, what loads the declaration of each built-in command plugin."""
+def builtin_commands(group: str = COMMAND_GROUP) -> dict[str, Callable[[], Any]]:
+    """Return, by name, the function that loads each entry point of ralnode's own distribution in `group`."""
     ours = next(iter(distributions(name="ralnode")), None)
-    return {point.name: point.load for point in ours.entry_points.select(group=COMMAND_GROUP)} if ours else {}
+    return {point.name: point.load for point in ours.entry_points.select(group=group)} if ours else {}
 
 
 @contextmanager
-def _loading(name: str) -> Iterator[None]:
+def _loading(name: str, *, is_required: bool = True) -> Iterator[None]:
+    """Turn any failure to import the plugin of `name` into a PluginError, or into a warning if it is not required."""
     try:
         yield
     except (Exception, SystemExit) as error:
         message = f"the plugin for the command {name!r} cannot be loaded: {type(error).__name__}: {error}"
-        raise load("ralnode.api.errors", "PluginError")(message) from error
+        if is_required:
+            raise load("ralnode.api.errors", "PluginError")(message) from error
+        warn(message)
 
 
 def _third_party(offered: typer.Typer, taken: Collection[str]) -> dict[str, CommandPlugin]:

@@ -8,55 +8,14 @@ from queue import SimpleQueue
 from threading import Thread
 from typing import Any, Final
 
-import typer
-
-from ralnode.api import RalnodeError, UsageError
-from ralnode.api.credentials import redacted, with_escaped_commas
+from ralnode.api import RalnodeError
+from ralnode.api.credentials import with_escaped_commas
 from ralnode.cli.client import NodeClient
 from ralnode.cli.progress import Meter, results
 from ralnode.control.protocol.answers import AddedAnswer, AddProgress
-from ralnode.core.limits import SILENT_SECONDS
-from ralnode.dag import cid
-from ralnode.dag.profile import V1_2025
 
 AT_ONCE: Final = 3
 """Each makes several requests at one time."""
-_CUT: Final = ("chunk_size", "max_links", "raw_leaves")
-
-
-def refuse_with_from(given: Mapping[str, Any], *, link: bool, hidden: bool) -> None:
-    """What says how files are cut has no meaning for a DAG that is there already. Raises UsageError."""
-    named = [f"--{name.replace('_', '-')}" for name in _CUT if name in given]
-    named += ["--profile"] if given.get("profile") != V1_2025.name else []
-    named += ["--link"] * link + ["--hidden"] * hidden
-    if named:
-        raise UsageError(f"with --from everything is as it was made there; leave {', '.join(named)} out")
-
-
-def pull(
-    ctx: typer.Context, client: NodeClient, places: Sequence[str], roots: Sequence[str], params: Mapping[str, Any]
-) -> Iterator[AddedAnswer]:
-    """Each as soon as it is there. The first failure is raised after the others have ended."""
-    for root in roots:
-        try:
-            cid.parse(cid.from_address(root))
-        except ValueError as error:
-            raise UsageError(f"{error}. Nothing was fetched") from None
-    failure: RalnodeError | None = None
-    looking = f"looking for {roots[0] if len(roots) == 1 else f'{len(roots)} CIDs'}, for up to {SILENT_SECONDS:.0f} s"
-    with Meter(ctx, looking, None) as meter:
-        pulls = Pulls(
-            client, places, meter, f"from {redacted(places[0]) if len(places) == 1 else f'{len(places)} IPFS nodes'}"
-        )
-        for root in roots:
-            pulls.add(Job(root, params))
-        for _, outcome in pulls.run():
-            if isinstance(outcome, AddedAnswer):
-                yield outcome
-            else:
-                failure = failure or outcome
-    if failure is not None:
-        raise failure
 
 
 @dataclass

@@ -8,8 +8,9 @@ from home_nodes import Home
 
 from ralnode.api import UsageError
 from ralnode.cli.arguments import hoist
+from ralnode.cli.assembly import COMPLETION_VARIABLE, build
 from ralnode.cli.client import NodeClient
-from ralnode.cli.main import COMPLETION_VARIABLE, build, main
+from ralnode.cli.main import main
 from ralnode.cli.option_checks import refuse_repeated
 
 

@@ -16,9 +16,10 @@ import typer
 
 from ralnode.api import ConfigError, RalnodeError
 from ralnode.cli.arguments import hoist
+from ralnode.cli.assembly import build
 from ralnode.cli.client import NodeClient
 from ralnode.cli.failure import SOFTWARE_FAULT
-from ralnode.cli.main import build, main
+from ralnode.cli.main import main
 from ralnode.control.commands.registry import COMMANDS
 from ralnode.core.config.parsing import parse
 from ralnode.core.config.schema import NodeOptions

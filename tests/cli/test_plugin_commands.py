@@ -30,7 +30,7 @@ def alone(monkeypatch, tmp_path):
 @pytest.mark.parametrize("name", ["demo", "mount", "sources", "plan.simulate"])
 def test_built_in_commands_are_there_whatever_plugins_are_chosen(name, only, monkeypatch, capsys):
     monkeypatch.setenv("RALNODE_PLUGINS", only)
-    words, target = name.split("."), load_target(name)
+    words, target = name.split("."), load_target(name, builtin_commands()[name]())
     assert main([*words[:-1], "--help"]) == 0
     assert f"\n  {words[-1]} " in capsys.readouterr().out
     assert main([*words, "--help"]) == 0
@@ -39,19 +39,30 @@ def test_built_in_commands_are_there_whatever_plugins_are_chosen(name, only, mon
     assert inspect.getdoc(documented).splitlines()[0] == builtin_commands()[name]().summary
 
 
+@pytest.mark.parametrize("word", sorted(name for name in builtin_commands() if "." not in name))
+def test_a_command_whose_package_or_entry_point_is_missing_fails_alone(word, monkeypatch, capsys):
+    others = {name: declare for name, declare in builtin_commands().items() if name != word}
+    monkeypatch.setitem(sys.modules, builtin_commands()[word]().target.partition(".")[0], None)
+    for complaint in ("cannot be loaded: ModuleNotFoundError", f"No such command {word!r}"):
+        assert main([word]) != 0
+        assert complaint in capsys.readouterr().err
+        assert main(["--help"]) == main(["add", "--help"]) == 0
+        monkeypatch.setattr("ralnode.cli.plugin_commands.builtin_commands", lambda: others)
+
+
 @pytest.mark.parametrize("part", ["", ".command"])
 @pytest.mark.parametrize("package", LINES)
 def test_a_broken_plugin_fails_only_its_own_command(package, part, monkeypatch, capsys):
     monkeypatch.setitem(sys.modules, package + part, None)
     assert main(LINES[package]) != 0
     assert "cannot be loaded: ModuleNotFoundError" in capsys.readouterr().err
-    for line in (["--help"], ["plan", "--help"], ["import", "--help"], ["status", "--help"]):
+    for line in (["--help"], ["plan", "--help"], ["add", "--help"], ["status", "--help"]):
         assert main(line) == 0
 
 
 def test_core_commands_look_for_no_plugin():
     script = (
-        "import sys; from ralnode.cli.main import main; main(['status']); main(['plan']); main(['import', 'x.car']);"
+        "import sys; from ralnode.cli.main import main; main(['status']); main(['plan']); main(['add', 'x', '--wait']);"
         "print([name for name in sys.modules if name.startswith('ralnode_') or name.endswith('plugin_commands')])"
     )
     assert subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "[]\n"
@@ -75,7 +86,7 @@ def test_an_installed_distribution_adds_commands_but_replaces_none(cli):
     info = folder / "greet-1.dist-info"
     info.mkdir(parents=True)
     (info / "METADATA").write_text("Metadata-Version: 2.1\nName: greet\nVersion: 1\n")
-    names = ("greet", "plan.greet", "demo", "nothing.greet")
+    names = ("greet", "plan.greet", "disk.greet", "demo", "nothing.greet")
     (info / "entry_points.txt").write_text("[ralnode.commands]\n" + "".join(f"{n} = greet:COMMAND\n" for n in names))
     (folder / "greet.py").write_text(
         "from ralnode.cliapi import CommandPlugin\nCOMMAND = CommandPlugin('Say hello.', 'greet:greet')\n"
@@ -83,6 +94,7 @@ def test_an_installed_distribution_adds_commands_but_replaces_none(cli):
     )
     cli.env["RALNODE_PLUGINS_DIR"] = str(folder)
     assert cli.ok("greet", "you").out == cli.ok("plan", "greet", "you").out == "hello you\n"
+    assert "disk" not in builtin_commands() or cli.ok("disk", "greet", "you").out == "hello you\n"
     listing = cli.ok("--help")
     assert listing.out.count("Say hello.") == 1
     assert "'demo': there is a built-in one" in listing.err

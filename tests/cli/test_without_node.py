@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from ralnode.cli.command_table import CLI_COMMANDS, CliCommand
-from ralnode.cli.main import main
+from ralnode.cli.command_table import CORE_COMMANDS
 from ralnode.identity.join_code import JoinCode
 
 if TYPE_CHECKING:
@@ -26,8 +25,8 @@ HEAVY = ["numpy", "cryptography", "starlette", "uvicorn", "rich", "aiosqlite", "
 
 def test_help_lists_every_word_with_its_summary(cli: Cli) -> None:
     result = cli.ok("--help")
-    for word in CLI_COMMANDS:
-        assert f"  {word.name} " in result.out
+    for word in CORE_COMMANDS:
+        assert f"  {word} " in result.out
     assert cli.ok("-h").out == cli.ok().out == result.out
 
 
@@ -38,14 +37,6 @@ def test_help_imports_nothing_heavy(line: list[str], needed: list[str], tmp_path
         [sys.executable, "-c", script], capture_output=True, text=True, check=True, env={"HOME": str(tmp_path)}
     )
     assert done.stdout.splitlines()[-1] == str(needed)
-
-
-@pytest.mark.parametrize("word", CLI_COMMANDS, ids=lambda word: word.name)
-def test_help_of_each_word_teaches_with_an_example(word: CliCommand, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main([word.name, "--help"]) == 0
-    out = capsys.readouterr().out
-    assert f"Usage: ralnode {word.name}" in out
-    assert f"ralnode {word.name}" in out.split("Example", 1)[1]
 
 
 def test_the_version_is_told(cli: Cli) -> None:

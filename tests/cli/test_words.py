@@ -1,29 +1,27 @@
-"""The table of words agrees with the modules behind it."""
+"""The declarations of commands agree with the code that they name."""
 
-from __future__ import annotations
-
-import importlib
-import inspect
 from pathlib import Path
 
 import pytest
 
 from ralnode.cli import commands
-from ralnode.cli.command_table import CLI_COMMANDS, CliCommand
+from ralnode.cli.command_table import CORE_COMMANDS
+from ralnode.cli.main import main
+from ralnode.cli.plugin_commands import builtin_commands
 
-COMMANDS_FOLDER = Path(inspect.getfile(commands)).parent
-
-
-@pytest.mark.parametrize("word", CLI_COMMANDS, ids=lambda word: word.name)
-def test_each_word_has_a_module_that_begins_with_its_summary_and_teaches_by_example(word: CliCommand) -> None:
-    module = importlib.import_module(word.module)
-    documented = module.command if hasattr(module, "command") else module.overview
-    help_text = inspect.getdoc(documented) or ""
-    assert help_text.splitlines()[0] == word.summary
-    assert "Example" in help_text
-    assert f"ralnode {word.name}" in help_text
+DECLARED = CORE_COMMANDS | {name: declare() for name, declare in builtin_commands().items() if "." not in name}
 
 
-def test_each_module_of_a_command_is_a_word() -> None:
-    modules = {path.stem for path in COMMANDS_FOLDER.glob("*.py")} - {"__init__"}
-    assert modules == {word.module.rpartition(".")[2] for word in CLI_COMMANDS}
+@pytest.mark.parametrize("word", DECLARED)
+def test_the_help_of_each_command_has_its_summary_once_and_an_example(word, capsys, monkeypatch):
+    monkeypatch.setenv("RALNODE_PLUGINS", "")
+    assert main([word, "--help"]) == 0
+    out = " ".join(capsys.readouterr().out.split())
+    assert f"Usage: ralnode {word}" in out
+    assert out.partition("Options:")[0].count(DECLARED[word].summary) == 1
+    assert f"ralnode {word}" in out.split("Example", 1)[1]
+
+
+def test_each_module_of_a_command_is_declared():
+    modules = {f"{commands.__name__}.{path.stem}" for path in Path(commands.__file__).parent.glob("[a-z]*.py")}
+    assert modules <= {command.target.partition(":")[0] for command in CORE_COMMANDS.values()}

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from ralnode.cli.command_table import CLI_COMMANDS
+from ralnode.cli.command_table import CORE_COMMANDS
+from ralnode.cli.plugin_commands import builtin_commands
 from ralnode.core.config.effective import load as load_config
 from ralnode.core.config.schema import NodeOptions, UseOptions
 from ralnode.core.plugins.finder import Where
@@ -74,11 +75,11 @@ def test_every_option_of_every_built_in_plugin_stands_in_the_configuration(confi
 
 def test_the_man_page_has_every_command() -> None:
     page = made("man").replace(r"\-", "-")
-    for word in CLI_COMMANDS:
-        assert f".SS ralnode {word.name}\n" in page
-        assert word.summary in page
-    for name in ("demo", "mount", "sources"):
-        assert f".SS ralnode {name}\n" in page
+    for word, command in CORE_COMMANDS.items():
+        assert f".SS ralnode {word}\n" in page
+        assert command.summary in page
+    for name in builtin_commands():
+        assert "." in name or f".SS ralnode {name}\n" in page
     assert "--read-only" in page
 
 

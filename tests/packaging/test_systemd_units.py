@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from ralnode.api.limits import STOP_SECONDS
-from ralnode.cli.main import READER_FLAG
 from ralnode.control.protocol.socket_path import SYSTEM_SOCKET
 from ralnode.identity.join_source import CREDENTIAL
 from ralnode.internal.layout import Layout
@@ -141,7 +140,7 @@ def test_the_reader_is_where_the_nodes_look_and_has_no_network(tmp_path: Path) -
     environment = f"Environment={SOCKET_VARIABLE}={layout.reader_socket} {GRANTS_VARIABLE}={grants}"
     assert environment in settings("ralnode.service")
     assert {f"ListenStream={layout.reader_socket}", "SocketUser=ralnode", "SocketMode=0600"} <= set(settings(names[1]))
-    command = f"ExecStart=/usr/bin/ralnode {READER_FLAG} {layout.config_dir}"
+    command = f"ExecStart=/usr/bin/ralnode --watch-reader {layout.config_dir}"
     assert {command, "PrivateNetwork=yes", "RestrictAddressFamilies=none"} <= set(settings(names[0]))
     tree = installed(names[0], tmp_path)
     for name in names[1:]:

@@ -65,11 +65,13 @@ def _server():
 
 
 def _import_commands():
-    from ralnode.cli import command_table, main  # noqa: PLC0415
+    from ralnode.cli import command_table, main, plugin_commands  # noqa: PLC0415
 
     os.environ.update([main.ONE_THREAD, main.SMALL_PAGES])
-    for word in command_table.CLI_COMMANDS:
-        importlib.import_module(word.module)
+    bundled = [declare() for declare in plugin_commands.builtin_commands().values()]
+    for command in [*command_table.CORE_COMMANDS.values(), *bundled]:
+        if isinstance(command, command_table.BuiltinCommand):
+            importlib.import_module(command.target.partition(":")[0])
     gc.freeze()
     return main.entry
 

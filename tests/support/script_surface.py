@@ -31,8 +31,9 @@ from pathlib import Path
 import typer.main
 
 from ralnode.cli.arguments import Line
+from ralnode.cli.assembly import build
 from ralnode.cli.client import UnixConnection
-from ralnode.cli.main import build, main
+from ralnode.cli.main import main
 
 CONFIG = """
 [node]

@@ -30,8 +30,8 @@ from ralnode.cli.destination_options import Copies, Name, Priority, Replace, To,
 from ralnode.cli.exclude_checks import select_paths
 from ralnode.cli.move_originals import Originals, check_movable
 from ralnode.cli.path_arguments import file_path
+from ralnode.cli.plugin_options import PluginOptions
 from ralnode.cli.progress import Meter
-from ralnode.cli.pull_client import pull, refuse_with_from
 from ralnode.cli.text import argument, clean, count
 from ralnode.cli.upload import Sender
 from ralnode.compat.cli.output import show_added
@@ -51,17 +51,7 @@ def command(
     paths: Annotated[
         list[Path], typer.Argument(metavar="PATH…", parser=file_path, help="Files and folders, or CIDs with --from.")
     ],
-    places: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--from",
-            metavar="PLACE",
-            help="Fetch from an IPFS gateway (URL), IPFS nodes (/ip4/…/p2p/…), or whoever has it (ipfs).",
-        ),
-    ] = None,
-    insecure: Annotated[
-        bool, typer.Option("--insecure", help="With --from: accept any certificate; blocks are still checked.")
-    ] = False,
+    plugin_options: PluginOptions,
     name: Name = "",
     to: To = "",
     mirror: Annotated[
@@ -91,9 +81,7 @@ def command(
     max_links: MaxLinks = None,
     raw_leaves: RawLeaves = None,
 ) -> None:
-    """Add files or folders to the pool.
-
-    The node on this machine stores the files and copies them to the others. If interrupted, run the same command again to
+    """The node on this machine stores the files and copies them to the others. If interrupted, run the same command again to
     resume. With --link the node reads the file where it is and stores only its share of the copies; it needs permission
     to read the file.
 
@@ -120,10 +108,6 @@ def command(
         raise UsageError("--name works with one path only; leave it out, or add the paths one by one")
     _refuse_together({"--move": move, "--keep-both": keep_both}, {"--replace": replace, "--mirror": mirror})
     _refuse_together({"--move": move}, {"--link": link})
-    _refuse_together(
-        {"--from": places},
-        {"--move": move, "--checksum": checksum, "--exclude": exclude, "--no-ralignore": no_ralignore},
-    )
     cut = {
         "profile": profile,
         "chunk_size": chunk_size,
@@ -136,15 +120,12 @@ def command(
     given: dict[str, Any] = placed(name, to, copies, priority, replace=replace)
     given |= {key: value for key, value in cut.items() if value is not None}
     client = node_client(ctx)
-    if places:
-        refuse_with_from(given, link=link, hidden=hidden)
-        for answer in pull(ctx, client, places, list(map(str, paths)), {**given, "insecure": insecure}):
+    if (pulled := plugin_options(given)) is not None:
+        for answer in pulled:
             show_added(ctx, answer, format_added)
             if wait:
                 await_copies(ctx, client, answer, copies)
         return
-    if insecure:
-        raise UsageError("--insecure works with --from only; leave it out")
     paths = select_paths(exclude or (), paths)
     excludes = Excludes.of(exclude or (), obeys_files=not no_ralignore)
     _LocalAdd(ctx, given, excludes, hidden=hidden, link=link, wait=wait, move=move).run(paths)

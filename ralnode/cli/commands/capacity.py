@@ -24,9 +24,7 @@ def command(
         bool, typer.Option("--one-copy", help="Go ahead although some files will be on one machine only.")
     ] = False,
 ) -> None:
-    """Show or change how much space this machine shares.
-
-    This is a hard limit on everything the node writes. If you set it to less than is used, other machines take over what is too
+    """This is a hard limit on everything the node writes. If you set it to less than is used, other machines take over what is too
     much; until they have it, it stays here.
 
     \b

@@ -19,8 +19,7 @@ def command(
     offset: Annotated[int, typer.Option(min=0, metavar="BYTES", help="Start at this byte.")] = 0,
     length: Annotated[int | None, typer.Option(min=0, metavar="BYTES", help="Read at most this many bytes.")] = None,
 ) -> None:
-    """Write a file, or part of it, to standard output.
-
+    """
     \b
     Examples:
       ralnode cat elements.json

@@ -44,9 +44,7 @@ def command(
     exclude: Exclude = None,
     no_ralignore: NoRalignore = False,
 ) -> None:
-    """Print the CID of a local file or folder; no node needed.
-
-    `ralnode add` with the same options gives the same CID, and so do other IPFS tools with the same IPIP-499 profile.
+    """`ralnode add` with the same options gives the same CID, and so do other IPFS tools with the same IPIP-499 profile.
     Like `add`, it obeys .ralignore files.
 
     \b

@@ -27,9 +27,7 @@ def command(
     confirm: Annotated[bool, typer.Option("--confirm", help="Declare that this machine's clock is right.")] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="With --confirm: do not ask.")] = False,
 ) -> None:
-    """Show whether this machine's clock is trusted, or confirm it.
-
-    One clock alone never empties the trash. Machines confirm each other's time, so you only need --confirm on a machine that is
+    """One clock alone never empties the trash. Machines confirm each other's time, so you only need --confirm on a machine that is
     alone, when the status asks for it. Check the date first: time that the clock has skipped then counts for the trash, and files
     that this machine dated in the future get today's date. To set the clock itself: timedatectl set-ntp true
 

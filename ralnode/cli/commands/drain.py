@@ -25,9 +25,7 @@ def command(
     ] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
 ) -> None:
-    """Copy everything off a machine before you retire it.
-
-    It stays online meanwhile, and lets go of each block only once other machines have it. Then you can switch it off for good.
+    """It stays online meanwhile, and lets go of each block only once other machines have it. Then you can switch it off for good.
 
     \b
     Examples:

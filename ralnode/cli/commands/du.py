@@ -26,9 +26,7 @@ def command(
         typer.Option("--depth", "-d", min=0, metavar="N", help="Levels of subfolders to list; 0 for the sum alone."),
     ] = 1,
 ) -> None:
-    """Show which folders take the space, largest first.
-
-    A size is the sum of the files at any depth, without their copies on other machines. The trash and unfinished
+    """A size is the sum of the files at any depth, without their copies on other machines. The trash and unfinished
     uploads are counted apart.
 
     \b

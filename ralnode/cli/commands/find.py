@@ -43,9 +43,7 @@ def command(
     long: Annotated[bool, typer.Option("--long", "-l", help="Also print sizes and times.")] = False,
     print0: Annotated[bool, typer.Option("--print0", "-0", help="End each path with NUL, for xargs -0.")] = False,
 ) -> None:
-    """Find files and folders by name, at any depth.
-
-    Capital letters and the spelling of accents do not matter. A pattern with *, ? or [] must match the whole name.
+    """Capital letters and the spelling of accents do not matter. A pattern with *, ? or [] must match the whole name.
 
     \b
     Examples:

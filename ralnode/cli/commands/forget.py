@@ -17,9 +17,7 @@ def command(
     nodes: Annotated[list[str], typer.Argument(metavar="NODE…", help="Names or ids of machines that are offline.")],
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
 ) -> None:
-    """Remove a machine that is gone for good.
-
-    The others replace its copies at once, and it disappears from all lists. If it does come back, it is a member again, with
+    """The others replace its copies at once, and it disappears from all lists. If it does come back, it is a member again, with
     everything on its disk.
 
     \b

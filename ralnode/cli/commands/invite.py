@@ -17,9 +17,7 @@ from ralnode.control.protocol.answers import InviteAnswer
 def command(
     ctx: typer.Context, qr: Annotated[bool, typer.Option("--qr", hidden=True, help="Also draw a QR code.")] = False
 ) -> None:
-    """Print the join code for adding another machine.
-
-    Keep it as safe as a password: anyone who has it can join and read, add and delete files.
+    """Keep it as safe as a password: anyone who has it can join and read, add and delete files.
 
     \b
     Examples:

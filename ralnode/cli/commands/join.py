@@ -65,9 +65,7 @@ def command(
         bool, typer.Option("--again", help="Join again after `ralnode rotate`; this machine keeps its data.")
     ] = False,
 ) -> None:
-    """Join a pool with its join code.
-
-    Then starts the node: as a service if ralnode is installed as one, otherwise in the foreground. A node that is already
+    """Then starts the node: as a service if ralnode is installed as one, otherwise in the foreground. A node that is already
     running here is restarted if it is still empty and on its own. If it belongs to another pool, nothing is changed.
 
     \b

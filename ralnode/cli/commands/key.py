@@ -44,9 +44,7 @@ def command(
     ] = None,
     days: Annotated[int, typer.Option(help="Days until it expires. Not with read or write.")] = 90,
 ) -> None:
-    """Create, list or remove keys for other programs.
-
-    With the scope read or write, backup programs and file managers can use your files through S3 or WebDAV. All they ask for is printed.
+    """With the scope read or write, backup programs and file managers can use your files through S3 or WebDAV. All they ask for is printed.
     Such a key is valid on all machines until you remove it. Conditional writes and locks hold on one machine only, so give
     programs that share files the same address.
 

@@ -26,9 +26,7 @@ def command(
         str | None, typer.Option(metavar="DURATION", help="With add: how long the link works.", show_default="7d")
     ] = None,
 ) -> None:
-    """Share a file or folder by a link, or list or revoke links.
-
-    Whoever has the link and can reach the status page may read that file or folder, and nothing else. The link is
+    """Whoever has the link and can reach the status page may read that file or folder, and nothing else. The link is
     printed only once. It opens what is there now: files that are added, changed or moved later are not shared.
 
     \b

@@ -18,9 +18,7 @@ def command(
         str, typer.Argument(metavar="NAME[/PATH][@TIME]", help="A file or folder; with a time, its changes until then.")
     ],
 ) -> None:
-    """List the versions of a file, or the latest changes in a folder.
-
-    Deleted files and old versions are kept for 30 days, or as set with `ralnode set --keep`. Of the versions that a program
+    """Deleted files and old versions are kept for 30 days, or as set with `ralnode set --keep`. Of the versions that a program
     replaces on one day, those between the first and the latest are kept for a day at most.
 
     \b

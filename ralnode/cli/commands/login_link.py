@@ -16,9 +16,7 @@ def command(
     ctx: typer.Context,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the link.")] = False,
 ) -> None:
-    """Print a one-time sign-in link for the status page.
-
-    It signs in one browser as admin, and expires after 15 minutes.
+    """It signs in one browser as admin, and expires after 15 minutes.
 
     \b
     Examples:

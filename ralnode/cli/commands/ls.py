@@ -40,8 +40,7 @@ def command(
     ] = False,
     cid: Annotated[bool, typer.Option("--cid", help="Print the CID of the file or folder, for IPFS tools.")] = False,
 ) -> None:
-    """List the files in the pool, or the contents of a folder.
-
+    """
     \b
     Examples:
       ralnode ls

@@ -18,9 +18,7 @@ def command(
     new: Annotated[str, typer.Argument(metavar="NEW", help="Its new name, or a folder that it goes into.")],
     replace: Annotated[bool, typer.Option("--replace", help="Replace what is there.")] = False,
 ) -> None:
-    """Rename or move a file or folder. Nothing is copied.
-
-    It takes its own settings along and inherits the others from its new folder. You are told if files get fewer copies.
+    """It takes its own settings along and inherits the others from its new folder. You are told if files get fewer copies.
 
     \b
     Examples:

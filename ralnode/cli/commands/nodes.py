@@ -10,9 +10,7 @@ from ralnode.control.protocol.answers import NodesAnswer
 
 
 def command(ctx: typer.Context) -> None:
-    """List the machines in the pool.
-
-    A star marks this node. The disks of a machine that has several are listed below it.
+    """A star marks this node. The disks of a machine that has several are listed below it.
 
     \b
     Examples:

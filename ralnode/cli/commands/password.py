@@ -25,9 +25,7 @@ def command(
     role: Annotated[str, typer.Option(help="admin (full control) or viewer (look only).")] = "admin",
     remove: Annotated[bool, typer.Option("--remove", help="Remove the password, on every machine.")] = False,
 ) -> None:
-    """Set the password for the status page.
-
-    Asks for it, or reads one line from standard input. It counts on every machine of the pool, and replaces those that
+    """Asks for it, or reads one line from standard input. It counts on every machine of the pool, and replaces those that
     they had. Without a password each page opens on its own machine only; with one, also from the rest of your network.
 
     \b

@@ -23,8 +23,7 @@ def overview(
         typer.Option("--why", metavar="NAME BLOCK", help="Explain where one block of a file goes."),
     ] = None,
 ) -> None:
-    """Show which blocks this machine should keep, and why.
-
+    """
     \b
     Examples:
       ralnode plan

@@ -36,8 +36,7 @@ def command(
     new: Annotated[list[str] | None, typer.Argument(hidden=True, metavar="", help="new planner NAME")] = None,
     into: Annotated[Path | None, typer.Option(hidden=True, parser=file_path, help="Where `new` writes.")] = None,
 ) -> None:
-    """List plugins, and why any were refused.
-
+    """
     \b
     Examples:
       ralnode plugins

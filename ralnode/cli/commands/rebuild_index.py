@@ -26,9 +26,7 @@ def _sentence(done: Rebuilt) -> Text:
 
 
 def command(ctx: typer.Context) -> None:
-    """Rebuild the block index; stop the node first.
-
-    For a lost or damaged index. Reads all blocks, and changes none.
+    """For a lost or damaged index. Reads all blocks, and changes none.
 
     \b
     Example:

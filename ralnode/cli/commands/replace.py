@@ -21,9 +21,7 @@ def command(
         bool, typer.Option("--one-copy", help="Go ahead although some files will be on one machine only.")
     ] = False,
 ) -> None:
-    """Let this machine take over from an old or dead one.
-
-    It gets the blocks that the old machine had, and nothing else has to move. If the old machine is still on, it hands them over;
+    """It gets the blocks that the old machine had, and nothing else has to move. If the old machine is still on, it hands them over;
     `ralnode status` says when you can switch it off. As with `drain`, the remaining machines must have room for two copies of everything.
 
     \b

@@ -42,9 +42,7 @@ def command(
     ] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
 ) -> None:
-    """Remove files or folders from the pool.
-
-    You can bring them back with `ralnode undelete`, for as long as was set with `ralnode set --keep`. Without that it is
+    """You can bring them back with `ralnode undelete`, for as long as was set with `ralnode set --keep`. Without that it is
     30 days, or at least a week if room runs out. Original files that you added with --link or sources_dir are not touched.
 
     \b

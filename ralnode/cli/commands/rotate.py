@@ -32,9 +32,7 @@ def command(
         typer.Option("--except", metavar="NODE", help="Keep all machines that are online except this one."),
     ] = None,
 ) -> None:
-    """Change the pool's secret after its join code has leaked.
-
-    The machines that you name switch to the new secret by themselves; without names you are asked about each. The old join
+    """The machines that you name switch to the new secret by themselves; without names you are asked about each. The old join
     code and old backups stop working. Machines that are offline now can join again later with the new code, and keep their
     data.
 

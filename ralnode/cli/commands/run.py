@@ -71,9 +71,7 @@ def command(
     ] = None,
     log_level: Annotated[Text, typer.Option(help="debug, info, warning or error.")] = None,
 ) -> None:
-    """Run a node in the foreground.
-
-    The first node starts a new pool and prints the join code for the others. Settings also come from the configuration
+    """The first node starts a new pool and prints the join code for the others. Settings also come from the configuration
     file and the environment; ralnode doctor lists them. Press Ctrl-C to stop.
 
     \b

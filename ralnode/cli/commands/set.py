@@ -42,9 +42,7 @@ def command(
     create: Annotated[bool, typer.Option("--create", help="Make the folder if it does not exist.")] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
 ) -> None:
-    """Set the copies, history, quota and more of a file or folder.
-
-    A setting holds for everything inside a folder that does not have its own, however the files get there. Without options,
+    """A setting holds for everything inside a folder that does not have its own, however the files get there. Without options,
     this shows the settings and where they come from. A shorter --keep deletes older trash for good, and asks first if there is any.
 
     \b

@@ -19,9 +19,7 @@ def command(
     ctx: typer.Context,
     readers: Annotated[str | None, typer.Argument(metavar="[lan|members]", help="Left out: show who may.")] = None,
 ) -> None:
-    """Say who may read files without a password.
-
-    With lan, every device on your network can read a file whose address (CID) it knows, with a browser or with IPFS tools. With
+    """With lan, every device on your network can read a file whose address (CID) it knows, with a browser or with IPFS tools. With
     members, only the machines of your pool can. This holds for all machines, also for those that are off now.
 
     \b

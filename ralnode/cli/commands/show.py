@@ -16,8 +16,7 @@ def command(
     ctx: typer.Context,
     path: Annotated[str, typer.Argument(metavar="NAME[/PATH]", help="A file or folder.")],
 ) -> None:
-    """Show a file or folder in detail, and which machines have it.
-
+    """
     \b
     Examples:
       ralnode show holiday

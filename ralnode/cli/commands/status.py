@@ -21,8 +21,7 @@ def command(
     watch: Annotated[bool, typer.Option("--watch", "-w", help="Keep showing changes.")] = False,
     check: Annotated[bool, typer.Option("--check", help="Print one line, and exit with 1 unless all is safe.")] = False,
 ) -> None:
-    """Show whether your files are safe, and how each machine is doing.
-
+    """
     \b
     Examples:
       ralnode status

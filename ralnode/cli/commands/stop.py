@@ -33,9 +33,7 @@ def command(
     ] = None,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until it has stopped.")] = True,
 ) -> None:
-    """Stop a node.
-
-    If it stays away, the other machines make its copies again: after a minute where only one is left, else after ten.
+    """If it stays away, the other machines make its copies again: after a minute where only one is left, else after ten.
 
     \b
     Examples:

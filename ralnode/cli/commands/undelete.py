@@ -23,9 +23,7 @@ def command(
         bool, typer.Option("--trash-later", help="Move files and folders that came after TIME to the trash.")
     ] = False,
 ) -> None:
-    """Bring back deleted files and folders, or an older version.
-
-    With a time, what was there then becomes the newest version; what is there now is kept as an older one. Files that came
+    """With a time, what was there then becomes the newest version; what is there now is kept as an older one. Files that came
     later are counted and stay, unless you give --trash-later.
 
     \b

@@ -45,9 +45,7 @@ def command(
         typer.Option("--accept-loss", help="Stop waiting for missing names, and let their blocks be freed."),
     ] = False,
 ) -> None:
-    """Check every block on disk against its hash.
-
-    The list of files is checked too, and compared with the other machines'. Every node does this by itself every 30 days,
+    """The list of files is checked too, and compared with the other machines'. Every node does this by itself every 30 days,
     slowly. What is damaged is replaced from another machine. Exits with code 1 if there was any damage.
 
     \b

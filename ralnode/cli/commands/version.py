@@ -16,8 +16,7 @@ from ralnode.cli.versions import glibc, headline, is_frozen
 
 
 def command(ctx: typer.Context) -> None:
-    """Print the versions of ralnode, Python and the main libraries.
-
+    """
     \b
     Example:
       ralnode version --json

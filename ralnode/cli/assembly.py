@@ -1,0 +1,180 @@
+"""Builds the typer app for one command line, from the core's commands, plugins and the adapters for earlier releases.
+
+main.py calls `build`. Only the command that the line asks for is imported; the others are listed by their summaries.
+Plugins are searched only if the line may need one, because the search takes as long as a short command.
+"""
+
+from __future__ import annotations
+
+import inspect
+import os
+import sys
+from collections.abc import Callable
+from copy import copy
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import typer
+from typer.core import TyperCommand
+
+from ralnode.cli.arguments import Globals, Line
+from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES, RESERVED, BuiltinCommand
+from ralnode.cli.lazy import load
+from ralnode.cliapi import CommandPlugin
+
+COMPLETION_VARIABLE: Final = "_RALNODE_COMPLETE"
+"""The environment variable that a shell sets when it asks for completions."""
+PLUGIN_COMMANDS: Final = "ralnode.cli.plugin_commands"
+
+EVERYWHERE: Final = (
+    "All commands take --json, --node NAME, --socket PATH, --config FILE and --debug (see ralnode --help)."
+)
+EPILOG: Final = "To try it out: ralnode demo. To start for real: ralnode run, then ralnode add FILE."
+
+
+def build(line: Line) -> typer.Typer:
+    """Return the app for one command line. Only shell completion imports the code of every command."""
+    app = typer.Typer(
+        name="ralnode",
+        rich_markup_mode="rich" if sys.stdout.isatty() else None,
+        pretty_exceptions_enable=False,
+        context_settings={"help_option_names": ["--help", "-h"]},
+        epilog=EPILOG,
+    )
+    app.callback(invoke_without_command=True)(root)
+    loads_all = COMPLETION_VARIABLE in os.environ
+    word = "" if loads_all or line.word is None else FORMER_NAMES.get(line.word, line.word)
+    if word and line.word not in RESERVED and load(PLUGIN_COMMANDS, "add_in_place_of_built_in")(app, word):
+        return app
+    commands: dict[str, CommandPlugin] = dict(CORE_COMMANDS)
+    if word and word not in commands:
+        commands |= load(PLUGIN_COMMANDS, "find_builtin")(word)
+    targets = {name: _load_target(name, each, line) for name, each in commands.items() if loads_all or name == word}
+    listed, offered = list(commands), typer.Typer()
+    if word not in commands or _needs_subcommands(line, commands[word], targets[word]):
+        for name, command in load(PLUGIN_COMMANDS, "find_commands")(offered).items():
+            if name in commands:
+                continue
+            target = _load_target(name, command, line) if loads_all or _is_asked_for(name, line) else None
+            if "." in name:
+                group = name.partition(".")[0]
+                _add_subcommand(commands.get(FORMER_NAMES.get(group, group)), targets.get(group), name, command, target)
+            else:
+                listed.insert(listed.index(command.before) if command.before in listed else len(listed), name)
+                commands[name], targets[name] = command, target
+    theirs = {each.name for each in offered.registered_commands} | {each.name for each in offered.registered_groups}
+    for name in listed:
+        if name not in theirs:
+            _add_command(app, name, commands[name], targets.get(name))
+    for former, name in FORMER_NAMES.items():
+        if name in targets:
+            _add_command(app, former, commands[name], targets[name], hidden=True)
+    if loads_all or word == "leftovers":
+        app.command("leftovers", hidden=True)(load("ralnode.compat.cli.commands", "leftovers"))
+    app.registered_commands += offered.registered_commands
+    app.registered_groups += offered.registered_groups
+    return app
+
+
+def _is_asked_for(name: str, line: Line) -> bool:
+    """Tell whether the line runs the command `name`, such as `mount` or `plan.simulate`."""
+    words = name.split(".")
+    return words[0] == line.word and all(each in line.rest for each in words)
+
+
+def _needs_subcommands(line: Line, command: CommandPlugin, target: Any) -> bool:
+    """Tell whether the line runs or lists a subcommand that a plugin may have added to the group `target`."""
+    if not (isinstance(command, BuiltinCommand) and isinstance(target, typer.Typer)):
+        return False
+    following = line.rest[1] if len(line.rest) > 1 else "-"
+    if following.startswith("-"):
+        return "--help" in line.rest or "-h" in line.rest
+    return all(each.name != following for each in target.registered_commands)
+
+
+def _load_target(name: str, command: CommandPlugin, line: Line) -> Any:
+    """Import a command's function or group, with the options that plugins add to it.
+
+    A broken plugin fails its own command lines. For other lines, such as a completion, the result is None.
+    """
+    if name in CORE_COMMANDS:
+        target = load(*command.target.split(":"))
+    else:
+        target = load(PLUGIN_COMMANDS, "load_target")(name, command, is_required=_is_asked_for(name, line))
+    if isinstance(target, typer.Typer):
+        target = copy(target)  # plugins may add subcommands, and the module's own group must stay as it is
+        target.registered_commands = list(target.registered_commands)
+    elif isinstance(command, BuiltinCommand) and "plugin_options" in getattr(target, "__annotations__", ()):
+        words = None if COMPLETION_VARIABLE in os.environ else line.rest
+        target = load("ralnode.cli.plugin_options", "with_plugin_options")(name, target, words)
+    return target
+
+
+def _add_subcommand(parent: CommandPlugin | None, group: Any, name: str, command: CommandPlugin, target: Any) -> None:
+    """Add a plugin's subcommand `name` to `group`, the code of `parent`; `group` is None if the line does not need it."""
+    _, word, *deeper = name.split(".")
+    is_builtin = isinstance(parent, BuiltinCommand)
+    is_group = is_builtin and isinstance(group, typer.Typer)
+    if is_group and not deeper and all(each.name != word for each in group.registered_commands):
+        group.command(word, help=None if target else command.summary)(target or _not_loaded)
+    elif group is not None or not is_builtin:
+        load(PLUGIN_COMMANDS, "warn")(
+            f"ignored a plugin's command {name.replace('.', ' ')!r}: it is no new subcommand of a core group such as `plan`"
+        )
+
+
+class _Command(TyperCommand):
+    """Leaves hidden arguments, which have an empty metavar, out of the usage line."""
+
+    def collect_usage_pieces(self, ctx: Any) -> list[str]:
+        return [piece for piece in super().collect_usage_pieces(ctx) if piece.strip("[].")]
+
+
+def _add_command(app: typer.Typer, name: str, command: CommandPlugin, target: Any, *, hidden: bool = False) -> None:
+    """Register a command's function or group. Without a `target`, register a placeholder that is only listed."""
+    shared: dict[str, Any] = {"name": name, "rich_help_panel": command.panel, "hidden": hidden}
+    if target is None:
+        app.command(help=command.summary, **shared)(_not_loaded)
+    elif isinstance(target, typer.Typer):
+        overview = target.registered_callback.callback if target.registered_callback else None
+        text = _format_help(command, overview) if overview else command.summary
+        app.add_typer(target, help=text, epilog=EVERYWHERE, **shared)
+    else:
+        app.command(cls=_Command, help=_format_help(command, target), epilog=EVERYWHERE, **shared)(target)
+
+
+def _format_help(command: CommandPlugin, documented: Callable[..., Any]) -> str:
+    """Return the help with each paragraph in one line, for typer to wrap. Paragraphs that begin with \\b keep their lines."""
+    paragraphs = [command.summary] if isinstance(command, BuiltinCommand) else []
+    paragraphs += (inspect.getdoc(documented) or "").split("\n\n")
+    return "\n\n".join(part if part.startswith("\b") else " ".join(part.split("\n")) for part in paragraphs)
+
+
+def _not_loaded() -> None:
+    raise AssertionError("the command line was taken apart wrongly: this word was only to be listed")
+
+
+def _show_version(wanted: bool) -> None:
+    if wanted:
+        typer.echo(load("ralnode.cli.versions", "headline")())
+        raise typer.Exit
+
+
+def root(
+    ctx: typer.Context,
+    *,
+    json: Annotated[bool, typer.Option("--json", help="Print JSON, for scripts.")] = False,
+    node: Annotated[
+        str | None, typer.Option(metavar="NAME", help="Run the command on this machine of the pool.")
+    ] = None,
+    debug: Annotated[bool, typer.Option("--debug", help="Show tracebacks.")] = False,
+    socket: Annotated[Path | None, typer.Option(help="The running node's socket.", envvar="RALNODE_SOCKET")] = None,
+    config: Annotated[Path | None, typer.Option(help="Configuration file.", envvar="RALNODE_CONFIG")] = None,
+    version: Annotated[
+        bool, typer.Option("--version", help="Print the version.", callback=_show_version, is_eager=True)
+    ] = False,
+) -> None:
+    """Pool the spare disk space of the machines on your LAN. Files are kept in copies on several of them."""
+    ctx.obj = Globals(json=json, node=node, debug=debug, socket=socket, config=config)
+    if ctx.invoked_subcommand is None:
+        typer.echo(ctx.get_help())
