@@ -13,6 +13,7 @@ from typing import IO, Annotated, Any
 import typer
 
 from ralnode.api import LocalError, NotFoundError, UsageError
+from ralnode.cli.answer_output import show_added
 from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.context import node_client
@@ -22,7 +23,6 @@ from ralnode.cli.path_arguments import file_path
 from ralnode.cli.plugin_options import PluginOptions
 from ralnode.cli.progress import Meter, results
 from ralnode.cli.upload import fits_unmeasured
-from ralnode.compat.cli.output import show_added
 from ralnode.control.protocol.answers import AddedAnswer
 from ralnode.dag.car import CarReader
 from ralnode.dag.errors import DagError

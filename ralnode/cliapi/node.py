@@ -9,10 +9,10 @@ from rich.text import Text
 
 from ralnode.api import ClusterStatus
 from ralnode.api.tree_answers import FileAnswer
+from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.render import files, health, nodes
-from ralnode.compat.cli.output import ask_and_show
 
 __all__ = ["NodeClient", "ask_and_show", "node_client", "render_path", "render_status"]
 

@@ -9,8 +9,8 @@ import typer
 from typer.testing import CliRunner
 
 from ralnode.api import Health
+from ralnode.cli import answer_output
 from ralnode.cli.commands import ls
-from ralnode.compat.cli import output
 from ralnode.control.protocol.answers import EntriesAnswer
 
 WAITING = "Waiting for the list of files from attic."
@@ -31,7 +31,7 @@ def test_a_node_that_waits_for_the_names_or_has_trash_does_not_call_the_pool_emp
     status = SimpleNamespace(health=health, trash_bytes=trash_bytes, sentence=sentence)
     answers = {"entries": EntriesAnswer(()), "status": status}
     client = SimpleNamespace(ask=lambda _kind, name, _params=None: answers[name])
-    for module in (ls, output):
+    for module in (ls, answer_output):
         monkeypatch.setattr(module, "node_client", lambda _ctx: client)
     app = typer.Typer()
     app.command()(ls.command)

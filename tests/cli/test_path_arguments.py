@@ -3,16 +3,16 @@
 import pytest
 import typer
 
-from ralnode.cli.commands import run
 from ralnode.cli.main import main
 from ralnode.cli.path_arguments import file_path, local_path
+from ralnode.node import run_command
 
 
 @pytest.mark.parametrize("flag", ["--sources", "--data", "--plugins-dir"])
 @pytest.mark.parametrize(("text", "message"), [("", "path is empty"), ("~Pictures", "~/Pictures")])
 def test_run_refuses_a_path_that_names_no_folder(flag: str, text: str, message: str) -> None:
     app = typer.Typer()
-    app.command()(run.command)
+    app.command()(run_command.command)
     with pytest.raises(typer.BadParameter, match=message):
         typer.main.get_command(app).make_context("run", [flag, text])
 

@@ -9,8 +9,8 @@ import pytest
 
 from ralnode.api import UsageError, qr
 from ralnode.cli.main import main
+from ralnode.cli.qr import draw_qr
 from ralnode.compat.api.planner import PlannerAdapter
-from ralnode.compat.cli.qr import draw_qr
 from ralnode_command_simulate.compat import check_options
 
 SIMULATE = "plan simulate --blocks 100 --json"

@@ -23,6 +23,7 @@ from ralnode.api import (
     UsageError,
 )
 from ralnode.api.quantities import format_size
+from ralnode.cli.answer_output import show_added
 from ralnode.cli.chunk_options import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
@@ -34,7 +35,6 @@ from ralnode.cli.plugin_options import PluginOptions
 from ralnode.cli.progress import Meter
 from ralnode.cli.text import argument, clean, count
 from ralnode.cli.upload import Sender
-from ralnode.compat.cli.output import show_added
 from ralnode.control.protocol.answers import AddedAnswer, CopiesAnswer, SkippedFile
 from ralnode.dag.profile import V1_2025
 from ralnode.localfs.excludes import Excludes

@@ -9,8 +9,8 @@ from rich.text import Text
 
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show
+from ralnode.cli.qr import draw_qr
 from ralnode.cli.text import clean
-from ralnode.compat.cli.qr import draw_qr
 from ralnode.control.protocol.answers import InviteAnswer
 
 

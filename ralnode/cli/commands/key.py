@@ -13,10 +13,10 @@ from rich.text import Text
 
 from ralnode.api import UsageError
 from ralnode.api.paths import path_argument
+from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.option_checks import refuse_given
 from ralnode.cli.output import grid, plain
 from ralnode.cli.text import clean
-from ralnode.compat.cli.output import ask_and_show
 from ralnode.control.protocol.answers import SignInLines, TokenLine, TokensAnswer
 
 _ONE_ADDRESS: Final = "Locks and conditional writes need one address. Give programs that share files the same one."

@@ -10,9 +10,9 @@ from rich.console import RenderableType
 
 from ralnode.api import UsageError
 from ralnode.api.quantities import parse_duration
+from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.output import grid, plain
 from ralnode.cli.text import clean
-from ralnode.compat.cli.output import ask_and_show
 from ralnode.control.protocol.link_answers import LinksAnswer, NewLinkAnswer, RemovedLinkAnswer
 
 

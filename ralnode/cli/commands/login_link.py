@@ -7,8 +7,8 @@ from typing import Annotated
 import typer
 from rich.text import Text
 
+from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.text import clean
-from ralnode.compat.cli.output import ask_and_show
 from ralnode.control.protocol.answers import PageAnswer
 
 

@@ -14,13 +14,13 @@ from ralnode.api import ClusterStatus, Health, NotFoundError, PeerError, Unavail
 from ralnode.api.damaged import DamagedFile, DamagedPage
 from ralnode.api.finding import Search
 from ralnode.api.tree_answers import ListingLine, TrashAnswer
+from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
 from ralnode.cli.output import show, show_json
 from ralnode.cli.paged_results import long_line, show_found
 from ralnode.cli.render import files
 from ralnode.cli.text import clean
-from ralnode.compat.cli.output import ask_and_show
 from ralnode.control.protocol.answers import CidAnswer, EntriesAnswer, ListingAnswer
 from ralnode.control.protocol.jsonable import from_jsonable
 

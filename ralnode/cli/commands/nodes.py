@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import typer
 
+from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.render import nodes as render
-from ralnode.compat.cli.output import ask_and_show
 from ralnode.control.protocol.answers import NodesAnswer
 
 

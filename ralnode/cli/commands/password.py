@@ -10,9 +10,9 @@ import typer
 from rich.text import Text
 
 from ralnode.api import UsageError
+from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.context import node_client
 from ralnode.cli.text import clean
-from ralnode.compat.cli.output import ask_and_show
 from ralnode.control.protocol.answers import PageAnswer
 
 _CHARS_MAX: Final = 4096

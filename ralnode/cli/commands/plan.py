@@ -8,8 +8,8 @@ from typing import Annotated
 import typer
 
 from ralnode.api import UsageError
+from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.render import plan as render
-from ralnode.compat.cli.output import ask_and_show
 from ralnode.control.protocol.answers import PlanAnswer, WhyAnswer
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)

@@ -13,8 +13,8 @@ from ralnode.cli.context import global_options, load_config, node_client
 from ralnode.cli.option_checks import refuse_given, refuse_together
 from ralnode.cli.output import show
 from ralnode.cli.path_arguments import file_path, local_path
+from ralnode.cli.planner_skeleton import write_planner
 from ralnode.cli.render import plugins as render
-from ralnode.compat.cli.skeleton import write_planner
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.finder import Refused, Where
 from ralnode.core.plugins.host import PluginsAnswer

@@ -12,11 +12,11 @@ from ralnode.api.policy import KEEP_SECONDS
 from ralnode.api.policy_text import undo_sentence
 from ralnode.api.quantities import format_size
 from ralnode.api.tree_answers import RemovedAnswer, TrashAnswer
+from ralnode.cli.answer_output import ask_and_show
 from ralnode.cli.confirmation import confirm
 from ralnode.cli.context import node_client
 from ralnode.cli.output import plain, show
 from ralnode.cli.text import argument, clean, count
-from ralnode.compat.cli.output import ask_and_show
 from ralnode.control.protocol.answers import ChangePreview
 from ralnode.control.protocol.upload_answers import UploadsAnswer
 

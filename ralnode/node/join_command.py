@@ -94,7 +94,7 @@ def command(
     runs = state == "stored" and (at_terminal if run is None else run)
     show(ctx, Joined(state, str(folder), tuple(map(str, found.addresses))), partial(_format, runs=runs))
     if runs:
-        ctx.invoke(load("ralnode.cli.commands.run", "command"), ctx=ctx)
+        ctx.invoke(load("ralnode.node.run_command", "command"), ctx=ctx)
 
 
 def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool) -> str:

@@ -97,7 +97,7 @@ def command(
         code: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(taken(join))
         load("ralnode.identity.last_start", "check_data_dir")(config, os.environ)
         current = load("ralnode.identity.identity", "successor")(config.node.data_dir, code.secret)
-        load("ralnode.cli.commands.join", "store")(config.node.data_dir, replace(code, secret=current))
+        load("ralnode.node.join_command", "store")(config.node.data_dir, replace(code, secret=current))
     raise typer.Exit(_run(ctx, config, tuple(plugins_dir or ()), folders, no_sources=no_sources))
 
 
