@@ -14,9 +14,8 @@ from typing import Any, Final
 
 from ralnode.api import RalnodeError, UsageError
 from ralnode.api.limits import BLOCK_BYTES_MAX, COPIES_MAX, FORBIDDEN_IN_NAMES, PRIORITY_MAX
-from ralnode.compat.node.added import describe_added
 from ralnode.control.entries import Take, UploadStream
-from ralnode.control.protocol.answers import AddedAnswer, AddProgress, RenamedFile, SkippedFile
+from ralnode.control.protocol.answers import AddedAnswer, AddProgress, RenamedFile, SkippedFile, describe_added
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.control.protocol.wire import error_table
 from ralnode.control.streams import JSON, NDJSON, Answer

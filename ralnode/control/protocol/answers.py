@@ -8,6 +8,7 @@ from typing import Any
 
 from ralnode.api import EntryStatus, NodeStatus, PlanNode, Source, Usage
 from ralnode.api.tree_answers import ListingLine
+from ralnode.control.protocol.jsonable import to_jsonable
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,6 +231,11 @@ class AddedAnswer:
     originals_removed_count: int = 0
     originals_kept: tuple[SkippedFile, ...] = ()
     """Stored, but not removed by `--move`."""
+
+
+def describe_added(added: AddedAnswer) -> dict[str, Any]:
+    """Return the JSON form of an add's result, with the two further keys that scripts for release 5bd0c8b read."""
+    return {**to_jsonable(added), "name": added.path, "is_directory": added.is_folder}
 
 
 @dataclass(frozen=True, slots=True)
