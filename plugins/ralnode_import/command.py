@@ -17,11 +17,11 @@ from ralnode.cli.answer_output import show_added
 from ralnode.cli.client import NodeClient
 from ralnode.cli.commands.add import format_added
 from ralnode.cli.context import node_client
-from ralnode.cli.destination_options import Copies, Name, Priority, Replace, To, placed
+from ralnode.cli.destination_options import Copies, Name, Priority, Replace, To, destination_params
 from ralnode.cli.lazy import load
 from ralnode.cli.path_arguments import file_path
 from ralnode.cli.plugin_options import PluginOptions
-from ralnode.cli.progress import Meter, results
+from ralnode.cli.progress import Meter, read_results
 from ralnode.cli.upload import fits_unmeasured
 from ralnode.control.protocol.answers import AddedAnswer
 from ralnode.dag.car import CarReader
@@ -59,7 +59,7 @@ def command(
       ipfs dag export bafy… | ralnode import - --name photos
       ralnode import --from-kubo http://127.0.0.1:5001
     """
-    client, params = node_client(ctx), placed(name, to, copies, priority, replace=replace)
+    client, params = node_client(ctx), destination_params(name, to, copies, priority, replace=replace)
     if plugin_options(params):
         return
     if file is None:
@@ -117,7 +117,7 @@ def _send(
 ) -> list[AddedAnswer]:
     with Meter(ctx, what, params["content_bytes"] or None) as meter:
         lines = client.upload("/v1/import", params, _pieces(stream))
-        return list(results(lines, lambda told: meter.at(told.bytes_done)))
+        return list(read_results(lines, lambda told: meter.at(told.bytes_done)))
 
 
 def _pieces(stream: IO[bytes]) -> Iterator[bytes]:

@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Final
 
 FLAGS: Final = frozenset({"--json", "--debug"})
-VALUED: Final = frozenset({"--node", "--socket", "--config"})
+OPTIONS_WITH_VALUE: Final = frozenset({"--node", "--socket", "--config"})
 
 
 @dataclass(frozen=True, slots=True)
-class Globals:
+class GlobalOptions:
     """What the user said for the whole command; typer's `ctx.obj`."""
 
     json: bool = False
@@ -27,7 +27,7 @@ class Globals:
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class CommandLine:
     """A command line taken apart: global options, then the word and what follows it."""
 
     options: tuple[str, ...]
@@ -39,7 +39,7 @@ class Line:
         return self.rest[0] if self.rest and not self.rest[0].startswith("-") else None
 
 
-def hoist(arguments: Sequence[str]) -> Line:
+def hoist(arguments: Sequence[str]) -> CommandLine:
     """Moves global options to the front; everything after `--` stays as it is."""
     options: list[str] = []
     rest: list[str] = []
@@ -47,13 +47,13 @@ def hoist(arguments: Sequence[str]) -> Line:
     while waiting:
         argument = waiting.pop(0)
         if argument == "--":
-            return Line(tuple(options), (*rest, argument, *waiting))
+            return CommandLine(tuple(options), (*rest, argument, *waiting))
         name, equals, _ = argument.partition("=")
-        if argument in FLAGS or (equals and name in VALUED):
+        if argument in FLAGS or (equals and name in OPTIONS_WITH_VALUE):
             options.append(argument)
-        elif argument in VALUED:
+        elif argument in OPTIONS_WITH_VALUE:
             options += [argument, *waiting[:1]]
             del waiting[:1]
         else:
             rest.append(argument)
-    return Line(tuple(options), tuple(rest))
+    return CommandLine(tuple(options), tuple(rest))

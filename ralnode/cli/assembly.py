@@ -17,7 +17,7 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperCommand
 
-from ralnode.cli.arguments import Globals, Line
+from ralnode.cli.arguments import CommandLine, GlobalOptions
 from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES, RESERVED, BuiltinCommand
 from ralnode.cli.lazy import load
 from ralnode.cliapi import CommandPlugin
@@ -26,13 +26,13 @@ COMPLETION_VARIABLE: Final = "_RALNODE_COMPLETE"
 """The environment variable that a shell sets when it asks for completions."""
 PLUGIN_COMMANDS: Final = "ralnode.cli.plugin_commands"
 
-EVERYWHERE: Final = (
+GLOBAL_OPTIONS_HINT: Final = (
     "All commands take --json, --node NAME, --socket PATH, --config FILE and --debug (see ralnode --help)."
 )
 EPILOG: Final = "To try it out: ralnode demo. To start for real: ralnode run, then ralnode add FILE."
 
 
-def build(line: Line) -> typer.Typer:
+def build(line: CommandLine) -> typer.Typer:
     """Return the app for one command line. Only shell completion imports the code of every command."""
     app = typer.Typer(
         name="ralnode",
@@ -76,13 +76,13 @@ def build(line: Line) -> typer.Typer:
     return app
 
 
-def _is_asked_for(name: str, line: Line) -> bool:
+def _is_asked_for(name: str, line: CommandLine) -> bool:
     """Tell whether the line runs the command `name`, such as `mount` or `plan.simulate`."""
     words = name.split(".")
     return words[0] == line.word and all(each in line.rest for each in words)
 
 
-def _needs_subcommands(line: Line, command: CommandPlugin, target: Any) -> bool:
+def _needs_subcommands(line: CommandLine, command: CommandPlugin, target: Any) -> bool:
     """Tell whether the line runs or lists a subcommand that a plugin may have added to the group `target`."""
     if not (isinstance(command, BuiltinCommand) and isinstance(target, typer.Typer)):
         return False
@@ -92,7 +92,7 @@ def _needs_subcommands(line: Line, command: CommandPlugin, target: Any) -> bool:
     return all(each.name != following for each in target.registered_commands)
 
 
-def _load_target(name: str, command: CommandPlugin, line: Line) -> Any:
+def _load_target(name: str, command: CommandPlugin, line: CommandLine) -> Any:
     """Import a command's function or group, with the options that plugins add to it.
 
     A broken plugin fails its own command lines. For other lines, such as a completion, the result is None.
@@ -138,9 +138,9 @@ def _add_command(app: typer.Typer, name: str, command: CommandPlugin, target: An
     elif isinstance(target, typer.Typer):
         overview = target.registered_callback.callback if target.registered_callback else None
         text = _format_help(command, overview) if overview else command.summary
-        app.add_typer(target, help=text, epilog=EVERYWHERE, **shared)
+        app.add_typer(target, help=text, epilog=GLOBAL_OPTIONS_HINT, **shared)
     else:
-        app.command(cls=_Command, help=_format_help(command, target), epilog=EVERYWHERE, **shared)(target)
+        app.command(cls=_Command, help=_format_help(command, target), epilog=GLOBAL_OPTIONS_HINT, **shared)(target)
 
 
 def _format_help(command: CommandPlugin, documented: Callable[..., Any]) -> str:
@@ -175,6 +175,6 @@ def root(
     ] = False,
 ) -> None:
     """Pool the spare disk space of the machines on your LAN. Files are kept in copies on several of them."""
-    ctx.obj = Globals(json=json, node=node, debug=debug, socket=socket, config=config)
+    ctx.obj = GlobalOptions(json=json, node=node, debug=debug, socket=socket, config=config)
     if ctx.invoked_subcommand is None:
         typer.echo(ctx.get_help())

@@ -24,7 +24,7 @@ from ralnode.api.filenames import escape_typed
 from ralnode.cli.fd_passing import FdSender
 from ralnode.control.protocol.frames import Frame, FrameReader, Tag
 from ralnode.control.protocol.jsonable import from_jsonable
-from ralnode.control.protocol.wire import error_of, is_error
+from ralnode.control.protocol.wire import decode_error, is_error
 
 T = TypeVar("T")
 
@@ -66,8 +66,8 @@ class NodeClient:
         target = _target(f"/v1/command/{quote(name, safe='')}", {"node": self._node or None, "old_keys": old_keys})
         body = json.dumps(params or {}).encode()
         with closing(self._open(COMMAND_SECONDS_MAX)) as connection:
-            response = _ask(connection, "POST", target, body)
-            return _json(_whole(response))
+            response = _request(connection, "POST", target, body)
+            return _json(_read_all(response))
 
     def for_node(self, node: str) -> NodeClient:
         """Return a client whose commands go through the same socket to the node with this name or id."""
@@ -83,22 +83,22 @@ class NodeClient:
         """A JSON object there and back, to the node on this machine."""
         self._refuse_other_node()
         with closing(self._open(COMMAND_SECONDS_MAX)) as connection:
-            return _json(_whole(_ask(connection, "POST", _target(path, params), json.dumps(table).encode())))
+            return _json(_read_all(_request(connection, "POST", _target(path, params), json.dumps(table).encode())))
 
     def lines(self, method: str, path: str, params: Mapping[str, Any] | None = None) -> Iterator[dict[str, Any]]:
         """JSON lines as they come; an error line raises. Ends when the node ends the stream."""
         self._refuse_other_node()
         with closing(self._open(None)) as connection:
-            yield from _lines(_ask(connection, method, _target(path, params)))
+            yield from _lines(_request(connection, method, _target(path, params)))
 
     def frames(self, path: str, params: Mapping[str, Any] | None = None) -> Iterator[Frame]:
         """Frames of a download up to and without END. Raises what the node raised, also in the middle."""
         self._refuse_other_node()
         with closing(self._open(None)) as connection:
-            response = _ask(connection, "GET", _target(path, params))
+            response = _request(connection, "GET", _target(path, params))
             reader = FrameReader()
             while not reader.ended:
-                yield from _checked(reader.feed(_some(response)))
+                yield from _until_end(reader.feed(_read_some(response)))
 
     def upload(
         self, path: str, params: Mapping[str, Any], body: Iterable[bytes]
@@ -111,7 +111,7 @@ class NodeClient:
             connection.endheaders()
             with Upload(connection.sock, body) as upload:
                 try:
-                    yield from _lines(_answer(connection))
+                    yield from _lines(_get_response(connection))
                 except Exception as error:
                     raise upload.error or error from None
                 if upload.error:
@@ -154,24 +154,24 @@ def _target(path: str, params: Mapping[str, Any] | None) -> str:
     return f"{path}?{urlencode({k: json.dumps(v) if isinstance(v, bool) else v for k, v in given.items()})}"
 
 
-def _ask(connection: HTTPConnection, method: str, target: str, body: bytes | None = None) -> HTTPResponse:
+def _request(connection: HTTPConnection, method: str, target: str, body: bytes | None = None) -> HTTPResponse:
     try:
         connection.request(method, target, body)
     except OSError as error:
-        raise _gone(error) from error
-    return _answer(connection)
+        raise _connection_error(error) from error
+    return _get_response(connection)
 
 
-def _answer(connection: HTTPConnection) -> HTTPResponse:
+def _get_response(connection: HTTPConnection) -> HTTPResponse:
     """The response, its head read; anything but 200 is raised as the error it tells of."""
     try:
         response = connection.getresponse()
         if response.status == 503 and response.headers.get_content_type() != "application/json":
             raise UnavailableError("the node is busy with other commands; try again in a moment")
         if response.status != 200:
-            raise error_of(_json(response.read(READ_BYTES)))
+            raise decode_error(_json(response.read(READ_BYTES)))
     except (OSError, HTTPException) as error:
-        raise _gone(error) from error
+        raise _connection_error(error) from error
     return response
 
 
@@ -182,39 +182,39 @@ def _lines(response: HTTPResponse) -> Iterator[dict[str, Any]]:
         try:
             data = response.read1(READ_BYTES)
         except (OSError, HTTPException) as error:
-            raise _gone(error) from error
+            raise _connection_error(error) from error
         *lines, rest = (rest + (data or b"\n")).split(b"\n")
         if len(rest) > LINE_BYTES_MAX:
-            raise _gone(ValueError("a line of its answer is too long"))
+            raise _connection_error(ValueError("a line of its answer is too long"))
         for table in map(_json, filter(None, lines)):
             if is_error(table):
-                raise error_of(table)
+                raise decode_error(table)
             yield table
         if not data:
             return
 
 
-def _some(response: HTTPResponse) -> bytes:
+def _read_some(response: HTTPResponse) -> bytes:
     try:
         data = response.read1(READ_BYTES)
     except (OSError, HTTPException) as error:
-        raise _gone(error) from error
+        raise _connection_error(error) from error
     if not data:
         raise UnavailableError("the node closed the connection too early. Try again")
     return data
 
 
-def _whole(response: HTTPResponse) -> bytes:
+def _read_all(response: HTTPResponse) -> bytes:
     try:
         return response.read()
     except (OSError, HTTPException) as error:
-        raise _gone(error) from error
+        raise _connection_error(error) from error
 
 
-def _checked(frames: Iterable[Frame]) -> Iterator[Frame]:
+def _until_end(frames: Iterable[Frame]) -> Iterator[Frame]:
     for frame in frames:
         if frame.tag == Tag.FAILURE:
-            raise error_of(_json(frame.payload))
+            raise decode_error(_json(frame.payload))
         if frame.tag != Tag.END:
             yield frame
 
@@ -226,7 +226,7 @@ def _json(data: bytes) -> Any:
         raise PeerError(f"the node's answer is not JSON: {data[:80]!r}") from error
 
 
-def _gone(error: Exception) -> RalnodeError:
+def _connection_error(error: Exception) -> RalnodeError:
     if isinstance(error, TimeoutError):
         return UnavailableError(f"the node did not answer within {COMMAND_SECONDS_MAX:.0f} s; see its log")
     return UnavailableError(f"lost the connection to the node ({str(error) or type(error).__name__}); see its log")

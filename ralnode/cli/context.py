@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from ralnode.cli.arguments import Globals
+from ralnode.cli.arguments import GlobalOptions
 from ralnode.cli.client import NodeClient
 from ralnode.cli.lazy import load
 from ralnode.control.protocol.socket_path import VARIABLE, checked, client_sockets
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from ralnode.core.plugins.host import PluginSet
 
 
-def global_options(ctx: typer.Context) -> Globals:
-    found = ctx.find_object(Globals)
-    return found or Globals()
+def global_options(ctx: typer.Context) -> GlobalOptions:
+    found = ctx.find_object(GlobalOptions)
+    return found or GlobalOptions()
 
 
 def load_config(ctx: typer.Context, flags: Mapping[str, Any] | None = None) -> Config:

@@ -26,7 +26,9 @@ Priority = Annotated[
 ]
 
 
-def placed(name: str, to: str, copies: int | None, priority: int | None, *, replace: bool) -> dict[str, object]:
+def destination_params(
+    name: str, to: str, copies: int | None, priority: int | None, *, replace: bool
+) -> dict[str, object]:
     """For the node, without what was not said."""
     given = {"name": name.rstrip("/"), "to": to.strip("/"), "copies": copies, "priority": priority, "replace": replace}
     return {key: value for key, value in given.items() if value is not None and value is not False and value != ""}

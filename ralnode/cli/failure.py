@@ -10,7 +10,7 @@ from typing import Final
 import typer
 
 from ralnode.api.errors import LocalError, RalnodeError, UsageError
-from ralnode.cli.arguments import Line
+from ralnode.cli.arguments import CommandLine
 from ralnode.cli.command_table import CORE_COMMANDS, FORMER_NAMES
 from ralnode.cli.lazy import load
 from ralnode.cli.text import clean
@@ -19,7 +19,7 @@ SOFTWARE_FAULT: Final = 70
 """EX_SOFTWARE: a mistake of ours, not of the user's."""
 
 
-def report(error: Exception, line: Line) -> int:
+def report(error: Exception, line: CommandLine) -> int:
     """Prints what went wrong; returns the exit code."""
     if "--debug" in line.options:
         traceback.print_exception(error)

@@ -42,8 +42,8 @@ def find_commands(offered: typer.Typer) -> dict[str, CommandPlugin]:
             if not isinstance(command := builtin[name](), OptionPlugin):
                 found[name] = command
     found = dict(sorted(found.items(), key=lambda item: not isinstance(item[1], BuiltinCommand)))
-    if may_have_strangers(os.environ):
-        found |= _third_party(offered, {*CORE_COMMANDS, *FORMER_NAMES, *builtin})
+    if may_have_third_party_plugins(os.environ):
+        found |= _find_third_party(offered, {*CORE_COMMANDS, *FORMER_NAMES, *builtin})
     return found
 
 
@@ -69,7 +69,7 @@ def find_daemon(name: str) -> Callable[[Path], None] | None:
 
 def add_in_place_of_built_in(app: typer.Typer, word: str) -> bool:
     """Add a plugin's command that has the word of a built-in one, and tell whether there is such a command."""
-    if not may_have_strangers(os.environ) or (word not in CORE_COMMANDS and word not in builtin_commands()):
+    if not may_have_third_party_plugins(os.environ) or (word not in CORE_COMMANDS and word not in builtin_commands()):
         return False
     offered = typer.Typer()
     _ask_plugins(offered)
@@ -105,7 +105,7 @@ def _loading(name: str, *, is_required: bool = True) -> Iterator[None]:
         warn(message)
 
 
-def _third_party(offered: typer.Typer, taken: Collection[str]) -> dict[str, CommandPlugin]:
+def _find_third_party(offered: typer.Typer, taken: Collection[str]) -> dict[str, CommandPlugin]:
     def is_free(name: str) -> bool:
         if name in taken:
             warn(f"ignored a plugin's command {name!r}: there is a built-in one")
@@ -138,7 +138,7 @@ def _ask_plugins(offered: typer.Typer) -> Any:
     return plugins
 
 
-def may_have_strangers(environ: Mapping[str, str]) -> bool:
+def may_have_third_party_plugins(environ: Mapping[str, str]) -> bool:
     """Whether it is worth loading the plugin host. Too often True does no harm; the rules are in plugin_dirs.py."""
     configuration = environ.get("XDG_CONFIG_HOME") or Path(environ.get("HOME") or "/") / ".config"
     places = (Path("/etc/ralnode/plugins"), Path(configuration) / "ralnode/plugins")

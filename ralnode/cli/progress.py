@@ -25,7 +25,7 @@ from ralnode.control.protocol.answers import AddedAnswer, AddProgress
 from ralnode.control.protocol.jsonable import from_jsonable
 
 
-def results(lines: Iterable[dict[str, Any]], told: Callable[[AddProgress], None]) -> Iterator[AddedAnswer]:
+def read_results(lines: Iterable[dict[str, Any]], told: Callable[[AddProgress], None]) -> Iterator[AddedAnswer]:
     """What the node has added, from the lines of its answer. Raises UnavailableError when it ends without any."""
     count = 0
     for line in lines:

@@ -11,7 +11,7 @@ from typing import Any, Final
 from ralnode.api import RalnodeError
 from ralnode.api.credentials import with_escaped_commas
 from ralnode.cli.client import NodeClient
-from ralnode.cli.progress import Meter, results
+from ralnode.cli.progress import Meter, read_results
 from ralnode.control.protocol.answers import AddedAnswer, AddProgress
 
 AT_ONCE: Final = 3
@@ -73,4 +73,4 @@ class Pulls:
             self._meter.at(done_bytes, max(done_bytes, sum(totals)) or None, self._what if done_bytes else None)
 
         params = {**job.params, "places": self._places, "cid": job.root}
-        return next(results(self._client.lines("POST", "/v1/add-from", params), told))
+        return next(read_results(self._client.lines("POST", "/v1/add-from", params), told))

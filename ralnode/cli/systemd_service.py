@@ -36,7 +36,7 @@ def start(environ: Mapping[str, str]) -> bool:
     return True
 
 
-def hand_over(folder: Path) -> None:
+def chown_to_folder_owner(folder: Path) -> None:
     """What root has written there belongs to whom the folder belongs to: the service does not run as root."""
     if os.geteuid() != 0:
         return

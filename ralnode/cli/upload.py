@@ -14,7 +14,7 @@ from ralnode.api import NotFoundError
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import node_client
 from ralnode.cli.lazy import load
-from ralnode.cli.progress import Meter, results
+from ralnode.cli.progress import Meter, read_results
 from ralnode.cli.upload_frames import LENT_BYTES_MIN, Offsets, Survey, pack, survey
 from ralnode.control.protocol.answers import AddedAnswer, SkippedFile
 from ralnode.files.ingest.model import SYMLINK, Item
@@ -54,7 +54,7 @@ class Sender:
                 selection=selection,
             )
             lines = self._client.upload("/v1/add", asdict(found) | params, body)
-            answer = next(results(lines, lambda told: meter.at(told.bytes_done, told.bytes_total or None)))
+            answer = next(read_results(lines, lambda told: meter.at(told.bytes_done, told.bytes_total or None)))
         if selection is None:
             return answer
         left_out = {each.path: each for each in (*answer.left_out, *selection.left_out)}

@@ -27,7 +27,7 @@ def test_what_root_writes_belongs_to_the_services_user_afterwards(tmp_path: Path
     outside.touch()
     (tmp_path / "link").symlink_to(outside)
     os.chown(tmp_path, 65534, 65534)
-    systemd_service.hand_over(tmp_path)
+    systemd_service.chown_to_folder_owner(tmp_path)
     assert (tmp_path / "cluster.secret").stat().st_uid == 65534
     assert outside.stat().st_uid == 0
 
@@ -35,4 +35,4 @@ def test_what_root_writes_belongs_to_the_services_user_afterwards(tmp_path: Path
 @pytest.mark.skipif(os.geteuid() == 0, reason="root may")
 def test_a_plain_user_starts_no_service_and_gives_nothing_away(tmp_path: Path) -> None:
     assert not systemd_service.start({})
-    systemd_service.hand_over(tmp_path)
+    systemd_service.chown_to_folder_owner(tmp_path)

@@ -30,7 +30,7 @@ from pathlib import Path
 
 import typer.main
 
-from ralnode.cli.arguments import Line
+from ralnode.cli.arguments import CommandLine
 from ralnode.cli.assembly import build
 from ralnode.cli.client import UnixConnection
 from ralnode.cli.main import main
@@ -329,7 +329,7 @@ def record_flags(facts, name, command):
 
 def record_tables(facts):
     os.environ["_RALNODE_COMPLETE"] = "every command"
-    record_flags(facts, "ralnode", typer.main.get_command(build(Line((), ()))))
+    record_flags(facts, "ralnode", typer.main.get_command(build(CommandLine((), ()))))
     del os.environ["_RALNODE_COMPLETE"]
     plugins = internal("settings.plugins").load(internal("settings.plugin_find").Where(os.environ, ()))
     registry = internal("commands.registry")

@@ -27,7 +27,7 @@ from ralnode.cli.answer_output import show_added
 from ralnode.cli.chunk_options import ChunkSize, Exclude, Hidden, MaxLinks, NoRalignore, ProfileName, RawLeaves
 from ralnode.cli.client import NodeClient
 from ralnode.cli.context import global_options, node_client
-from ralnode.cli.destination_options import Copies, Name, Priority, Replace, To, placed
+from ralnode.cli.destination_options import Copies, Name, Priority, Replace, To, destination_params
 from ralnode.cli.exclude_checks import select_paths
 from ralnode.cli.move_originals import Originals, check_movable
 from ralnode.cli.path_arguments import file_path
@@ -39,7 +39,7 @@ from ralnode.control.protocol.answers import AddedAnswer, CopiesAnswer, SkippedF
 from ralnode.dag.profile import V1_2025
 from ralnode.localfs.excludes import Excludes
 
-_LOOK_SECONDS: Final = 0.5
+_POLL_SECONDS: Final = 0.5
 _EXAMPLES_MAX: Final = 5
 _STUCK_MAX: Final = 20
 """Looks in a row that find no place for a copy: plans may still change."""
@@ -117,7 +117,7 @@ def command(
         "keep_both": keep_both or move or None,
         "checksum": checksum or move or None,
     }
-    given: dict[str, Any] = placed(name, to, copies, priority, replace=replace)
+    given: dict[str, Any] = destination_params(name, to, copies, priority, replace=replace)
     given |= {key: value for key, value in cut.items() if value is not None}
     client = node_client(ctx)
     if (pulled := plugin_options(given)) is not None:
@@ -177,7 +177,7 @@ class _LocalAdd:
         if self.move:
             check_movable(path)
         answer = sender.send(hidden=self.hidden, link=self.link, excludes=self.excludes, lists_stored=self.move)
-        _tell_left_out(answer.left_out)
+        _print_left_out(answer.left_out)
         try:
             if self.move:
                 answer = self._remove_originals(sender, answer)
@@ -216,7 +216,7 @@ class _LocalAdd:
             raise LocalError(f"{count(kept, 'original')} could not be removed, see above")
 
 
-def _tell_left_out(left_out: Sequence[SkippedFile]) -> None:
+def _print_left_out(left_out: Sequence[SkippedFile]) -> None:
     """List every failure, and some examples of what was left out on purpose."""
     by_reason: dict[str, list[str]] = {}
     for each in left_out:
@@ -261,7 +261,7 @@ def await_copies(ctx: typer.Context, client: NodeClient, added: AddedAnswer, ask
             total_bytes = max(total_bytes, status.deficit_bytes)
             what = f"copying {added.path}" if status.deficit_bytes else status.sentence
             meter.at(total_bytes - status.deficit_bytes, total_bytes, what)
-            time.sleep(_LOOK_SECONDS)
+            time.sleep(_POLL_SECONDS)
 
 
 def _count_expected(status: ClusterStatus) -> int:
@@ -277,7 +277,7 @@ def format_added(answer: AddedAnswer) -> Text:
     again = f", {format_size(answer.reused_bytes)} already here" if answer.reused_bytes else ""
     what = f"{count(answer.file_count, 'file')}, " if answer.file_count and answer.is_folder else ""
     lines = [
-        f"{_deed(answer)} {clean(answer.path)}  {what}{format_size(answer.size_bytes)}{kept}{again}",
+        f"{_choose_verb(answer)} {clean(answer.path)}  {what}{format_size(answer.size_bytes)}{kept}{again}",
         *_changes(answer),
     ]
     if 0 < answer.machine_count < answer.copies:
@@ -290,7 +290,7 @@ def format_added(answer: AddedAnswer) -> Text:
     return Text("\n".join(lines))
 
 
-def _deed(answer: AddedAnswer) -> str:
+def _choose_verb(answer: AddedAnswer) -> str:
     if answer.changed_count or answer.removed_count or (answer.new_count and answer.same_count):
         return "updated"
     return "unchanged:" if answer.same_count and not answer.new_count else "added"

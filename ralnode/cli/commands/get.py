@@ -28,7 +28,7 @@ from ralnode.control.protocol.jsonable import from_jsonable
 
 
 @dataclass(frozen=True, slots=True)
-class Got:
+class GetResult:
     """What `get` has written."""
 
     path: str
@@ -79,7 +79,7 @@ def command(
         frames = _frames(client, reference)
         entry = unpack(frames, target, meter.advance, force=force, mode_refused=refused.append, tally=tally)
     unreadable = tuple(tally.unreadable)
-    got = Got(str(target), entry.kind, entry.cid, tally.size_bytes, len(refused), tally.file_count, unreadable)
+    got = GetResult(str(target), entry.kind, entry.cid, tally.size_bytes, len(refused), tally.file_count, unreadable)
     if unreadable:
         _report_incomplete(ctx, got)
     show(ctx, got, _format)
@@ -94,7 +94,7 @@ def _frames(client: NodeClient, reference: str) -> Iterator[Frame]:
     return chain(first, frames)
 
 
-def _report_incomplete(ctx: typer.Context, got: Got) -> NoReturn:
+def _report_incomplete(ctx: typer.Context, got: GetResult) -> NoReturn:
     """List what is missing from a folder, and raise UnavailableError."""
     if global_options(ctx).json:
         show_json(got)
@@ -121,7 +121,7 @@ def _target(reference: str, top: ListingLine, output: Path | None) -> Path:
     return output
 
 
-def _format(got: Got) -> Text:
+def _format(got: GetResult) -> Text:
     text = Text(f"{clean(got.path)}  {format_size(got.size_bytes)}")
     if got.modes_refused_count:
         what = count(got.modes_refused_count, "file or folder", "files and folders")

@@ -18,7 +18,7 @@ from ralnode.cli.progress import Meter
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.answers import VerifyAnswer
 
-_LOOK_SECONDS: Final = 0.2
+_POLL_SECONDS: Final = 0.2
 """Between two looks at the progress."""
 _NAMES_FOUND: Final = {
     "repaired": "the list of files was damaged, and has been repaired",
@@ -83,7 +83,7 @@ def _follow(ctx: typer.Context, client: NodeClient) -> VerifyAnswer:
             if answer.state != "running":
                 return answer
             meter.at(answer.checked_bytes)
-            time.sleep(_LOOK_SECONDS)
+            time.sleep(_POLL_SECONDS)
 
 
 def _ask(client: NodeClient, params: dict[str, object]) -> VerifyAnswer:

@@ -40,7 +40,7 @@ def to_jsonable(value: Any) -> Any:
 
 def from_jsonable(cls: type[T], data: Any) -> T:
     """An instance of the dataclass `cls`. Unknown keys are ignored (a newer node may say more). Raises PeerError."""
-    made: T = _made(data, cls, cls.__name__)
+    made: T = _convert(data, cls, cls.__name__)
     return made
 
 
@@ -49,18 +49,18 @@ def _hints(cls: type) -> Mapping[str, Any]:
     return get_type_hints(cls)
 
 
-def _made(data: Any, annotation: Any, where: str) -> Any:
+def _convert(data: Any, annotation: Any, where: str) -> Any:
     if annotation is Any:
         return data
     if dataclasses.is_dataclass(annotation) and isinstance(annotation, type):
         return _dataclass(data, annotation, where)
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin in (Union, types.UnionType):
-        return None if data is None else _made(data, next(a for a in arguments if a is not type(None)), where)
+        return None if data is None else _convert(data, next(a for a in arguments if a is not type(None)), where)
     if origin is tuple:
         return _tuple(_typed(data, list, where), arguments, where)
     if origin in (dict, Mapping):
-        return {key: _made(item, arguments[1], f"{where}.{key}") for key, item in _typed(data, dict, where).items()}
+        return {key: _convert(item, arguments[1], f"{where}.{key}") for key, item in _typed(data, dict, where).items()}
     if isinstance(annotation, type) and issubclass(annotation, StrEnum):
         return _enum(data, annotation, where)
     if annotation is bytes:
@@ -70,7 +70,7 @@ def _made(data: Any, annotation: Any, where: str) -> Any:
 
 def _dataclass(data: Any, cls: type, where: str) -> Any:
     table, hints = _typed(data, dict, where), _hints(cls)
-    values = {name: _made(table[name], hint, f"{where}.{name}") for name, hint in hints.items() if name in table}
+    values = {name: _convert(table[name], hint, f"{where}.{name}") for name, hint in hints.items() if name in table}
     try:
         return cls(**values)
     except TypeError as error:
@@ -79,10 +79,10 @@ def _dataclass(data: Any, cls: type, where: str) -> Any:
 
 def _tuple(items: list[Any], arguments: tuple[Any, ...], where: str) -> tuple[Any, ...]:
     if len(arguments) == 2 and arguments[1] is Ellipsis:
-        return tuple(_made(item, arguments[0], where) for item in items)
+        return tuple(_convert(item, arguments[0], where) for item in items)
     if len(arguments) != len(items):
         raise PeerError(f"malformed answer: {where} has {len(items)} items instead of {len(arguments)}")
-    return tuple(_made(item, kind, where) for item, kind in zip(items, arguments, strict=True))
+    return tuple(_convert(item, kind, where) for item, kind in zip(items, arguments, strict=True))
 
 
 def _enum(data: Any, kind: type[StrEnum], where: str) -> StrEnum:

@@ -25,7 +25,7 @@ def is_error(table: Any) -> bool:
     return isinstance(table, dict) and isinstance(table.get("error"), str) and "exit_code" in table
 
 
-def error_of(table: Any) -> RalnodeError:
+def decode_error(table: Any) -> RalnodeError:
     """The error of such a table, as the class it had there; a PeerError when it is none."""
     if not is_error(table):
         return PeerError(f"the answer makes no sense: {str(table)[:200]!r}")
@@ -64,4 +64,4 @@ def decode_answer(body: bytes) -> Mapping[str, Any]:
         raise PeerError("the other node's answer is not JSON") from error
     if isinstance(table, dict) and isinstance(table.get("answer"), dict):
         return cast("Mapping[str, Any]", table["answer"])
-    raise error_of(table)
+    raise decode_error(table)
