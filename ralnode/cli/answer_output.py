@@ -1,4 +1,6 @@
-"""Print answers so that `--json` has the keys of 5bd0c8b beside today's. Output for people pays nothing for them."""
+"""Fetches and prints answers whose `--json` form also has the keys of release 5bd0c8b. The node computes those keys
+only on request, so output for people does not pay for them.
+"""
 
 from __future__ import annotations
 

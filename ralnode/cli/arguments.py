@@ -17,7 +17,7 @@ OPTIONS_WITH_VALUE: Final = frozenset({"--node", "--socket", "--config"})
 
 @dataclass(frozen=True, slots=True)
 class GlobalOptions:
-    """What the user said for the whole command; typer's `ctx.obj`."""
+    """The options that every command accepts. They are kept in typer's `ctx.obj`."""
 
     json: bool = False
     node: str | None = None
@@ -35,12 +35,12 @@ class CommandLine:
 
     @property
     def word(self) -> str | None:
-        """The command, or None when there is none (`ralnode --help`)."""
+        """Return the command's name, or None if the line has none, as in `ralnode --help`."""
         return self.rest[0] if self.rest and not self.rest[0].startswith("-") else None
 
 
 def hoist(arguments: Sequence[str]) -> CommandLine:
-    """Moves global options to the front; everything after `--` stays as it is."""
+    """Split the global options from the rest of the line. Everything after `--` stays in the rest."""
     options: list[str] = []
     rest: list[str] = []
     waiting = list(arguments)

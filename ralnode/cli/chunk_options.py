@@ -1,4 +1,4 @@
-"""The options that say how content is cut into blocks, the same for `add`, `cid` and `sources`."""
+"""Defines the typer options that choose which files are read and how they are chunked, for `add`, `cid` and plugins."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ NoRalignore = Annotated[bool, typer.Option("--no-ralignore", help="Do not obey .
 
 
 def chosen(name: str, chunk_size: str | None, max_links: int | None, raw_leaves: bool | None) -> Profile:
-    """Raises UsageError for a profile that is not known or parameters that make no sense."""
+    """Return the named profile with these overrides. Raise UsageError for an unknown name or an invalid value."""
     try:
         return choose(name, chunk_size=chunk_size, max_links=max_links, raw_leaves=raw_leaves)
     except DagError as error:

@@ -1,7 +1,5 @@
-"""Talks to the running node over its unix socket: commands, streams of JSON lines, streams of frames, uploads.
-
-Standard library only. Every failure comes out as the RalnodeError that the node raised, or as UnavailableError with
-what to do when there is no node.
+"""The HTTP client for a node's control socket. It sends commands and uploads, and reads streams of JSON lines or
+frames. A failure is raised as the RalnodeError that the node raised, or as UnavailableError if no node answers.
 """
 
 from __future__ import annotations
@@ -29,10 +27,12 @@ from ralnode.control.protocol.wire import decode_error, is_error
 T = TypeVar("T")
 
 COMMAND_SECONDS_MAX: Final = 120.0
-"""A command to another node that is slow or far; streams have no such limit, the user has Ctrl-C."""
+"""The timeout of a command, long enough for one that is forwarded to a slow node. Streams have none; the user can press
+Ctrl-C.
+"""
 
 LINE_BYTES_MAX: Final = 64 << 20
-"""The status of 10,000 files on 50 nodes, as one line, is about 10 MB."""
+"""The longest JSON line that is accepted. The status of 10,000 files on 50 nodes is about 10 MB."""
 
 READ_BYTES: Final = 1 << 20
 
@@ -51,18 +51,22 @@ class UnixConnection(HTTPConnection):
 
 
 class NodeClient:
-    """One running node. `node` names another node of the cluster that commands are meant for."""
+    """A client for the first of `sockets` on which a node listens. If `node` is given, commands are forwarded to that
+    node.
+    """
 
     def __init__(self, sockets: Iterable[Path], node: str | None = None) -> None:
         self._sockets = tuple(sockets)
         self._node = node
 
     def on(self, node: str) -> NodeClient:
-        """The same connection, with commands meant for another node."""
+        """Return a new client on the same sockets whose commands are forwarded to `node`."""
         return NodeClient(self._sockets, node)
 
     def command(self, name: str, params: Mapping[str, Any] | None = None, *, old_keys: bool = False) -> Any:
-        """The answer of a control command; with `old_keys` also the keys of 5bd0c8b. Raises RalnodeError."""
+        """Send a control command and return its JSON answer, or raise its RalnodeError. `old_keys` adds the keys of
+        release 5bd0c8b.
+        """
         target = _target(f"/v1/command/{quote(name, safe='')}", {"node": self._node or None, "old_keys": old_keys})
         body = json.dumps(params or {}).encode()
         with closing(self._open(COMMAND_SECONDS_MAX)) as connection:
@@ -76,23 +80,23 @@ class NodeClient:
         return client
 
     def ask(self, answer: type[T], name: str, params: Mapping[str, Any] | None = None) -> T:
-        """As `command`, as the dataclass that it was on the node."""
+        """Send a control command and return its answer as the dataclass `answer`."""
         return from_jsonable(answer, self.command(name, params))
 
     def post(self, path: str, params: Mapping[str, Any], table: Mapping[str, Any]) -> Any:
-        """A JSON object there and back, to the node on this machine."""
+        """Post a JSON object to a route of the local node, and return the JSON answer."""
         self._refuse_other_node()
         with closing(self._open(COMMAND_SECONDS_MAX)) as connection:
             return _json(_read_all(_request(connection, "POST", _target(path, params), json.dumps(table).encode())))
 
     def lines(self, method: str, path: str, params: Mapping[str, Any] | None = None) -> Iterator[dict[str, Any]]:
-        """JSON lines as they come; an error line raises. Ends when the node ends the stream."""
+        """Yield the JSON lines of a route until the node ends the stream. An error line is raised."""
         self._refuse_other_node()
         with closing(self._open(None)) as connection:
             yield from _lines(_request(connection, method, _target(path, params)))
 
     def frames(self, path: str, params: Mapping[str, Any] | None = None) -> Iterator[Frame]:
-        """Frames of a download up to and without END. Raises what the node raised, also in the middle."""
+        """Yield the frames of a download, without the final END. A FAILURE frame is raised as its error."""
         self._refuse_other_node()
         with closing(self._open(None)) as connection:
             response = _request(connection, "GET", _target(path, params))
@@ -103,7 +107,7 @@ class NodeClient:
     def upload(
         self, path: str, params: Mapping[str, Any], body: Iterable[bytes]
     ) -> Generator[dict[str, Any], None, None]:
-        """Sends `body` from a thread while the node's JSON lines are yielded. Raises what either side raised."""
+        """Send `body` from a thread and yield the node's JSON lines meanwhile. An error of either side is raised."""
         self._refuse_other_node()
         with closing(self._open(None)) as connection:
             connection.putrequest("POST", _target(path, params))
@@ -118,7 +122,7 @@ class NodeClient:
                     raise upload.error
 
     def lender(self) -> FdSender:
-        """For the files of an upload; to be open as long as it lasts."""
+        """Return an `FdSender` for the files of an upload. Keep it open until the upload has ended."""
         return FdSender(self._sockets)
 
     def _open(self, timeout_seconds: float | None) -> UnixConnection:
@@ -163,7 +167,7 @@ def _request(connection: HTTPConnection, method: str, target: str, body: bytes |
 
 
 def _get_response(connection: HTTPConnection) -> HTTPResponse:
-    """The response, its head read; anything but 200 is raised as the error it tells of."""
+    """Read the head of the response and return the response. Any status but 200 is raised as the error in its body."""
     try:
         response = connection.getresponse()
         if response.status == 503 and response.headers.get_content_type() != "application/json":
@@ -233,14 +237,16 @@ def _connection_error(error: Exception) -> RalnodeError:
 
 
 class Upload:
-    """A context manager round the sending; leaving it early (an error, Ctrl-C) cuts the connection."""
+    """A context manager that sends a chunked body from a thread. Leaving it early, as on Ctrl-C, cuts the
+    connection.
+    """
 
     def __init__(self, connection: socket.socket, body: Iterable[bytes]) -> None:
         self._connection = connection
         self._body = body
         self._thread = Thread(target=self._send, name="upload", daemon=True)
         self.error: Exception | None = None
-        """Why reading the body failed (not: why sending did, the answer tells that)."""
+        """The error from reading the body, if any. A failure to send is explained by the node's answer instead."""
 
     def __enter__(self) -> Upload:
         self._thread.start()

@@ -72,7 +72,7 @@ CORE_COMMANDS: Final = dict([
 """The core's commands by their words, in the order of `ralnode --help`."""
 
 FORMER_NAMES: Final = {"token": "key"}
-"""Words that scripts rely on, and the command that each runs. The help does not list them."""
+"""Earlier words that scripts rely on, each with the command that it runs. The help does not list them."""
 
 RESERVED: Final = frozenset({
     "add", "backup", "capacity", "cat", "cid", "demo", "doctor", "drain", "export", "forget", "get", "import", "install",

@@ -12,11 +12,13 @@ from ralnode.control.protocol.frames import Entry, Frame, FrameReader, Tag
 
 
 class DifferenceError(PeerError):
-    """What came is not what was added."""
+    """The content that the node sent differs from the local original."""
 
 
 def compare(frames: Iterable[Frame], original: Path) -> int:
-    """Returns how many bytes were equal. Raises DifferenceError."""
+    """Compare a download with `original`, and return the size of its files in bytes. Raise DifferenceError if they
+    differ.
+    """
     came, size_bytes = _contents(frames)
     made, _ = _contents(_packed(original))
     for name in sorted(came.keys() | made.keys()):
@@ -32,7 +34,9 @@ def _packed(top: Path) -> Iterator[Frame]:
 
 
 def _contents(frames: Iterable[Frame]) -> tuple[dict[str, str], int]:
-    """(path -> kind, target of a link, SHA-256 of a file; bytes of all files)."""
+    """Return a fingerprint for each path (a file's SHA-256, else the kind and link target), and the size of all
+    files.
+    """
     found: dict[str, str] = {}
     path, size_bytes, digest = "", 0, hashlib.sha256()
     for frame in frames:

@@ -1,4 +1,4 @@
-"""Before a command changes something that cannot be taken back: what it means, and whether the user wants it."""
+"""Asks the user to confirm a change that cannot be undone, unless `--yes` was given."""
 
 from __future__ import annotations
 
@@ -14,8 +14,9 @@ from ralnode.control.protocol.answers import ChangePreview
 
 
 def confirm(deed: str, more: str = "", *, yes: bool) -> None:
-    """`deed`: a small verb and what it is done to. Ends the program when the answer is no. Raises UsageError where there is
-    no terminal."""
+    """Ask whether to do `deed`, such as "remove photos", and exit if the answer is no. Raise UsageError without a
+    terminal.
+    """
     if yes:
         return
     if not sys.stdin.isatty():
@@ -26,7 +27,9 @@ def confirm(deed: str, more: str = "", *, yes: bool) -> None:
 
 
 def confirm_change(client: NodeClient, action: str, params: dict[str, Any], *, yes: bool) -> None:
-    """As `confirm`, after the node's own words for what it means. Raises RefusedError when it cannot be."""
+    """Print the node's preview of a change, then ask for confirmation. Raise RefusedError if the node would
+    refuse it.
+    """
     found = client.ask(ChangePreview, "preview", {"action": action, **params})
     if found.refusal:
         way = " Add a machine or a disk, or say --one-copy." if found.one_copy_helps else ""

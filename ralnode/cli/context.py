@@ -1,4 +1,4 @@
-"""What every command needs from its typer context: the global options, the configuration, the running node."""
+"""Gives commands their global options, the configuration, the plugins and a client for the running node."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ def global_options(ctx: typer.Context) -> GlobalOptions:
 
 
 def load_config(ctx: typer.Context, flags: Mapping[str, Any] | None = None) -> Config:
-    """The effective configuration. Raises ConfigError."""
+    """Load the effective configuration, with `flags` overriding the file. Raise ConfigError if it is invalid."""
     config: Config = load("ralnode.core.config.effective", "load")(os.environ, flags, global_options(ctx).config)
     return config
 
 
 def load_plugins(extra: Sequence[Path] = ()) -> PluginSet:
-    """Those of this machine, and of more folders."""
+    """Load the plugins of this machine, and those in the `extra` folders."""
     where = load("ralnode.core.plugins.finder", "Where")(os.environ, tuple(extra))
     found: PluginSet = load("ralnode.core.plugins.host", "load")(where)
     return found
@@ -44,7 +44,7 @@ def data_dir(ctx: typer.Context) -> Path:
 
 
 def node_client(ctx: typer.Context) -> NodeClient:
-    """The node on this machine; with --node, commands go through it to the one named."""
+    """Return a client for the node on this machine. With `--node`, that node forwards commands to the named one."""
     options = global_options(ctx)
     if options.socket:
         return NodeClient([checked(options.socket)], options.node)

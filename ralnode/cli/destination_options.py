@@ -29,6 +29,6 @@ Priority = Annotated[
 def destination_params(
     name: str, to: str, copies: int | None, priority: int | None, *, replace: bool
 ) -> dict[str, object]:
-    """For the node, without what was not said."""
+    """Return these options as parameters for the node, leaving out those that were not given."""
     given = {"name": name.rstrip("/"), "to": to.strip("/"), "copies": copies, "priority": priority, "replace": replace}
     return {key: value for key, value in given.items() if value is not None and value is not False and value != ""}

@@ -1,7 +1,6 @@
-"""Writes a stream of frames to the disk: everything beside its place first, under its final name only when it is whole.
-
-The names in the stream may come from a stranger, so every step goes through open directories with names that
-hold no slash; nothing is followed, nothing is overwritten.
+"""Writes the frames of a download to disk for `ralnode get`, under a temporary name until the result is whole. The
+names in the stream are untrusted. Every step therefore goes through open directories with names that hold no slash,
+follows no link and overwrites nothing.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ PART_SUFFIX: Final = ".ralnode-part"
 _CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _NO_MODES: Final = (errno.EPERM, errno.EACCES, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)
-"""How FAT, SMB and FUSE mounts refuse a chmod."""
+"""The errors with which FAT, SMB and FUSE mounts refuse a chmod."""
 
 
 @dataclass(slots=True)
@@ -78,7 +77,7 @@ def unpack(
 
 
 def check_target(target: Path, *, force: bool) -> None:
-    """Raises UsageError when something that must not be replaced is there, LocalError when its folder is not."""
+    """Raise UsageError if `target` exists and may not be replaced, and LocalError if its folder is missing."""
     if not target.parent.is_dir():
         raise LocalError(f"cannot write {target}: there is no folder {target.parent}")
     is_folder = target.is_dir() and not target.is_symlink()
@@ -88,7 +87,7 @@ def check_target(target: Path, *, force: bool) -> None:
 
 
 class Unpacker:
-    """Takes frames in order; keeps one open folder per level and at most one open file."""
+    """Writes frames to disk in order. It keeps one folder open per level, and at most one file."""
 
     def __init__(
         self,
@@ -110,7 +109,7 @@ class Unpacker:
         self._file: int | None = None
         self._name = ""
         self._mtime_ns = 0
-        """Both of the open file, which is in the innermost folder."""
+        """The modification time of the open file. That file is `_name` in the innermost open folder."""
 
     def __enter__(self) -> Unpacker:
         self._folders.append(("", os.open(self._part.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)))
@@ -125,7 +124,7 @@ class Unpacker:
             os.close(folder)
 
     def whole(self) -> Entry:
-        """The top entry. Raises PeerError when the stream held nothing, or ended within a file."""
+        """Return the top entry. Raise PeerError if the stream was empty or ended within a file."""
         if self._top is None or self._file is not None:
             raise PeerError("the node closed the connection too early. Nothing was written. Try again")
         return self._top
@@ -136,7 +135,7 @@ class Unpacker:
             self._leave_folder()
 
     def take(self, frame: Frame) -> None:
-        """Raises PeerError for a stream that makes no sense, UsageError for names that are not plain."""
+        """Write one frame. Raise PeerError if it is out of place, and UsageError for an unsafe name."""
         if frame.tag == Tag.ENTRY:
             self._entry(Entry.decode(frame.payload))
         elif frame.tag == Tag.DATA and self._file is not None:
@@ -182,7 +181,9 @@ class Unpacker:
             self._name, self._mtime_ns = name, entry.mtime_ns
 
     def _place(self, path: str) -> tuple[int, str]:
-        """(open folder, name in it) of an entry. Folders that the stream has left are closed."""
+        """Return the descriptor of an entry's folder and the entry's name. Close the folders that the stream has
+        left.
+        """
         if not path:
             return self._folders[0][1], self._part.name
         parent, _, name = path.rpartition("/")

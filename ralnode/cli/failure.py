@@ -16,11 +16,11 @@ from ralnode.cli.lazy import load
 from ralnode.cli.text import clean
 
 SOFTWARE_FAULT: Final = 70
-"""EX_SOFTWARE: a mistake of ours, not of the user's."""
+"""The exit code for a bug in ralnode (EX_SOFTWARE)."""
 
 
 def report(error: Exception, line: CommandLine) -> int:
-    """Prints what went wrong; returns the exit code."""
+    """Print the error to standard error, as JSON with `--json`, and return the exit code."""
     if "--debug" in line.options:
         traceback.print_exception(error)
     message, code, kind = describe(error, line.word)
@@ -34,7 +34,7 @@ def report(error: Exception, line: CommandLine) -> int:
 
 
 def describe(error: Exception, word: str | None) -> tuple[str, int, str]:
-    """(message, exit code, class name)."""
+    """Return the message, the exit code and the class name for an error of the command `word`."""
     if isinstance(error, RalnodeError):
         return str(error), error.exit_code, type(error).__name__
     explain = getattr(error, "format_message", None)

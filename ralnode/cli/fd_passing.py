@@ -1,4 +1,6 @@
-"""`FdSender`: hands open files to the node on this machine, so that their content need not go through a socket."""
+"""Passes open files to the local node, so that their content need not go through the socket. control/fd_receiver.py is
+the other end.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +21,12 @@ _WAIT_SECONDS: Final = 0.02
 
 
 class FdSender:
-    """A context manager: the node has the files only while it is open, so an interruption here ends the node's reading, too.
-    A node that takes none (an older one, a busy one) is no error: content is sent then."""
+    """A connection over which files are lent to the node. The node has them only until the context ends, so an
+    interruption also ends its reading. If an old or busy node refuses a file, the caller sends the content instead.
+    """
 
     def __init__(self, control_sockets: Iterable[Path]) -> None:
-        """`control_sockets`: the first that a node listens on counts."""
+        """Remember the control sockets; the first on which a node listens is used."""
         self._control_sockets = tuple(control_sockets)
         self._connection: socket.socket | None = None
 
@@ -46,8 +49,9 @@ class FdSender:
             self._connection = None
 
     def prove(self, descriptor: int) -> str:
-        """As `lend`, for a file that the node reads where it lies: waits until the node takes it. Raises UnavailableError
-        when it never will."""
+        """Lend a file that is to be linked, retrying until the node takes it, and return the token. Raise
+        UnavailableError if it never will.
+        """
         while self._connection is not None:
             if token := self.lend(descriptor):
                 return token
@@ -55,7 +59,9 @@ class FdSender:
         raise UnavailableError("this node does not support --link. Nothing was added. Leave --link out")
 
     def lend(self, descriptor: int) -> str:
-        """The token under which the node now has the file; empty when its content is to be sent."""
+        """Pass a descriptor to the node and return its token, or an empty string if the content must be sent
+        instead.
+        """
         if self._connection is None:
             return ""
         token = secrets.token_bytes(TOKEN_BYTES)

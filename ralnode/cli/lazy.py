@@ -1,8 +1,5 @@
-"""The one place where something is imported while the program runs, so that `ralnode --help` is quick.
-
-The rule elsewhere is that imports stand at the top of a module. The command line departs from it in two cases, both of
-them through `load`: the module of the command that was asked for, and, inside a command, a part of the node that only
-one of its branches needs (`run` needs the whole node, `run --help` does not).
+"""Imports modules on demand, so that short commands start quickly. Elsewhere imports stand at the top of a module. The
+command line uses `load` for the command that was asked for, and for heavy code that only one branch of a command needs.
 """
 
 from __future__ import annotations
@@ -12,6 +9,6 @@ from typing import Any
 
 
 def load(module: str, name: str = "") -> Any:
-    """The module, or the attribute `name` of it. Untyped: callers name the type where they take it."""
+    """Import a module and return it, or its attribute `name`. The result is untyped, so callers annotate it."""
     loaded = import_module(module)
     return getattr(loaded, name) if name else loaded

@@ -1,4 +1,6 @@
-"""The CID of a local file or folder, without a node: the same cutting and hashing as an add, and nothing is stored."""
+"""Computes the CID of a local file or folder without a node. It chunks and hashes as an add does, but stores
+nothing.
+"""
 
 from __future__ import annotations
 
@@ -18,13 +20,15 @@ from ralnode.localfs.walk import Selection, resolve, scan
 
 _THREADS: Final = 4
 _JOBS_AHEAD: Final = 8
-"""Of JOB_BYTES each: what is held at once."""
+"""The most hashing jobs, of JOB_BYTES each, that are in flight at once."""
 
 
 def built_of(
     path: Path, profile: Profile, advanced: Callable[[int], None], *, hidden: bool, selection: Selection | None = None
 ) -> Built:
-    """Raises LocalError, NotFoundError, UsageError. `advanced(bytes)` as the work goes on."""
+    """Hash a path and return the root of its DAG, calling `advanced` with each count of bytes done. Raise LocalError,
+    NotFoundError or UsageError if it cannot be read.
+    """
     assembly, hasher, tree = Assembly(profile), Hasher(profile, link=profile.raw_leaves), _Tree(profile)
     with ThreadPoolExecutor(_THREADS, thread_name_prefix="hash") as pool:
         waiting: deque[Future[list[Part]]] = deque()
@@ -42,7 +46,7 @@ def built_of(
 
 
 class _Tree:
-    """The folder that they are in, or the one file."""
+    """Collects hashed entries into the DAG of a folder, or keeps the single file."""
 
     def __init__(self, profile: Profile) -> None:
         self._profile = profile
@@ -71,7 +75,7 @@ def _take(assembly: Assembly, tree: _Tree, parts: Sequence[Part], advanced: Call
 
 
 def _jobs(items: Iterator[Item], profile: Profile) -> Iterator[list[Span]]:
-    """Spans of whole chunks, gathered to jobs."""
+    """Split the items into spans of whole chunks, and group the spans into hashing jobs."""
     job_bytes = max(1, JOB_BYTES // profile.chunk_bytes) * profile.chunk_bytes
     job: list[Span] = []
     size_bytes = 0

@@ -1,7 +1,5 @@
-"""`ralnode`: takes the command line apart, builds just the part of the app that it asks for, turns errors into one line.
-
-The typer app is built for each command line: every word is listed, but only the one that was asked for has its
-module imported (`ralnode.cli.lazy`). Plugins are looked for only for a word that one may have taken, or for the help.
+"""The entry point of the `ralnode` program. It has assembly.py build the typer app for the command line, runs that app,
+and has failure.py turn an error into one line and an exit code.
 """
 
 from __future__ import annotations
@@ -24,19 +22,23 @@ from ralnode.cli.option_checks import refuse_repeated
 
 INTERRUPTED: Final = 130
 BROKEN_PIPE: Final = 141
-"""As shells show a program that SIGPIPE ended."""
+"""The exit code that shells report for a program that SIGPIPE has ended."""
 
 ONE_THREAD: Final = ("OPENBLAS_NUM_THREADS", "1")
-"""numpy's library for matrices, which we do not use, else begins a thread per core when it is imported: 50 to 100 ms."""
+"""Keeps numpy's matrix library, which ralnode does not use, from starting a thread per core on import (50 to 100
+ms).
+"""
 SMALL_PAGES: Final = ("NUMPY_MADVISE_HUGEPAGE", "0")
-"""Else numpy asks for pages of 2 MiB, and a large array takes all of its memory when little of it is used."""
+"""Keeps numpy from asking for pages of 2 MiB, with which a barely used array would take all of its memory."""
 
 YOUNG_OBJECTS_MAX: Final = 50_000
-"""Between two collections of garbage. At Python's default, importing sets off a hundred that find nothing."""
+"""The allocations between two garbage collections. At Python's default, the imports cause a hundred that find
+nothing.
+"""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Runs one command line; returns the exit code. Never raises for anything a user can cause."""
+    """Run one command line and return its exit code. Errors that a user can cause are printed, not raised."""
     os.environ.setdefault(*ONE_THREAD)
     os.environ.setdefault(*SMALL_PAGES)
     line = hoist(sys.argv[1:] if arguments is None else arguments)
@@ -59,13 +61,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _reader_is_gone() -> int:
-    """The reader has closed the pipe (`ralnode ls | head`). Python must not complain about it at exit."""
+    """Handle a closed pipe, as in `ralnode ls | head`: silence Python's complaint at exit and return the exit code."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     return BROKEN_PIPE
 
 
 def entry() -> Any:
-    """Run the command line as a process of its own, and end it."""
+    """Run the command line, or a daemon that `--NAME FOLDER` names, and end the process."""
     line = hoist(sys.argv[1:])
     is_daemon_line = len(sys.argv) == 3 and not line.options and line.rest[0].startswith("--")
     if is_daemon_line and (daemon := load(PLUGIN_COMMANDS, "find_daemon")(line.rest[0].removeprefix("--"))):

@@ -1,4 +1,6 @@
-"""What a command prints: the answer's dataclass as JSON, or the same object shown to people."""
+"""Prints a command's answer, as JSON with `--json` and otherwise through rich, and builds the tables of all
+commands.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +64,7 @@ def _padded(text: str, width: int, justify: str) -> str:
 
 
 def show(ctx: typer.Context, answer: T, human: Callable[[T], RenderableType]) -> None:
-    """Prints `answer`: as JSON with --json, else what `human` makes of it."""
+    """Print `answer` as JSON with `--json`, and otherwise as `human` renders it."""
     if global_options(ctx).json:
         show_json(answer)
     else:
@@ -70,18 +72,18 @@ def show(ctx: typer.Context, answer: T, human: Callable[[T], RenderableType]) ->
 
 
 def show_json(answer: Any) -> None:
-    """One line, for programs."""
+    """Print `answer` as one line of JSON."""
     typer.echo(json.dumps(to_jsonable(answer), ensure_ascii=False).encode("utf-8", "backslashreplace").decode())
 
 
 def console() -> Console:
-    """Standard output. Where it is no terminal, lines are as long as they need to be: programs and files wrap nothing."""
+    """Return a console for standard output. It wraps lines only on a terminal."""
     is_watched = sys.stdout.isatty()
     return TextConsole(soft_wrap=not is_watched, width=None if is_watched else UNWATCHED_COLUMNS)
 
 
 def grid(*columns: str, right: Collection[str] = ()) -> Table:
-    """An empty table, the same for all commands. What stands in `right` is written to that side, as numbers are."""
+    """Return an empty table in the style of all commands. The columns named in `right` are aligned right."""
     made = _Grid(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="dim")
     for column in columns:
         made.add_column(column, justify="right" if column in right else "left", overflow="fold")
@@ -89,10 +91,10 @@ def grid(*columns: str, right: Collection[str] = ()) -> Table:
 
 
 def is_watched() -> bool:
-    """Whether somebody looks at progress: standard error is a terminal."""
+    """Tell whether standard error is a terminal, where somebody can see progress."""
     return sys.stderr.isatty()
 
 
 def plain(text: str, style: str = "") -> Text:
-    """Text from elsewhere (names of files and nodes): no markup, no control characters."""
+    """Return untrusted text, such as a file's name, for printing without markup or control characters."""
     return Text(clean(text), style=style)

@@ -1,4 +1,6 @@
-"""Asks the node for one page after the other, and prints what a search finds as it comes: for `find`, `du` and `ls -R`."""
+"""Fetches a long answer from the node page by page, and prints search results as they arrive, for `find`, `du` and `ls
+-R`.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +25,7 @@ Page = TypeVar("Page", FoundPage, UsagePage)
 
 
 def pages(ctx: typer.Context, answer: type[Page], name: str, params: Mapping[str, Any]) -> Iterator[Page]:
+    """Send the control command `name` once for each page, and yield the pages."""
     client, start = node_client(ctx), ""
     while True:
         try:
@@ -68,7 +71,7 @@ def short_line(line: ListingLine) -> str:
 
 
 def long_line(line: ListingLine) -> str:
-    """Size, time and path. The columns are fixed, since later pages are not known yet."""
+    """Format an entry's size, time and path. The columns have fixed widths, since later pages are not known yet."""
     size = "" if line.kind == "directory" and not line.size_bytes else format_size(line.size_bytes)
     return f"{size:>9}  {when(line.mtime_unix_ms):<16}  {short_line(line)}"
 

@@ -1,7 +1,7 @@
-"""Finds the commands of plugins: entry points of `ralnode.commands`, and the hook `register_commands`.
-
-Built-in names win, but for those that are newer than the hook (`RESERVED`). The plugin host is loaded only if a
-plugin that is not built in may be installed, since that takes as long as all the rest of `ralnode --help`.
+"""Finds what plugins add to the command line: entry points of `ralnode.commands`, and the hook `register_commands`.
+assembly.py calls this module. A built-in command wins over a third party's, unless its word is not in `RESERVED` and
+the third party uses the hook. The plugin host takes as long to load as the rest of `ralnode --help`, so it is loaded
+only if a third-party plugin may be installed.
 """
 
 from __future__ import annotations
@@ -106,6 +106,10 @@ def _loading(name: str, *, is_required: bool = True) -> Iterator[None]:
 
 
 def _find_third_party(offered: typer.Typer, taken: Collection[str]) -> dict[str, CommandPlugin]:
+    """Return the commands that third parties declare, and add those of their hooks to `offered`. Warn about names that
+    are `taken`.
+    """
+
     def is_free(name: str) -> bool:
         if name in taken:
             warn(f"ignored a plugin's command {name!r}: there is a built-in one")
@@ -139,7 +143,9 @@ def _ask_plugins(offered: typer.Typer) -> Any:
 
 
 def may_have_third_party_plugins(environ: Mapping[str, str]) -> bool:
-    """Whether it is worth loading the plugin host. Too often True does no harm; the rules are in plugin_dirs.py."""
+    """Tell whether a third-party plugin may be installed. A wrong True only costs time; the exact rules are in
+    core/plugins/directories.py.
+    """
     configuration = environ.get("XDG_CONFIG_HOME") or Path(environ.get("HOME") or "/") / ".config"
     places = (Path("/etc/ralnode/plugins"), Path(configuration) / "ralnode/plugins")
     if environ.get("RALNODE_PLUGINS_DIR") or any(place.is_dir() for place in places):
@@ -150,7 +156,7 @@ def may_have_third_party_plugins(environ: Mapping[str, str]) -> bool:
 
 
 def _command_name(command: Any) -> str:
-    """As typer makes it from the function when none was given."""
+    """Return a command's name; if none was given, derive it from the function as typer does."""
     return str(command.name or command.callback.__name__.lower().replace("_", "-"))
 
 

@@ -1,4 +1,6 @@
-"""Progress bars on standard error: bytes, rate, time left. Silent without a terminal, and with --json."""
+"""Draws progress bars on standard error, unless that is no terminal or `--json` was given, and reads an add's progress
+lines.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,9 @@ from ralnode.control.protocol.jsonable import from_jsonable
 
 
 def read_results(lines: Iterable[dict[str, Any]], told: Callable[[AddProgress], None]) -> Iterator[AddedAnswer]:
-    """What the node has added, from the lines of its answer. Raises UnavailableError when it ends without any."""
+    """Yield the results among the lines of an add's answer, and pass progress lines to `told`. Raise UnavailableError
+    if there is no result.
+    """
     count = 0
     for line in lines:
         if "result" in line:
@@ -39,7 +43,7 @@ def read_results(lines: Iterable[dict[str, Any]], told: Callable[[AddProgress], 
 
 
 class Meter:
-    """One bar that is told absolute figures. A context manager; also fine when it shows nothing."""
+    """A context manager for one progress bar that counts bytes. Its methods do nothing where no bar is shown."""
 
     def __init__(self, ctx: typer.Context, what: str, total_bytes: int | None) -> None:
         self._progress: Progress | None = None
@@ -64,7 +68,7 @@ class Meter:
             self._progress.stop()
 
     def at(self, done_bytes: int, total_bytes: int | None = None, what: str | None = None) -> None:
-        """So much is done, of so much (None: as before)."""
+        """Set the bytes done, and the total and the description unless they are None."""
         if self._progress:
             self._progress.update(
                 self._task, completed=done_bytes, total=total_bytes, description=clean(what) if what else None
@@ -75,6 +79,6 @@ class Meter:
             self._progress.advance(self._task, more_bytes)
 
     def say(self, text: str) -> None:
-        """A line above the bar, only for those who watch."""
+        """Print a line above the bar, if the bar is shown."""
         if self._progress:
             self._progress.console.print(clean(text))

@@ -1,4 +1,6 @@
-"""`ralnode add --from` and `ralnode import --from-kubo`: several pulls by the node at one time, with one bar for all of them."""
+"""Runs several pulls on the node at once, with one progress bar, for `ralnode add --from` and `ralnode import
+--from-kubo`.
+"""
 
 from __future__ import annotations
 
@@ -15,25 +17,27 @@ from ralnode.cli.progress import Meter, read_results
 from ralnode.control.protocol.answers import AddedAnswer, AddProgress
 
 AT_ONCE: Final = 3
-"""Each makes several requests at one time."""
+"""The number of concurrent pulls. It is small, since each pull makes several requests at once."""
 
 
 @dataclass
 class Job:
-    """One pull."""
+    """One pull: the CID to fetch and the parameters of the add."""
 
     root: str
     params: Mapping[str, Any]
     total_bytes: int = 0
-    """0: not known yet."""
+    """The size of the content, or 0 while it is unknown."""
     done_bytes: int = field(default=0, init=False)
 
 
 class Pulls:
-    """In daemon threads: Ctrl-C must not wait for them. The node stops a pull when its connection goes."""
+    """A queue of pulls. They run in daemon threads, so that Ctrl-C need not wait; the node stops a pull when its
+    connection closes.
+    """
 
     def __init__(self, client: NodeClient, places: Sequence[str], meter: Meter, what: str) -> None:
-        """`what`: the meter's words once something has come."""
+        """Prepare pulls from `places`. `what` becomes the meter's description once the first bytes have arrived."""
         self._client = client
         self._places = ",".join(map(with_escaped_commas, places))
         self._meter = meter
@@ -43,12 +47,12 @@ class Pulls:
         self._outcomes: SimpleQueue[tuple[Job, AddedAnswer | RalnodeError]] = SimpleQueue()
 
     def add(self, job: Job) -> None:
-        """Also while `run` hands out what has ended."""
+        """Queue a job. This may also be called while `run` is being iterated."""
         self._jobs.append(job)
         self._waiting.put(job)
 
     def run(self) -> Iterator[tuple[Job, AddedAnswer | RalnodeError]]:
-        """Each as soon as it has ended."""
+        """Yield each job with its answer or error as soon as it has ended."""
         for _ in range(AT_ONCE):
             Thread(target=self._work, daemon=True).start()
         ended = 0

@@ -1,4 +1,6 @@
-"""Join codes on the command line: they are passwords, and `ps` shows every user what a program was started with."""
+"""Hides secrets that were given as arguments, such as join codes, because `ps` shows every user a program's command
+line.
+"""
 
 from __future__ import annotations
 
@@ -9,11 +11,15 @@ from pathlib import Path
 from typing import Final
 
 _ARGUMENTS_FIELD: Final = 45
-"""Of /proc/PID/stat, counted from behind the name: where the arguments begin in memory; the next is where they end."""
+"""The index, after the process name, of the field in /proc/PID/stat with the address of the arguments. The next field
+has their end.
+"""
 
 
 def taken(given: str) -> str:
-    """The argument, no longer shown to others while this process runs; for `-` a line of standard input, which never was."""
+    """Return a secret argument and overwrite it in the process's command line. For `-`, read a line of standard input
+    instead.
+    """
     if given == "-":
         return sys.stdin.readline().strip()
     with suppress(OSError, ValueError, IndexError):  # no /proc: not Linux
@@ -22,7 +28,7 @@ def taken(given: str) -> str:
 
 
 def _blot_out(secret: bytes) -> None:
-    """The kernel reads the arguments from the process's own memory, so they can be written over there."""
+    """Overwrite `secret` in this process's memory, from which the kernel reads the command line."""
     fields = Path("/proc/self/stat").read_text(encoding="utf-8", errors="replace").rpartition(")")[2].split()
     start, end = int(fields[_ARGUMENTS_FIELD]), int(fields[_ARGUMENTS_FIELD + 1])
     if 0 < start < end and (at := ctypes.string_at(start, end - start).find(secret)) >= 0:

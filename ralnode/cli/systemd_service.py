@@ -1,4 +1,4 @@
-"""The systemd service of this machine, for commands that change what it starts with."""
+"""Restarts this machine's systemd service after `ralnode join` has changed its data folder."""
 
 from __future__ import annotations
 
@@ -14,15 +14,16 @@ from ralnode.cli import system
 
 UNIT: Final = "ralnode.service"
 _OVERRIDES: Final = ("RALNODE_CONFIG", "RALNODE_DATA_DIR", "RALNODE_SOCKET", "STATE_DIRECTORY")
-"""With one of these a command means another node than the service's."""
+"""The environment variables with which a command means another node than the service's."""
 
 _SYSTEMD_RUNS: Final = Path("/run/systemd/system")
 _START_SECONDS_MAX: Final = 100.0
 
 
 def start(environ: Mapping[str, str]) -> bool:
-    """Restarts the service with what was just changed; False when there is none, when this user may not, or when the
-    environment names another node. Raises LocalError when it does not come up."""
+    """Restart the service and return True. Return False if there is no service, the user is not root, or the
+    environment names another node. Raise LocalError if it does not start.
+    """
     if os.geteuid() != 0 or any(environ.get(name) for name in _OVERRIDES) or not _SYSTEMD_RUNS.is_dir():
         return False
     if _systemctl("cat", UNIT).returncode:
@@ -37,7 +38,9 @@ def start(environ: Mapping[str, str]) -> bool:
 
 
 def chown_to_folder_owner(folder: Path) -> None:
-    """What root has written there belongs to whom the folder belongs to: the service does not run as root."""
+    """Give the files that root has written in `folder` to the folder's owner, since the service does not run as
+    root.
+    """
     if os.geteuid() != 0:
         return
     owner = folder.stat()

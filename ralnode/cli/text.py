@@ -1,4 +1,4 @@
-"""Small words for people: counts, and names that come from elsewhere made harmless for a terminal."""
+"""Formats counts, and makes untrusted names safe for a terminal or a shell."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from ralnode.api.paths import path_argument
 
 
 def clean(text: str) -> str:
-    """Control characters shown as \\x1b and the like: a file's name from a peer must not steer the terminal."""
+    """Replace control characters with escapes, so that a name from a peer cannot steer the terminal."""
     return FORBIDDEN_IN_NAMES.sub(lambda found: found[0].encode("unicode_escape").decode("ascii"), text)
 
 
 def quoted(text: str) -> str:
-    """A name as it can be typed into a shell."""
+    """Quote a name so that it can be typed into a shell."""
     return shlex.quote(clean(text))
 
 
@@ -24,10 +24,10 @@ def argument(path: str) -> str:
 
 
 def count(number: int, one: str, many: str = "") -> str:
-    """`1 file`, `1,204 files`."""
+    """Format a number with its noun, such as `1 file` or `1,204 files`."""
     return f"{number:,} {one if number == 1 else many or one + 's'}"
 
 
 def files(number: int) -> str:
-    """`1 file or folder`, `3 files and folders`: what was added."""
+    """Format a count of entries, such as `1 file or folder` or `3 files and folders`."""
     return count(number, "file or folder", "files and folders")

@@ -1,5 +1,6 @@
-"""A local file or folder as the frames of an upload. Files that are not small are lent to the node, which reads them itself;
-what it has already of an earlier attempt is not sent again."""
+"""Turns a local file or folder into the frames of an upload, for upload.py. Large files are lent to the node, which
+reads them itself. Bytes that the node has from an earlier attempt are not sent again.
+"""
 
 from __future__ import annotations
 
@@ -21,16 +22,16 @@ from ralnode.localfs.file_identity import is_coarse, with_lineage
 from ralnode.localfs.walk import Selection, brief_reason, scan, stamp_of
 
 BATCH_ITEMS: Final = 256
-"""Entries about which the node is asked at once what it has of them."""
+"""The number of entries about which the node is asked in one request."""
 
 Offsets: TypeAlias = Callable[[Sequence[Item]], Sequence[int]]
-"""For each file: how many of its bytes are durable on the node already."""
+"""Returns for each file how many of its bytes are already durable on the node."""
 
 Lend: TypeAlias = Callable[[int], str]
-"""Hands a descriptor to the node; its token, or nothing when the node does not take it."""
+"""Passes a descriptor to the node and returns its token, or an empty string if the node refuses."""
 
 LENT_BYTES_MIN: Final = 256 * KIB
-"""Less is sent sooner than it is lent."""
+"""The size below which sending a file is faster than lending it."""
 
 _GATHERED_BYTES: Final = 64 * KIB
 _TICK_SECONDS: Final = 0.02
@@ -40,16 +41,16 @@ _COARSE_TICK_SECONDS: Final = 2.02
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """What an upload comes to."""
+    """The totals of an upload, counted before it is sent."""
 
     content_bytes: int
     here_bytes: int
-    """Of these, what the node has of an earlier attempt."""
+    """The part of `content_bytes` that the node has from an earlier attempt."""
     entry_count: int
 
 
 def survey(top: Path, offsets_of: Offsets, *, hidden: bool, selection: Selection | None = None) -> Survey:
-    """Walks the tree without reading files. Raises LocalError, UsageError for what cannot be added."""
+    """Count the tree without reading its files. Raise LocalError or UsageError for an entry that cannot be added."""
     content = here = entries = 0
     for batch in batches(with_lineage(scan(top, hidden=hidden, selection=selection))):
         files = [item for item in batch if item.kind == FILE]
@@ -166,7 +167,7 @@ def _entry(item: Item, offset: int = 0, token: str = "") -> Entry:
 
 @contextmanager
 def _opened(item: Item) -> Iterator[FileIO]:
-    """Raises LocalError for whatever goes wrong with the file, also while it is read."""
+    """Open a file for reading. Any OSError, also during the reading, is raised as LocalError."""
     try:
         # It may have become a pipe since the scan.
         with FileIO(item.local_path, opener=lambda path, flags: os.open(path, flags | os.O_NONBLOCK)) as file:
@@ -176,7 +177,7 @@ def _opened(item: Item) -> Iterator[FileIO]:
 
 
 def _content(file: FileIO, item: Item, offset: int) -> Iterator[bytes]:
-    """Exactly as many bytes as the entry says, or LocalError."""
+    """Yield the DATA frames of a file from `offset` on. Raise LocalError if the file has changed since the scan."""
     file.seek(offset)
     left = item.stamp.size_bytes - offset
     while left and (data := file.read(min(left, FRAME_BYTES_MAX))):

@@ -1,4 +1,4 @@
-"""The versions of ralnode and of what it stands on, cheaply: `ralnode --version` imports nothing else of ours."""
+"""Finds the versions of ralnode, Python, SQLite and glibc. It imports little, so that `ralnode --version` is quick."""
 
 from __future__ import annotations
 
@@ -16,8 +16,9 @@ def is_frozen() -> bool:
 
 
 def glibc() -> str:
-    """`2.36`: of this machine; in the executable the oldest that it runs with, as found when it was built. Empty where the C
-    library is another."""
+    """Return this machine's glibc version, such as `2.36`, or an empty string with another C library. The executable
+    returns the oldest version that it runs with.
+    """
     if is_frozen():
         paper = Path(str(getattr(sys, "_MEIPASS", ""))) / "share/glibc"
         return paper.read_text().strip() if paper.is_file() else ""
@@ -28,7 +29,7 @@ def glibc() -> str:
 
 
 def headline() -> str:
-    """What `ralnode --version` prints."""
+    """Return the two lines that `ralnode --version` prints."""
     parts = [
         f"Python {platform.python_version()}{' (inside)' if is_frozen() else ''}",
         f"SQLite {sqlite3.sqlite_version}",

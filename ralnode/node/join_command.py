@@ -1,4 +1,6 @@
-"""`ralnode join`."""
+"""Implements `ralnode join`, which stores a pool's secret in this machine's data folder or tells a running member about
+peers.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +33,9 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Joined:
-    """`state`: stored (start the node now), started (the service runs with it now), told (the running node was already a
-    member and knows the addresses now)."""
+    """The result of a join. `state` is `stored` (the user must start the node), `started` (the service runs with the
+    secret) or `told` (the running node was a member already and has been given the addresses).
+    """
 
     state: str
     data_dir: str
@@ -98,7 +101,7 @@ def command(
 
 
 def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool) -> str:
-    """Raises RalnodeError; then nothing was changed."""
+    """Join with this code, and return the state for `Joined`. Raise RalnodeError if the join is refused or fails."""
     client = node_client(ctx)
     try:
         mine: JoinCode = load("ralnode.identity.join_code", "JoinCode").decode(client.command("invite")["code"])
@@ -119,8 +122,9 @@ def _join(ctx: typer.Context, found: JoinCode, folder: Path, *, again: bool) -> 
 
 
 def _check_outlives_the_node(folder: Path, *, again: bool) -> None:
-    """A container ends with its first process, and this command with it: after the node has stopped, before anything is saved.
-    Raises RefusedError."""
+    """Raise RefusedError if the node is a container's first process. Stopping it would end this command before anything
+    is saved.
+    """
     lock: Path = folder / load("ralnode.identity.data_dir", "LOCK_FILE")
     if not lock.exists() or lock.read_text(encoding="utf-8").strip() != "1":
         return
@@ -134,7 +138,7 @@ def _check_outlives_the_node(folder: Path, *, again: bool) -> None:
 
 
 def _leave_empty_cluster(client: NodeClient, folder: Path) -> None:
-    """Only a cluster of one node without files is left just so. Raises RefusedError."""
+    """Leave the running node's present pool. Raise RefusedError unless that pool has one node and no files."""
     nodes, sources = client.ask(NodesAnswer, "nodes").nodes, client.command("entries")["entries"]
     if len(nodes) > 1 or sources:
         unit = unit_of_copies(nodes)
@@ -149,7 +153,7 @@ def _leave_empty_cluster(client: NodeClient, folder: Path) -> None:
 
 
 def store(folder: Path, code: JoinCode, *, again: bool = False) -> None:
-    """Keeps the secret in the data folder, whose lock keeps a node from starting meanwhile."""
+    """Save the secret and the peers' addresses in the data folder, whose lock keeps a node from starting meanwhile."""
     load("ralnode.identity.data_dir_record", "DataDirRecord").of(folder, os.environ).check()
     with load("ralnode.identity.data_dir", "DataDir")(folder) as opened:
         load("ralnode.identity.identity", "replace_secret" if again else "store_secret")(folder, code.secret)

@@ -1,4 +1,6 @@
-"""`ralnode rebuild-index`."""
+"""Implements `ralnode rebuild-index`, which opens a stopped node's store through offline_store.py and rebuilds its
+index.
+"""
 
 from __future__ import annotations
 

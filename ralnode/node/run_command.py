@@ -1,4 +1,6 @@
-"""`ralnode run`."""
+"""Implements `ralnode run`, which runs a node in this process. The node's code is imported late, so that `--help` is
+quick.
+"""
 
 from __future__ import annotations
 
@@ -125,7 +127,9 @@ def _run(
 
 
 async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: bool) -> None:
-    """The join code and the one-time link are passwords: shown to a person at a terminal, never written into a log."""
+    """Print how to reach the started node. The join code and the sign-in link are secrets, so only a terminal gets
+    them.
+    """
     me, is_watched = node.engine.me, sys.stdout.isatty()
     code = load("ralnode.control.commands.mutations", "join_code")(node) if founded and is_watched else ""
     link = await _login_link(node) if is_watched else ""
@@ -158,7 +162,7 @@ async def _greet(ctx: typer.Context, node: Node, socket_path: Path, *, founded: 
 
 
 async def _login_link(node: Node) -> str:
-    """Until a password is set; empty without a page that people sign in to."""
+    """Return a one-time sign-in link, or an empty string if a password is set or there is no page with sign-in."""
     ask, params = (
         load("ralnode.control.commands.mutations", "page"),
         load("ralnode.control.protocol.params", "PageParams"),
@@ -171,7 +175,7 @@ async def _login_link(node: Node) -> str:
 
 
 def _lan_url(me: NodeInfo) -> str:
-    """Where the page is once it has a password."""
+    """Return the URL at which other machines reach the status page once it has a password."""
     page = urlsplit(me.page_url)
     host = me.addresses[0].host if me.addresses else me.name
     return f"{page.scheme}://{f'[{host}]' if ':' in host else clean(host)}:{page.port}/"

@@ -1,4 +1,4 @@
-"""`ralnode add`."""
+"""Implements `ralnode add`, which uploads local files to the node on this machine and can wait for their copies."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ from ralnode.localfs.excludes import Excludes
 _POLL_SECONDS: Final = 0.5
 _EXAMPLES_MAX: Final = 5
 _STUCK_MAX: Final = 20
-"""Looks in a row that find no place for a copy: plans may still change."""
+"""The most polls in a row that may find no place for a copy. One is not enough, since plans may still change."""
 
 
 def command(
@@ -272,7 +272,7 @@ def _count_expected(status: ClusterStatus) -> int:
 
 
 def format_added(answer: AddedAnswer) -> Text:
-    """Also for `import` and `sources import`."""
+    """Describe the result of an add for people. `ralnode import` prints its results in the same form."""
     kept = " by reference" if answer.is_linked else ""
     again = f", {format_size(answer.reused_bytes)} already here" if answer.reused_bytes else ""
     what = f"{count(answer.file_count, 'file')}, " if answer.file_count and answer.is_folder else ""
@@ -297,7 +297,7 @@ def _choose_verb(answer: AddedAnswer) -> str:
 
 
 def _changes(answer: AddedAnswer) -> Iterator[str]:
-    """What became of files that were there before."""
+    """Yield lines about the files that were renamed, changed or removed by the add."""
     for text, renamed in (("the older {} is now {}", answer.moved_aside), ("{} is stored as {}", answer.stored_as)):
         for each in renamed[:_EXAMPLES_MAX]:
             yield "kept both: " + text.format(clean(each.path), clean(each.new_path))

@@ -1,4 +1,6 @@
-"""`ralnode capacity`."""
+"""Implements `ralnode capacity`, which shows or changes the space that a node offers, through the control command
+`capacity`.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +40,7 @@ def command(
 
 
 def parsed(text: str) -> int:
-    """Raises UsageError."""
+    """Parse a size such as `500G` into bytes. Raise UsageError if it is malformed."""
     try:
         return parse_size(text)
     except ValueError as error:

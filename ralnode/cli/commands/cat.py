@@ -1,4 +1,4 @@
-"""`ralnode cat`."""
+"""Implements `ralnode cat`, which streams a file from the node to standard output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`ralnode cid`."""
+"""Implements `ralnode cid`, which hashes a local file or folder as an add would, without a node."""
 
 from __future__ import annotations
 

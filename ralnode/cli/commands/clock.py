@@ -1,4 +1,4 @@
-"""`ralnode clock`."""
+"""Implements `ralnode clock`, which shows or confirms a node's time through the control command `clock`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""`ralnode drain`."""
+"""Implements `ralnode drain`, which asks a node to hand its replicas to the others, through the control command
+`drain`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`ralnode du`."""
+"""Implements `ralnode du`, which asks the node for the sizes of folders and prints them."""
 
 from __future__ import annotations
 

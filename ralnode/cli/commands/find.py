@@ -1,4 +1,4 @@
-"""`ralnode find`."""
+"""Implements `ralnode find`, which has the node search the namespace and prints the matches page by page."""
 
 from __future__ import annotations
 

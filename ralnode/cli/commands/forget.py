@@ -1,4 +1,4 @@
-"""`ralnode forget`."""
+"""Implements `ralnode forget`, which removes a dead node from the pool through the control command `forget`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`ralnode get`."""
+"""Implements `ralnode get`, which downloads a file or folder from the node and writes it with download_writer.py."""
 
 from __future__ import annotations
 
@@ -112,7 +112,9 @@ def _report_incomplete(ctx: typer.Context, got: GetResult) -> NoReturn:
 
 
 def _target(reference: str, top: ListingLine, output: Path | None) -> Path:
-    """Into a folder that exists, as `cp` does it; else exactly there; else under the last part of its name."""
+    """Return where to write: inside `output` if that is a folder, else at `output`, and by default in the working
+    directory.
+    """
     name = (top.path or reference).rstrip("/").rpartition("/")[2]
     if output is None or output.is_dir():
         if name in ("", ".", ".."):

@@ -1,4 +1,4 @@
-"""`ralnode invite`."""
+"""Implements `ralnode invite`, which asks the node for the pool's join code and prints it as text or as a QR code."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`ralnode key`."""
+"""Implements `ralnode key`, which manages the keys of other programs through the control command `token`."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def _asked(words: list[str]) -> dict[str, object]:
 
 
 def _format(answer: TokensAnswer, written: str = "") -> RenderableType:
-    """`written`: the folder to which a new key may write."""
+    """Render a new key or the list of keys. `written` is the folder to which a new key may write."""
     if answer.sign_in:
         lines = (line for each in answer.sign_in for line in (plain(f"{each.programs}:"), _fields(each), ""))
         return Group(*lines, plain(_ONE_ADDRESS), *(_protection(written) if written else ()))

@@ -1,4 +1,4 @@
-"""`ralnode link`."""
+"""Implements `ralnode link`, which creates, lists and revokes sharing links through the control commands `link_*`."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def _expiry(text: str | None) -> dict[str, float]:
 
 
 def _added(answer: NewLinkAnswer) -> RenderableType:
-    """Standard output gets the URL alone, for scripts."""
+    """Print the notes about a new link to standard error, and return only its URL, which scripts read."""
     until = _moment(answer.expires_unix_ms)
     told = f"This link opens {answer.path} as it is now, until {until}. To revoke it: ralnode link remove {answer.id}"
     for line in filter(None, (told, answer.warning)):

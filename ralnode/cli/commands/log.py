@@ -1,4 +1,4 @@
-"""`ralnode log`."""
+"""Implements `ralnode log`, which prints the history of a path from the control command `log`."""
 
 from __future__ import annotations
 

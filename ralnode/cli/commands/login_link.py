@@ -1,4 +1,4 @@
-"""`ralnode login-link`."""
+"""Implements `ralnode login-link`, which asks the node for a one-time sign-in link to its status page."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`ralnode ls`."""
+"""Implements `ralnode ls`, which lists the top of the pool, a folder, the trash or the damaged files."""
 
 from __future__ import annotations
 

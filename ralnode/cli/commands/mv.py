@@ -1,4 +1,4 @@
-"""`ralnode mv`."""
+"""Implements `ralnode mv`, which renames a path of the pool through the control command `mv`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`ralnode nodes`."""
+"""Implements `ralnode nodes`, which prints the answer of the control command `nodes` as a table."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""`ralnode password`."""
+"""Implements `ralnode password`, which reads a password and gives it to the node's status page through the control
+command `page`.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +49,9 @@ def command(
 
 
 def _read() -> str:
-    """Raises UsageError."""
+    """Prompt twice for the password, or read one line if standard input is no terminal. Raise UsageError for bad
+    input.
+    """
     if not sys.stdin.isatty():
         line = sys.stdin.readline(_CHARS_MAX).rstrip("\r\n")
         if not line:

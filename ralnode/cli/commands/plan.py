@@ -1,4 +1,6 @@
-"""`ralnode plan`."""
+"""Implements `ralnode plan`, which shows a node's share of the plan or explains where one block is placed. Plugins may
+add subcommands.
+"""
 
 from __future__ import annotations
 

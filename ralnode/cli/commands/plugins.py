@@ -1,4 +1,6 @@
-"""`ralnode plugins`."""
+"""Implements `ralnode plugins`, which lists the plugins of the running node, or else those that a node would find on
+this machine.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +63,7 @@ def _answer(ctx: typer.Context, extra: tuple[Path, ...]) -> PluginsAnswer:
 
 
 def local_plugins(config: Config, extra: tuple[Path, ...] = ()) -> PluginsAnswer:
-    """What a node with this configuration would find and use."""
+    """Report the plugins that a node with this configuration would find and use."""
     found = load_plugins(Where(os.environ, extra))
     try:
         return found.report(choose(found, config).active)

@@ -1,4 +1,6 @@
-"""`ralnode replace`."""
+"""Implements `ralnode replace`, which gives this node the share of another node through the control command
+`replace`.
+"""
 
 from __future__ import annotations
 

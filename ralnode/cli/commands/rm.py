@@ -1,4 +1,4 @@
-"""`ralnode rm`."""
+"""Implements `ralnode rm`, which removes paths from the pool or empties the trash."""
 
 from __future__ import annotations
 

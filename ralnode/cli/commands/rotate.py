@@ -1,4 +1,6 @@
-"""`ralnode rotate`."""
+"""Implements `ralnode rotate`, which chooses the nodes that get a new cluster secret, sends the control command
+`rotate` and waits for them.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +63,9 @@ def _nodes(client: NodeClient) -> Sequence[NodeStatus]:
 
 
 def _chosen(online: Sequence[NodeStatus], but: Sequence[str], *, everyone: bool) -> Sequence[NodeStatus]:
-    """Raises UsageError for an unknown name: the machine that was meant would stay a member."""
+    """Return the online nodes that get the new secret. An unknown name raises UsageError, or the machine that was meant
+    would stay a member.
+    """
     for word in but:
         if not any(word in (node.name, node.id) for node in online):
             raise UsageError(f"no other machine that is online is called {word!r}. Nothing was changed")
@@ -81,7 +85,9 @@ def _described(node: NodeStatus) -> str:
 
 
 def _await_together(client: NodeClient, answer: RotatedAnswer, started_unix_ms: int) -> Sequence[str]:
-    """Who has not come over in time, once this node has opened again."""
+    """Wait for this node's restart and for the named nodes to reconnect. Return the names of those that did not in
+    time.
+    """
     deadline = time.monotonic() + _TOGETHER_SECONDS_MAX
     missing: Sequence[str] = answer.nodes
     while missing and time.monotonic() < deadline:

@@ -1,4 +1,6 @@
-"""`ralnode set`."""
+"""Implements `ralnode set`, which previews and changes the policy of a path through the control commands `preview_set`
+and `set`.
+"""
 
 from __future__ import annotations
 

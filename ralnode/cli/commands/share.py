@@ -1,4 +1,6 @@
-"""`ralnode share`."""
+"""Implements `ralnode share`, which shows or changes who may read without a password, through the control command
+`share`.
+"""
 
 from __future__ import annotations
 

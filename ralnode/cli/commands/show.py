@@ -1,4 +1,4 @@
-"""`ralnode show`."""
+"""Implements `ralnode show`, which prints the details of one path from the control command `show`."""
 
 from __future__ import annotations
 

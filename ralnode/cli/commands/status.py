@@ -1,4 +1,6 @@
-"""`ralnode status`."""
+"""Implements `ralnode status`, which prints the pool's status once or after every change. Monitors run it often, so it
+imports little.
+"""
 
 from __future__ import annotations
 

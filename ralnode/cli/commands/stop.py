@@ -1,4 +1,4 @@
-"""`ralnode stop`."""
+"""Implements `ralnode stop`, which asks a node to shut down and can wait until its process has ended."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def command(
 
 
 def wait_until_gone(pid: int) -> None:
-    """Raises LocalError when it takes longer than a node may take to close."""
+    """Wait for a node's process to end. Raise LocalError if that takes longer than a shutdown may."""
     if not wait_for_end(pid, GONE_SECONDS_MAX):
         raise LocalError(
             f"the node is still running after {GONE_SECONDS_MAX:.0f} s (process {pid}); see its log, or kill it"
@@ -64,7 +64,9 @@ def wait_until_gone(pid: int) -> None:
 
 
 def wait_for_end(pid: int, seconds_max: float) -> bool:
-    """Whether it has ended within the time. True too when there is no such process (any more)."""
+    """Wait up to `seconds_max` for a process to end, and tell whether it has. A process that does not exist counts as
+    ended.
+    """
     try:
         descriptor = os.pidfd_open(pid)
     except ProcessLookupError:

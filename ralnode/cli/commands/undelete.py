@@ -1,4 +1,6 @@
-"""`ralnode undelete`."""
+"""Implements `ralnode undelete`, which restores deleted paths or older versions through the control command
+`undelete`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""`ralnode verify`."""
+"""Implements `ralnode verify`, which starts, follows and controls a node's scrub through the control command
+`verify`.
+"""
 
 from __future__ import annotations
 
@@ -75,7 +77,7 @@ def command(
 
 
 def _follow(ctx: typer.Context, client: NodeClient) -> VerifyAnswer:
-    """Until it ends. Ctrl-C leaves it running."""
+    """Show the scrub's progress until it stops running, and return its last state. Ctrl-C leaves the scrub running."""
     capacity = client.command("capacity")
     with Meter(ctx, "verifying", int(capacity["used_bytes"]) + int(capacity["linked_bytes"])) as meter:
         while True:

@@ -1,4 +1,4 @@
-"""`ralnode version`."""
+"""Implements `ralnode version`, which prints the versions of ralnode and of the software that it runs on."""
 
 from __future__ import annotations
 

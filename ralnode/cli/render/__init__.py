@@ -1,1 +1,3 @@
-"""How answers look to people: one module per noun, each a function from a dataclass to something rich can print."""
+"""Renders the node's answers for people. Each module turns the dataclasses of one topic into something that rich can
+print.
+"""

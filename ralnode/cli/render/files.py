@@ -1,4 +1,6 @@
-"""Files and folders as tables: at the top with how safe they are, in a folder, their versions, the trash."""
+"""Renders files and folders: the top level with its health, a folder's entries, one path in detail, versions and the
+trash.
+"""
 
 from __future__ import annotations
 
@@ -29,12 +31,12 @@ _DAMAGED_HINT: Final = "To see which machines the damaged files need: ralnode ls
 
 
 def natural(name: str) -> list[tuple[int, int, str]]:
-    """`photo 9` before `photo 10`, and no matter whether letters are large."""
+    """Return a sort key that ignores case and puts `photo 9` before `photo 10`."""
     return [(0, int(part), "") if part.isdecimal() else (1, 0, part.casefold()) for part in re.split(r"(\d+)", name)]
 
 
 def when(unix_ms: int, timespec: str = "minutes") -> str:
-    """By this machine's time zone; empty when nobody knows."""
+    """Format a time in this machine's time zone; return an empty string for 0 or an impossible time."""
     try:
         return datetime.fromtimestamp(unix_ms / 1000).isoformat(" ", timespec) if unix_ms else ""
     except (ValueError, OverflowError):  # Go and .NET send the first second of the year 1 for "no date"
@@ -42,7 +44,7 @@ def when(unix_ms: int, timespec: str = "minutes") -> str:
 
 
 def table(entries: Sequence[EntryStatus]) -> RenderableType:
-    """In the order given."""
+    """Render top-level entries as a table, in the order given."""
     if not entries:
         return Text("nothing yet; add something with: ralnode add PATH", style="dim")
     has_health = any(entry.needs_attention for entry in entries)
@@ -92,7 +94,7 @@ def damaged_summary(path: str, file_count: int) -> str:
 
 
 def one(answer: FileAnswer) -> RenderableType:
-    """Everything about a file or folder; a line of the map per machine that has any of it."""
+    """Render a file or folder in detail, with a line for each machine that holds any of it."""
     holds = f" in {count(answer.file_count, 'file')}" if answer.is_folder else ""
     state = Health(answer.health) if answer.health else Health.CHECKING
     head = Text.assemble(

@@ -1,4 +1,4 @@
-"""Colours and words for health and liveness."""
+"""Defines the colours and words with which commands show health and liveness."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ LIVENESS: Final = {Liveness.ALIVE: "green", Liveness.SUSPECT: "yellow", Liveness
 
 
 def sentence(status: ClusterStatus) -> Text:
-    """The one sentence of truth, in its colour."""
+    """Render the pool's health as a coloured label, followed by the status headline."""
     return Text.assemble((f" {status.health.value} ", f"{COLOURS[status.health]} reverse"), " ", clean(status.sentence))
 
 

@@ -1,4 +1,4 @@
-"""Nodes as a table with a bar of what each has used."""
+"""Renders the table of nodes, with a bar for the space that each uses."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def usage(used_bytes: int, capacity_bytes: int) -> str:
 
 
 def state(node: NodeStatus) -> Text:
-    """What it does while it lives; else since when it is gone and when the others replace its copies."""
+    """Render a live node's activity, or how long a node has been gone and when its copies will be replaced."""
     if node.liveness is Liveness.ALIVE:
         return Text(clean(node.activity) or "online", style=LIVENESS[node.liveness])
     if node.liveness is Liveness.LEFT:
@@ -78,12 +78,12 @@ def state(node: NodeStatus) -> Text:
 
 
 def bar(part: float, whole: float, cells: int = BAR_CELLS) -> str:
-    """`████▌     `, in eighths of a cell."""
+    """Draw `part` of `whole` as a bar that is `cells` wide, to an eighth of a cell."""
     filled = 0 if whole <= 0 else round(min(1.0, max(0.0, part / whole)) * cells * 8)
     full, eighth = divmod(filled, 8)
     return ("█" * full + (_EIGHTHS[eighth] if eighth else "")).ljust(cells, "·")
 
 
 def rate(bytes_per_second: float) -> str:
-    """Nothing for what nodes tell each other while they are idle."""
+    """Format a transfer rate. Rates below 1 kB/s are idle traffic and give an empty string."""
     return f"{format_size(bytes_per_second)}/s" if bytes_per_second >= 1000 else ""

@@ -1,4 +1,4 @@
-"""The plan of a node, and why one block is where it is."""
+"""Renders a node's share of the plan and the explanation of one block's placement, for `ralnode plan`."""
 
 from __future__ import annotations
 

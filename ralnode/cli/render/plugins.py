@@ -1,4 +1,4 @@
-"""Plugins found, and those refused with the reason."""
+"""Renders the loaded plugins, and the refused ones with their reasons, for `ralnode plugins`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The settings of a path, as `set` and `show` print them."""
+"""Renders the policy of a path for `ralnode set` and `ralnode show`."""
 
 from __future__ import annotations
 

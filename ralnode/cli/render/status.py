@@ -1,4 +1,4 @@
-"""The status: sentence, nodes, files, what still fits; the same for `status` and `status --watch`."""
+"""Renders the status for `ralnode status`: the headline, the nodes, the files and the free space."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ def _room(status: ClusterStatus) -> str:
 
 
 def _check(status: ClusterStatus) -> str:
-    """Of the blocks on this node's disk; nothing before the first one."""
+    """Describe the running or the last scrub of this node's disk; there is no text before the first scrub."""
     check = status.check
     damaged = f", {check.bad_count:,} damaged" if check.bad_count else ""
     if check.state in ("running", "paused"):
