@@ -89,7 +89,7 @@ def command(
     elif capacity_bytes:
         with load("ralnode.identity.data_dir", "DataDir")(folder) as opened:
             opened.declare_capacity(capacity_bytes)
-        load("ralnode.cli.systemd_service", "hand_over")(folder)
+        load("ralnode.cli.systemd_service", "chown_to_folder_owner")(folder)
     is_usual = global_options(ctx).config is None and global_options(ctx).socket is None
     if state == "stored" and run is not True and is_usual and load("ralnode.cli.systemd_service", "start")(os.environ):
         state = "started"
@@ -158,7 +158,7 @@ def store(folder: Path, code: JoinCode, *, again: bool = False) -> None:
     with load("ralnode.identity.data_dir", "DataDir")(folder) as opened:
         load("ralnode.identity.identity", "replace_secret" if again else "store_secret")(folder, code.secret)
         opened.remember_hints(code.addresses)
-    load("ralnode.cli.systemd_service", "hand_over")(folder)
+    load("ralnode.cli.systemd_service", "chown_to_folder_owner")(folder)
 
 
 def _format(joined: Joined, *, runs: bool) -> Text:
