@@ -1,4 +1,4 @@
-"""Hashing, adding, pulling and verifying files, as `ralnode cid` and `ralnode add` do it."""
+"""Lets command plugins hash, add, pull and verify files, as `ralnode cid` and `ralnode add` do."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The running node, as `--socket`, `--config` and `--node` select it."""
+"""Lets command plugins reach the node that `--socket`, `--config` and `--node` select, and render its answers as the
+core does.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The installed planners, built without a node, and the descriptions of pools that they plan for."""
+"""Lets command plugins build the installed planners without a node, and read the descriptions of pools to plan for."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Starting ralnode and the host's programs, also from the frozen executable."""
+"""Lets command plugins start ralnode and the host's programs, also from the frozen executable."""
 
 from __future__ import annotations
 

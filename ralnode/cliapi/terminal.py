@@ -1,4 +1,4 @@
-"""Output in the style of the core commands: `--json`, tables, progress bars, and names made safe for a terminal."""
+"""Lets command plugins print as the core does: `--json`, tables, progress bars, and names made safe for a terminal."""
 
 from __future__ import annotations
 

@@ -38,11 +38,11 @@ from ralnode.control.uploads import Uploads
 from ralnode.node.node import Node
 
 PARAMS_BYTES_MAX: Final = 64 * 1024
-"""A command's parameters: names, addresses, numbers."""
+"""The size limit of a command's parameters, which are only names, addresses and numbers."""
 
 
 def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
-    """The ASGI app of one node's control socket. `take`: the files that clients have lent."""
+    """Return the ASGI app of a node's control socket. `take` hands out the files that clients have lent."""
     downloads, uploads = Downloads(node), Uploads(node, take)
 
     async def command(request: Request) -> Response:
@@ -85,7 +85,9 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
 
 
 async def read_params(request: Request) -> dict[str, Any]:
-    """Raises UsageError for anything but a JSON object of at most PARAMS_BYTES_MAX; an empty body is an empty object."""
+    """Read a request's body as a JSON object; an empty body is an empty object. Raise UsageError for anything else or
+    over PARAMS_BYTES_MAX.
+    """
     body = bytearray()
     try:
         async for piece in request.stream():

@@ -1,4 +1,6 @@
-"""`GET /v1/read`, `/v1/list`, `/v1/watch`: files, folders and the status, streamed with bounded memory."""
+"""Serves the streaming GET routes of the control socket, such as `/v1/read`, `/v1/list` and `/v1/watch`, with bounded
+memory.
+"""
 
 from __future__ import annotations
 from collections.abc import AsyncIterator
@@ -65,13 +67,13 @@ class WatchQuery:
 
 
 class Downloads:
-    """The routes that read."""
+    """The handlers of the routes that read from the node. app.py maps the paths to them."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
 
     async def read(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
-        """Frames of a file, folder or symlink; a range only of a file."""
+        """Send a file, folder or symlink as frames. Only a file can be read in a range."""
         asked = parse_query(ReadQuery, query, "read")
         top = await self._node.api.open(asked.ref)
         if (asked.offset or asked.length is not None) and top.kind != "file":
@@ -84,7 +86,7 @@ class Downloads:
                     await writer.below(top)
 
     async def list(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
-        """A line with the thing itself, then one per entry of a folder, in the order of the DAG."""
+        """Send one JSON line for the path itself, then one for each entry of a folder, in the order of the DAG."""
         asked = parse_query(ListQuery, query, "list")
         try:
             top = await self._node.api.open(asked.ref)
@@ -136,7 +138,7 @@ class Downloads:
         return None if seen is None or seen.is_folder else replace(line_of(seen), unreadable_count=1)
 
     async def watch(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
-        """The status now and after every change, a line each, until the client hangs up."""
+        """Send the status as a JSON line now and after every change, until the client disconnects."""
         asked = parse_query(WatchQuery, query, "watch")
         await answer.begin(NDJSON)
         await answer.line(await run(self._node, "status", {}, old_keys=asked.old_keys))

@@ -1,5 +1,6 @@
-"""The frames of an upload as the entries that the ingest takes: pulled piece by piece, so that a slow disk slows the client.
-Files that the client has lent are read by the ingest itself."""
+"""Turns the frames of an upload into entries for the ingest. Frames are read on demand, so a slow disk slows the
+client. The ingest itself reads the files that the client has lent.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +27,7 @@ class UploadStream:
         """Both are known once all entries have been read."""
 
     async def entries(self) -> AsyncIterator[UploadEntry]:
-        """Raises UsageError for a malformed stream, or one that ends without its END."""
+        """Yield the entries of the upload. Raise UsageError if the stream is malformed or ends without END."""
         while True:
             frame = await self._next()
             if self._in_file:

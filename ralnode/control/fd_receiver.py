@@ -27,8 +27,9 @@ _FLAGS: Final = getattr(socket, "MSG_CMSG_CLOEXEC", 0)
 
 
 class FdReceiver:
-    """`async with FdReceiver(control_socket):`; the socket is gone afterwards. Without a path short enough for one nothing
-    is lent."""
+    """An async context manager that listens for lent files, and removes its socket on exit. If the socket's path would
+    be too long, it does nothing.
+    """
 
     def __init__(self, control_socket: Path) -> None:
         self._path = lending_path(control_socket)
@@ -39,7 +40,7 @@ class FdReceiver:
         """By token: not asked for yet."""
 
     async def __aenter__(self) -> FdReceiver:
-        """Raises LocalError when the socket cannot be made."""
+        """Start listening. Raise LocalError if the socket cannot be created."""
         if self._path is not None:
             self._listener = bind(self._path)
             self._listener.listen(BACKLOG)
@@ -57,7 +58,7 @@ class FdReceiver:
                 self._path.unlink()
 
     def take(self, token: bytes) -> PassedFile | None:
-        """The file that came with this token, once; it is the caller's now."""
+        """Hand over the file that was lent with this token, or return None. The caller owns the file from then on."""
         return self._waiting.pop(token, None)
 
     def _accept(self) -> None:

@@ -1,4 +1,6 @@
-"""The control socket: bound with the owner's rights, an ASGI app behind it, closed within a stated time. No TCP."""
+"""Binds the control socket with the owner's permissions and serves an ASGI app on it. The socket is never a TCP
+port.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,9 @@ OWNER: Final = 0o600
 
 @contextlib.asynccontextmanager
 async def serve_control(app: Any, path: Path) -> AsyncIterator[None]:
-    """The socket is gone afterwards. Raises LocalError when another node listens there or the folder cannot be written."""
+    """Serve `app` at `path` for the length of the context, then remove the socket. Raise LocalError if another node
+    listens there or the folder is not writable.
+    """
     limits = Limits(CONNECTIONS_MAX, CLOSE_SECONDS, idle_seconds=5)
     server = AsgiServer(app, limits, PeerUserProtocol)  # its clients are programs of the owner
     await server.listen(bind(path))
@@ -39,8 +43,9 @@ async def serve_control(app: Any, path: Path) -> AsyncIterator[None]:
 
 
 def bind(path: Path) -> socket.socket:
-    """A listening socket at `path` for its owner, and for its group if the folder lets the group in and no others.
-    A stale socket is removed first. Raises LocalError, ConfigError."""
+    """Bind a socket at `path` for its owner, and for its group if only that group may enter the folder. A stale socket
+    is removed first. Raise LocalError or ConfigError on failure.
+    """
     _remove_stale(path)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     before = os.umask(0o177)  # from the first instant only the owner may connect

@@ -1,5 +1,6 @@
-"""ASGI by hand for the streaming routes: answers that begin while the request still comes, and work that ends when the
-client has gone. (Starlette's streaming response swallows the request's body while it waits for the client to leave.)
+"""Implements ASGI directly for the streaming routes, whose answers begin while the request is still arriving and whose
+work ends when the client disconnects. Starlette's streaming response cannot be used: it discards the request's body
+while it waits for a disconnect.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _STATUS: Final = {64: 400, 66: 404, 69: 503, 74: 507, 77: 403, 78: 500}
 
 
 def status_of(error: Exception) -> int:
-    """The HTTP status for an error of ours."""
+    """Return the HTTP status that corresponds to an error's exit code."""
     return _STATUS.get(getattr(error, "exit_code", 1), 500)
 
 
@@ -49,14 +50,14 @@ class Answer:
         await self._send({"type": "http.response.body", "body": data, "more_body": True})
 
     async def line(self, value: Mapping[str, Any]) -> None:
-        """One line of NDJSON."""
+        """Send one line of NDJSON."""
         await self.send(json.dumps(value, ensure_ascii=False).encode("utf-8", "backslashreplace") + b"\n")
 
     async def end(self, data: bytes = b"") -> None:
         await self._send({"type": "http.response.body", "body": data, "more_body": False})
 
     async def refuse(self, error: Exception) -> None:
-        """The whole answer is this error; only before `begin`."""
+        """Send an error as the whole response. Call this only before `begin`."""
         await self.begin(JSON, status_of(error))
         await self.end(json.dumps(error_table(error)).encode())
 
@@ -66,8 +67,9 @@ Work: TypeAlias = Callable[[Mapping[str, str], AsyncIterator[bytes], Answer], Co
 
 
 class Route:
-    """An ASGI app for one route. Hanging up cancels the work at once: if it `reads_body`, as soon as that has been read (in
-    the middle of it the work is told)."""
+    """The ASGI app of one route. A disconnect cancels the handler. If the route `reads_body`, a disconnect during the
+    body raises ClientGoneError in the handler instead.
+    """
 
     def __init__(self, work: Work, *, reads_body: bool) -> None:
         self._work = work
@@ -89,7 +91,7 @@ class Route:
 
 
 async def body_of(receive: Receive) -> AsyncIterator[bytes]:
-    """The body as it comes. Raises ClientGoneError when it is cut off."""
+    """Yield the request's body as it arrives. Raise ClientGoneError if it is cut off."""
     while True:
         message = await receive()
         if message["type"] == "http.disconnect":
@@ -100,7 +102,7 @@ async def body_of(receive: Receive) -> AsyncIterator[bytes]:
 
 
 async def _noted(body: AsyncIterator[bytes], has_come: asyncio.Event) -> AsyncIterator[bytes]:
-    """The body; `has_come` is set at its end."""
+    """Yield the body, and set `has_come` at its end."""
     async for piece in body:
         yield piece
     has_come.set()
@@ -126,7 +128,7 @@ async def _disconnected(receive: Receive, has_come: asyncio.Event) -> None:
 
 
 def parse_query(raw: bytes) -> dict[str, str]:
-    """Names and values, each name at most once. Raises UsageError."""
+    """Parse a query string. Raise UsageError if it is malformed or repeats a name."""
     try:
         pairs = parse_qsl(raw.decode("ascii"), keep_blank_values=True, strict_parsing=bool(raw), max_num_fields=32)
     except ValueError as error:

@@ -1,4 +1,6 @@
-"""A file or a whole folder of the cluster as frames, gathered so that 10,000 small files are not 30,000 small writes."""
+"""Sends a file or a whole folder of the pool as frames. Small frames are buffered, so that 10,000 small files do not
+take 30,000 writes.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +62,7 @@ class TreeWriter:
             await self._flush()
 
     async def data(self, piece: bytes) -> None:
-        """Content, in as many frames as it takes."""
+        """Send content, split into as many DATA frames as it needs."""
         for start in range(0, len(piece), FRAME_BYTES_MAX):
             part = piece[start : start + FRAME_BYTES_MAX] if len(piece) > FRAME_BYTES_MAX else piece
             if len(part) >= GATHER_BYTES:  # gathering would copy it once more
@@ -70,7 +72,7 @@ class TreeWriter:
                 await self.frame(Frame(Tag.DATA, part))
 
     async def entry(self, found: Reading, path: str, offset: int = 0, length: int | None = None) -> None:
-        """One entry with its content."""
+        """Send one entry and, if it is a file, its content."""
         await self.frame(entry_of(found, path).encode())
         if found.kind == "file":
             async for piece in found.read(offset, length):
@@ -78,7 +80,9 @@ class TreeWriter:
             await self.frame(Frame(Tag.FILE_END))
 
     async def below(self, top: Reading) -> None:
-        """All entries of a folder, depth first without recursion. Raises RefusedError for what no disk can hold."""
+        """Send all entries below a folder, depth first. Raise RefusedError for an entry that cannot be written to a
+        disk.
+        """
         waiting = [("", _children(top))]
         while waiting:
             path, children = waiting[-1]
@@ -170,7 +174,9 @@ def _disk_name(listed: Listed) -> str:
 
 
 def _check_name(name: str, path: str) -> None:
-    """A folder made by somebody else may hold names that no file system takes, or that lead out of it."""
+    """Raise RefusedError for a name that no file system takes or that leads out of the folder. An imported DAG may hold
+    such names.
+    """
     try:
         if not name or "/" in name:
             raise UsageError(f"{name!r} is no name")

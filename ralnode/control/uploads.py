@@ -44,7 +44,7 @@ FILES_ASKED_MAX: Final = 1024
 
 @dataclass(frozen=True, slots=True)
 class AddQuery:
-    """What all ways of adding can be told."""
+    """The query parameters that all routes for adding share."""
 
     name: str = ""
     copies: int | None = None
@@ -97,8 +97,9 @@ class AddQuery:
         return None if self.new_bytes is None else Measurement(self.new_bytes, self.changed_bytes)
 
     def options(self, machine: str = "") -> AddOptions:
-        """`machine`: where the client runs, so that equal paths on two are told apart. Raises UsageError for parameters of the cut that make
-        no sense."""
+        """Convert the query to ingest options. `machine` distinguishes equal paths on different hosts. Raise UsageError
+        for invalid chunking parameters.
+        """
         cut = {"chunk_size": self.chunk_size, "max_links": self.max_links, "raw_leaves": self.raw_leaves}
         try:
             profile = choose(self.profile, **cut)  # type: ignore[arg-type]
@@ -113,7 +114,7 @@ class AddQuery:
 
 
 class Uploads:
-    """The routes that add: content becomes durable first, then it is published."""
+    """The handlers of the routes that add content. Content becomes durable first, and is published afterwards."""
 
     def __init__(self, node: Node, take: Take) -> None:
         self._node = node
@@ -124,7 +125,7 @@ class Uploads:
         return options.at(await self._node.namespace.reader.resolve_new(options.place.path, replaces=asked.replace))
 
     async def add(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
-        """Frames in (see control/protocol/frames.py)."""
+        """Ingest an upload that arrives as frames (see control/protocol/frames.py)."""
         asked = parse_query(AddQuery, query, "add")
         options = await self._options(asked)
         announced = uploaded_totals(asked.content_bytes, asked.entry_count, options.profile, asked.here_bytes)
@@ -154,7 +155,9 @@ class Uploads:
         await self._tell(answer, work)
 
     async def _not_ours(self, entries: AsyncIterator[UploadEntry]) -> AsyncIterator[UploadEntry]:
-        """Raises UsageError for a file of the node's own data folder: keys, and segments that change."""
+        """Pass the entries on, but raise UsageError for a file in the node's own data folder, which holds keys and
+        changing segments.
+        """
         async for entry in entries:
             if await asyncio.to_thread(_lies_in, entry.origin, self._node.data.path):
                 raise UsageError(
@@ -222,7 +225,7 @@ class Uploads:
         await answer.end(json.dumps({"new_bytes": found}).encode())
 
     async def _tell(self, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]]) -> None:
-        """Runs the work; a line of progress now and then, at last one per source, or one with the error."""
+        """Run `work` and stream its progress, followed by one line for each result or one line with the error."""
         self._node.check_clock()  # not only when all of it has been stored
         latest = Progress()
 

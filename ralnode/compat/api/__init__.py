@@ -1,7 +1,6 @@
-"""What the Python interface of release 5bd0c8b had and later ones lack, and where each thing is now.
-
-A public module calls `restore(__name__)` in its last line. Adapters are imported only when a program uses one.
-`plugins.py` adapts the role objects that old plugins build.
+"""Restores the names that the Python interface of release 5bd0c8b had and later ones lack. A public module calls
+`restore(__name__)` in its last line, and an adapter is imported only when a program uses it. plugins.py adapts the role
+objects that old plugins build.
 """
 
 from __future__ import annotations
@@ -78,7 +77,9 @@ REMOVED_MEMBERS: Final = {
     "Plan.want": "Plan.mine",
     "Asked.streams": "Asked.streams_begun",
 }
-"""With their replacements. A plan that was made with `want` is a `SourcePlan`, which has all its members."""
+"""The removed members of public classes, each with its replacement. A plan made with `want` is a `SourcePlan`, which
+has all its members.
+"""
 
 _MEMBERS: Final[dict[str, object]] = {
     "ClusterStatus.leftover_bytes": property(lambda _status: 0),  # blocks of no file become cache by themselves

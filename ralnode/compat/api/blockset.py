@@ -34,12 +34,12 @@ class BlockSet:
 
     @classmethod
     def full(cls, count: int) -> BlockSet:
-        """Indexes 0 to count - 1."""
+        """Return the set of the indexes 0 to `count` - 1."""
         return cls((1 << count) - 1)
 
     @classmethod
     def of(cls, indexes: Iterable[int]) -> BlockSet:
-        """From any iterable of indexes; bounded by the caller."""
+        """Build a set from indexes. Memory grows with the largest index, which the caller must bound."""
         listed = np.fromiter(indexes, dtype=np.int64)
         if not listed.size:
             return cls()
@@ -49,36 +49,36 @@ class BlockSet:
 
     @classmethod
     def from_mask(cls, mask: npt.NDArray[np.bool_]) -> BlockSet:
-        """From a boolean array: element i says whether index i is in the set."""
+        """Build a set from a boolean array whose element i says whether index i is a member."""
         return cls(int.from_bytes(np.packbits(mask, bitorder="little").tobytes(), "little"))
 
     @classmethod
     def from_ranges(cls, ranges: Iterable[Range]) -> BlockSet:
-        """From half-open (start, stop) ranges; overlaps are fine."""
+        """Build a set from half-open (start, stop) ranges, which may overlap."""
         bits = 0
         for start, stop in ranges:
             bits |= ((1 << (stop - start)) - 1) << start
         return cls(bits)
 
     def mask(self, count: int) -> npt.NDArray[np.bool_]:
-        """A boolean array of `count` elements; indexes >= count are left out."""
+        """Return a boolean array of `count` elements, leaving out larger indexes."""
         size = (count + 7) // 8
         raw = (self.bits & ((1 << (size * 8)) - 1)).to_bytes(size, "little")
         return np.unpackbits(np.frombuffer(raw, dtype=np.uint8), bitorder="little", count=count).astype(bool)
 
     def indexes(self) -> npt.NDArray[np.int64]:
-        """The members in ascending order."""
+        """Return the members in ascending order."""
         return np.flatnonzero(self.mask(self.bits.bit_length()))
 
     def ranges(self) -> list[Range]:
-        """The members as half-open ranges in ascending order, none of them adjacent."""
+        """Return the members as ascending half-open ranges, no two of them adjacent."""
         if not self.bits:
             return []
         edges = np.diff(np.concatenate(([False], self.mask(self.bits.bit_length()), [False])).astype(np.int8))
         return list(zip(np.flatnonzero(edges == 1).tolist(), np.flatnonzero(edges == -1).tolist(), strict=True))
 
     def first(self, count: int, start: int = 0) -> BlockSet:
-        """At most `count` members, taken in ascending order from `start` on and then from 0 (wraps round)."""
+        """Return at most `count` members, taken in ascending order from `start` and wrapping round to 0."""
         if len(self) <= count:
             return self
         members = self.indexes()
@@ -86,7 +86,9 @@ class BlockSet:
         return BlockSet.of(np.concatenate((members[cut:], members[:cut]))[:count].tolist())
 
     def encode(self, count: int) -> bytes:
-        """The shortest of all / none / bitfield / ranges, for a source of `count` leaves. One tag byte first."""
+        """Encode the set for a source of `count` leaves: a tag byte for none, all, bitfield or ranges, then the
+        data.
+        """
         if not self.bits:
             return bytes([_NONE])
         if self.bits == (1 << count) - 1:
@@ -99,7 +101,7 @@ class BlockSet:
 
     @classmethod
     def decode(cls, data: bytes, count: int) -> BlockSet:
-        """Inverse of `encode`. Raises ValueError on anything that is not a set of indexes below `count`."""
+        """Reverse `encode`. Raise ValueError unless `data` is a set of indexes below `count`."""
         if not data:
             raise ValueError("empty block set")
         tag, body = data[0], data[1:]

@@ -1,6 +1,6 @@
-"""For plugins that listen with uvicorn: a server without signal handlers, and a protocol that bounds the head of a request.
-
-Not imported by `ralnode.api` itself: only who listens pays for uvicorn.
+"""Keeps the uvicorn helpers that earlier releases offered to plugins: a server without signal handlers, and a protocol
+that limits a request's head. New code uses `ralnode.api.serve`. This module is imported only on use, since uvicorn is
+slow to import.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _TOO_LARGE: Final = b"HTTP/1.1 431 Request Header Fields Too Large\r\ncontent-le
 
 
 class QuietServer(uvicorn.Server):
-    """`listening` is set once it accepts connections."""
+    """A uvicorn server that leaves signals to the node, and sets `listening` once it accepts connections."""
 
     def __init__(self, config: uvicorn.Config) -> None:
         super().__init__(config)
@@ -32,7 +32,7 @@ class QuietServer(uvicorn.Server):
 
     @contextlib.contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """The node owns the signals; uvicorn would raise them again."""
+        """Install no signal handlers. The node owns the signals, and uvicorn would raise them again."""
         yield
 
 
@@ -92,6 +92,6 @@ class BoundedProtocol(HttpToolsProtocol):
 
 
 class BoundedBodyProtocol(BoundedProtocol):
-    """For listeners that take bodies."""
+    """A `BoundedProtocol` for listeners whose requests have bodies."""
 
     takes_bodies = True

@@ -88,7 +88,7 @@ class PlannerAdapter:
 
 
 class ExplainingAdapter(PlannerAdapter):
-    """Also implements `ExplainingPlanner`."""
+    """A `PlannerAdapter` that also implements `ExplainingPlanner`."""
 
     def explain(self, view: View, block: int) -> Sequence[str]:
         solution = self.solve(view)

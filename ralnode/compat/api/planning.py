@@ -26,21 +26,23 @@ per block for its row in the index and its frame in the segment, and the index's
 
 
 def leaf_budget_bytes(capacity_bytes: int, sources: Iterable[Source]) -> int:
-    """What a node of this capacity can give to leaves: less the interior nodes of all sources, which every node keeps,
-    and the margin for the index. Never negative."""
+    """Return the space for leaves on a node of this capacity, at least 0. The interior nodes of all sources and the
+    index's margin are subtracted.
+    """
     interior_bytes = sum(max(0, source.interior_bytes) for source in sources)
     return max(0, capacity_bytes - capacity_bytes // MARGIN_PARTS - interior_bytes)
 
 
 def my_budget_bytes(view: SourceView) -> int:
-    """`leaf_budget_bytes` of `view.me`; 0 when it is not among the nodes (it drains, or has not joined yet)."""
+    """Return the `leaf_budget_bytes` of `view.me`, or 0 if that node is not in the view because it drains or has not
+    joined.
+    """
     mine = next((node for node in view.nodes if node.id == view.me), None)
     return leaf_budget_bytes(mine.room_bytes, view.sources) if mine else 0
 
 
 def view_digest(label: str, view: SourceView, extra: bytes = b"") -> bytes:
-    """16 bytes that are equal exactly when label, nodes, the planned facts of all sources, and `extra` are; `me` and
-    holdings are left out."""
+    """Hash the label, the nodes, the sources and `extra` to 16 bytes. `view.me` and the holdings are left out."""
     digest = hashlib.blake2b(digest_size=16, person=b"ralnode-plan")
     facts: list[object] = [label, len(view.nodes), len(view.sources), len(extra)]
     for node in sorted(view.nodes, key=lambda node: node.id):
@@ -70,7 +72,7 @@ class Batch(NamedTuple):
 
 
 def batches(sources: Sequence[Source], batch_blocks: int = BATCH_BLOCKS) -> Iterator[Batch]:
-    """Every block of every source once, in order, at most `batch_blocks` (a multiple of 8) at a time."""
+    """Yield every block of every source once, in order, in batches of at most `batch_blocks` (a multiple of 8)."""
     waiting: list[Run] = []
     room = batch_blocks
     for position, source in enumerate(sources):
@@ -106,7 +108,9 @@ class Marks:
         self._bytes: dict[int, bytearray] = {}
 
     def add(self, runs: Iterable[Run], chosen: npt.NDArray[np.bool_]) -> None:
-        """`chosen` has one element per block of `runs`. Each run comes once, those of a source in ascending order."""
+        """Record which blocks of `runs` are `chosen`. Add each run once, and the runs of a source in ascending
+        order.
+        """
         at = 0
         for run in runs:
             part = chosen[at : at + run.stop - run.start]
@@ -117,13 +121,13 @@ class Marks:
                 collected.extend(np.packbits(part, bitorder="little").tobytes())
 
     def sets(self) -> dict[Root, BlockSet]:
-        """The chosen blocks by root; sources without any are left out."""
+        """Return the chosen blocks by root, leaving out sources that have none."""
         found = self._bytes.items()
         return {self._sources[at].root: BlockSet(int.from_bytes(data, "little")) for at, data in found}
 
 
 def united(parts: Iterable[Mapping[Root, BlockSet]]) -> dict[Root, BlockSet]:
-    """All blocks of the parts; sources without any are left out."""
+    """Return the union of the parts by root, leaving out sources that have no blocks."""
     joined: dict[Root, BlockSet] = {}
     for part in parts:
         for root, blocks in part.items():
@@ -133,22 +137,23 @@ def united(parts: Iterable[Mapping[Root, BlockSet]]) -> dict[Root, BlockSet]:
 
 
 def held_blocks(view: SourceView, node_id: NodeId) -> dict[Root, BlockSet]:
-    """What that node owns of the sources of the view."""
+    """Return the blocks of the view's sources that a node holds as replicas."""
     held = view.holdings.get(node_id, {})
     sources = [source for source in view.sources if source.root in held and source.leaf_count > 0]
     return united({source.root: held[source.root] & BlockSet.full(source.leaf_count)} for source in sources)
 
 
 def planned_bytes(sources: Iterable[Source], blocks: Mapping[Root, BlockSet]) -> int:
-    """What these blocks weigh: `block_bytes` of its source each."""
+    """Return the size of these blocks, counting each as its source's `block_bytes`."""
     return sum(source.block_bytes * len(blocks[source.root]) for source in sources if source.root in blocks)
 
 
 def take(
     sources: Sequence[Source], candidates: Mapping[Root, BlockSet], salt: int, budget_bytes: int
 ) -> dict[Root, BlockSet]:
-    """The candidates in ascending order of their draw with `salt` (see `mixing.draw`), up to the first that would exceed
-    the budget. Draws are spread evenly, so every source is represented."""
+    """Choose candidates in ascending order of their `mixing.draw` with `salt`, until the next would exceed the budget.
+    Draws are spread evenly, so every source is represented.
+    """
     offered = [source for source in sources if candidates.get(source.root)]
     if planned_bytes(offered, candidates) <= budget_bytes:
         return {source.root: candidates[source.root] for source in offered}

@@ -18,7 +18,7 @@ TOMBSTONE_DAYS: Final = 30
 
 @dataclass(frozen=True, slots=True)
 class Holding:
-    """What one node has of one source, as copies and by reference."""
+    """The leaves of one source that a node has, as replicas (`owned`) and as linked blocks."""
 
     has_interior: bool = False
     owned: BlockSet = field(default_factory=BlockSet)

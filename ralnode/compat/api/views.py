@@ -19,19 +19,19 @@ CID_PREFIX: Final = bytes.fromhex("01711220")
 
 @dataclass(frozen=True, slots=True)
 class SourceView:
-    """What `View(me, nodes, sources)` builds. `sources` is sorted by root."""
+    """The object that the old call `View(me, nodes, sources)` builds. `sources` is sorted by root."""
 
     me: NodeId
     nodes: tuple[PlanNode, ...]
     sources: tuple[Source, ...]
     holdings: Mapping[NodeId, Mapping[Root, BlockSet]] = field(default_factory=dict)
     blocks: Blocks | None = field(default=None, compare=False)
-    """For a planner that was ported to `view.blocks` and still has `needs_holdings`."""
+    """The view's blocks, for a planner that was ported to `view.blocks` and still has `needs_holdings`."""
 
 
 @dataclass(frozen=True, slots=True)
 class SourcePlan:
-    """What `Plan(want)` builds. `urgent` is the part of `want` to fetch first."""
+    """The object that the old call `Plan(want)` builds. `urgent` is the part of `want` to fetch first."""
 
     want: Mapping[Root, BlockSet]
     urgent: Mapping[Root, BlockSet] = field(default_factory=dict)

@@ -1,1 +1,3 @@
-"""Data of format 1, which had a catalogue of signed records where there is now a table of names."""
+"""Upgrades the data of format 1, which kept a catalogue of signed records in place of the namespace. upgrade.py runs
+the steps.
+"""

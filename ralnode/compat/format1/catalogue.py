@@ -49,7 +49,7 @@ class OldCatalogue:
     sources: dict[Root, SourceRecord] = field(default_factory=dict)
     """The record that counts for each root, removals included."""
     known: dict[NodeId, int] = field(default_factory=dict)
-    """For each author the number up to which every record was received. Empty unless that is certain for all."""
+    """The number, for each author, up to which every record was received."""
     damaged_roots: list[Root] = field(default_factory=list)
     """The subjects of damaged source records, taken from their documents' names."""
 

@@ -1,6 +1,6 @@
-"""What 5bd0c8b and 636bb0d remembered of their watched folder: one state document, `node/seed/NAME`, per top-level entry.
-
-They are read until the folder has an index of its files, and stay for an owner who goes back to 636bb0d.
+"""Reads the watched folder's state as releases 5bd0c8b and 636bb0d stored it: one document, `node/seed/NAME`, per
+top-level entry. The documents are used until the folder has a file index, and are kept for an owner who goes back to
+636bb0d.
 """
 
 from __future__ import annotations
@@ -30,9 +30,11 @@ PREFIX: Final = b"node/seed/"
 
 @dataclass(frozen=True, slots=True)
 class Seeded:
+    """The stored state of one top-level entry: its `signature_of` when it was published, and its path."""
+
     signature: str
     path: str
-    """In the pool: not its own name if something else had that."""
+    """The entry's path in the pool. It differs from the name on disk if that name was taken."""
 
     def encode(self) -> bytes:
         return json.dumps({"signature": self.signature, "path": self.path}).encode()
@@ -92,7 +94,9 @@ def origin_of(node: NodeInfo, folder: Path, name: str) -> str:
 
 
 def signature_of(path: Path) -> str:
-    """Hash the names, sizes, dates and inodes in an entry as those releases did; empty if it cannot be read. Blocking."""
+    """Hash the names, sizes, dates and inodes in an entry as those releases did; return an empty string if it cannot be
+    read. This blocks on the disk.
+    """
     digest = hashlib.sha256()
     try:
         for item in scan(path.resolve(strict=True), hidden=False):

@@ -1,6 +1,5 @@
-"""`Format1Upgrade`: moves a node's catalogue of data format 1 into its table of names, while the node starts.
-
-Every step can be repeated, until a marker says that only deleting the old documents is left.
+"""Converts a node's catalogue of data format 1 into namespace rows while the node starts. Every step can be repeated,
+until a marker says that only the deletion of the old documents is left.
 """
 
 from __future__ import annotations
@@ -32,16 +31,18 @@ from ralnode.namespace.sync.merge import batched
 from ralnode.namespace.write.batch import WriteBatch
 
 _MEMBER: Final = b"node/format1-member/"
-"""With a node's id: its name. Records of format 1 cannot be converted, since only their authors can sign them."""
+"""The key prefix, followed by a node's id, under which a former member's name is kept. Its record cannot be converted,
+since only its author can sign one.
+"""
 _CONVERTED: Final = b"catalogue/converted"
 _DOCUMENTS_MAX: Final = 100
-"""In one transaction: few enough for a store that is full."""
+"""The most documents in one transaction, few enough for a store that is full."""
 _ROW_SPACE_FACTOR: Final = 8
 """Disk space of rows, with indexes and WAL, as a multiple of their records' size."""
 
 
 class Format1Upgrade:
-    """Call `load`, then `run` if `is_due`. `log_event` takes a level and a line."""
+    """The upgrade of one node. Call `load`, then `run` if `is_due`. `log_event` takes a level and a line."""
 
     def __init__(self, storage: Storage, data: DataDir, log_event: Callable[[str, str], None]) -> None:
         self._storage = storage

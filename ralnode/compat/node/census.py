@@ -34,7 +34,7 @@ Numbers = npt.NDArray[np.int64]
 
 
 class Holdings(NamedTuple):
-    """Which of the pool's blocks one node has."""
+    """The blocks of the pool that one node has."""
 
     copies: Flags
     linked: Flags

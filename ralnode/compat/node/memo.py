@@ -1,4 +1,6 @@
-"""What the adapters of one node keep between requests. It stays empty until a script asks for figures of 5bd0c8b."""
+"""Holds the caches that one node's adapters keep between requests. They stay empty until a script asks for figures of
+release 5bd0c8b.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +29,8 @@ class Leftovers(NamedTuple):
 
 @dataclass(slots=True)
 class Memo:
+    """The caches of one node's adapters."""
+
     census: CensusTaker = field(default_factory=CensusTaker)
     folder_roots: dict[str, FolderRoot] = field(default_factory=dict)
     leftovers: Leftovers = field(default_factory=Leftovers)

@@ -18,7 +18,7 @@ LISTING_FILES_MAX: Final = 10_000
 _COMMIT_FILES: Final = 200
 """Noting one folder's CID takes about as long as so many files."""
 _KEPT_SECONDS: Final = 86_400
-"""Well within the time for which the table of names remembers how to make a folder's blocks."""
+"""How long a folder's CID is cached. The namespace remembers how to rebuild the folder's blocks for much longer."""
 _LOG: Final = logging.getLogger("ralnode")
 
 

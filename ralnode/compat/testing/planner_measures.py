@@ -50,7 +50,7 @@ class Movement:
 
     @classmethod
     def of(cls, sources: Sequence[Source], before: Mapping[NodeId, Wants], after: Mapping[NodeId, Wants]) -> Movement:
-        """Nodes may have come or gone."""
+        """Measure the movement between two assignments of blocks. Nodes may have joined or left in between."""
         moved = bound = 0
         for node, want in after.items():
             old = before.get(node, {})

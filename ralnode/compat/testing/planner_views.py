@@ -14,7 +14,7 @@ from ralnode.testing.planner_views import BLOCK_BYTES, node_id
 
 
 def source_root(number: int) -> Root:
-    """36 bytes, as a binary CIDv1 has."""
+    """Return a made-up root for source `number`: a binary CIDv1 of 36 bytes."""
     return CID_PREFIX + hashlib.blake2b(b"source %d" % number, digest_size=32).digest()
 
 
@@ -29,7 +29,7 @@ def make_source(
 
 
 def make_nodes(shares: Sequence[int], total_bytes: int, zones: Sequence[str] = ()) -> tuple[PlanNode, ...]:
-    """One node per share, with that part of the total as its capacity, sorted by id."""
+    """Return one node per share, with that part of `total_bytes` as its capacity, sorted by id."""
     whole = max(1, sum(shares))
     made = [
         PlanNode(node_id(number), total_bytes * share // whole, zones[number % len(zones)] if zones else "")
@@ -41,19 +41,21 @@ def make_nodes(shares: Sequence[int], total_bytes: int, zones: Sequence[str] = (
 def make_view(
     shares: Sequence[int], sources: Sequence[Source], room: float, *, zones: Sequence[str] = (), me: int = 0
 ) -> SourceView:
-    """Nodes with these shares of a total capacity of `room` times the data, counted once."""
+    """Return a view whose nodes have these shares of a total capacity of `room` times one copy of the data."""
     data_bytes = sum(source.leaf_bytes for source in sources)
     nodes = make_nodes(shares, int(data_bytes * room), zones)
     return SourceView(node_id(me), nodes, tuple(sorted(sources, key=lambda source: source.root)))
 
 
 def seen_by(view: SourceView, me: NodeId) -> SourceView:
-    """The same view from another node."""
+    """Return the same view as the node `me` sees it."""
     return replace(view, me=me)
 
 
 def with_holdings(view: SourceView, seed: int) -> SourceView:
-    """Some blocks on some nodes, among them a node and a source that the view does not know, and blocks beyond a source."""
+    """Return the view with random holdings. They include a node and a source that the view lacks, and blocks beyond a
+    source's end.
+    """
     dice = Random(seed)
     holdings: dict[NodeId, Mapping[Root, BlockSet]] = {}
     for node in view.nodes[::2]:

@@ -1,4 +1,6 @@
-"""The command `clock`: tells how far this machine's clock is trusted, and lets the owner confirm it."""
+"""Handles the control command `clock`, which reports how far this machine's clock is trusted and lets the owner confirm
+it.
+"""
 
 from __future__ import annotations
 

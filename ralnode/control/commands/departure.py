@@ -1,4 +1,6 @@
-"""Commands that take disk away from the pool, or move it: less capacity, drain, replace. Nothing is let go of before others have it."""
+"""Handles the control commands that take space from the pool or move it: `capacity`, `drain` and `replace`. A node
+releases no replica before others hold it.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,9 @@ _PLAN_POLL_SECONDS: Final = 0.25
 
 
 async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer:
-    """Shows it, or changes it. What is too much then moves to other machines; until they have it, this one keeps it."""
+    """Show or change this node's capacity. Replicas that no longer fit stay here until other nodes have fetched
+    them.
+    """
     before, new_bytes = await node.storage.measure(), params.capacity_bytes
     if new_bytes is None:
         return _capacity(node, None)
@@ -45,7 +49,9 @@ async def capacity(node: Node, params: CapacityParams) -> answers.CapacityAnswer
 
 
 async def drain(node: Node, params: DrainParams) -> answers.DrainAnswer:
-    """Begins, ends or shows it. The node serves on, and lets go of what others have."""
+    """Start, cancel or show the draining of this node. It keeps serving, and releases the replicas that others have
+    fetched.
+    """
     engine = node.engine
     if params.draining and not engine.me.draining:
         if not any(info.id != engine.me.id and not info.draining for info in live_nodes(engine)):
@@ -98,12 +104,12 @@ async def _drain_replaced(node: Node, old: NodeId, *, one_copy: bool) -> None:
 
 
 def live_nodes(engine: Engine) -> list[NodeInfo]:
-    """This node among them."""
+    """Return the nodes that are alive or suspected, including this one."""
     return [info for info in engine.nodes() if engine.liveness(info.id) in (Liveness.ALIVE, Liveness.SUSPECT)]
 
 
 def check_room(engine: Engine, room_bytes: int, *, one_copy: bool) -> None:
-    """Raises RefusedError when copies that have a place now would have none if this node had only so much room."""
+    """Raise RefusedError if replicas that have a place now would lose it when this node offers only `room_bytes`."""
     reason, is_one_left = lacking_room(engine, room_bytes)
     if reason and not (one_copy and is_one_left):
         way = ", or say --one-copy" if is_one_left else ""
@@ -111,7 +117,9 @@ def check_room(engine: Engine, room_bytes: int, *, one_copy: bool) -> None:
 
 
 def lacking_room(engine: Engine, room_bytes: int) -> tuple[str, bool]:
-    """(what would have no place then; empty when all copies have one, whether at least one copy of everything has)."""
+    """Return why not all replicas fit if this node offers only `room_bytes` (empty if they do), and whether one replica
+    of everything still fits.
+    """
     made = engine.made
     if engine.is_loading:
         raise UnavailableError(

@@ -1,4 +1,6 @@
-"""`link_add`, `link_list` and `link_remove`: links that share one file or folder through the page of every machine."""
+"""Handles `link_add`, `link_list` and `link_remove`. A link shares one file or folder through the status page of any
+node.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds the source or the node that a user's word means; says what there is when it means none or several."""
+"""Finds the node that a user means by a name or peer id, for the handlers of control commands."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ _WORD_SHOWN_MAX: Final = 200
 
 
 def find_node(nodes: Sequence[NodeInfo], word: str) -> NodeInfo:
-    """By name, else by peer id. Raises NotFoundError, or UsageError when several have the name."""
+    """Find a node by name, or else by peer id. Raise NotFoundError if none matches, and UsageError if several have the
+    name.
+    """
     named = [node for node in nodes if node.name == word]
     if len(named) > 1:
         listed = ", ".join(cid.peer_id(node.id) for node in named[:5])
@@ -26,7 +28,9 @@ def find_node(nodes: Sequence[NodeInfo], word: str) -> NodeInfo:
 
 
 def find_dead_node(engine: Engine, word: str) -> NodeInfo:
-    """As `find_node`, but a dead node comes before its live successor of the same name. Raises RefusedError when it lives."""
+    """Find a node that is dead or has left, preferring it to a live successor of the same name. Raise RefusedError if
+    the match is online.
+    """
     nodes = engine.nodes()
     dead = [node for node in nodes if engine.liveness(node.id) in (Liveness.DEAD, Liveness.LEFT)]
     found = find_node([node for node in dead if word in (node.name, cid.peer_id(node.id))] or nodes, word)

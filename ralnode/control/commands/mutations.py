@@ -1,4 +1,6 @@
-"""Commands that change something: remove a file, stop, forget, tell of a peer, invite, verify, sign-in. See also departure.py."""
+"""Handles the control commands that administer a node or the cluster: stopping, forgetting, sharing, peer hints, the
+cluster secret, scrubs and sign-in. Commands that change a node's space are in departure.py.
+"""
 
 from __future__ import annotations
 
@@ -50,14 +52,14 @@ async def stop(node: Node, params: StopParams) -> answers.StopAnswer:
 
 
 async def forget(node: Node, params: NodeParams) -> answers.ForgottenAnswer:
-    """Raises RefusedError for a node that lives."""
+    """Remove a dead node from the cluster. Raise RefusedError if it is online."""
     found = find_dead_node(node.engine, params.node)
     await node.forget(found.id)
     return answers.ForgottenAnswer(found.name, cid.peer_id(found.id))
 
 
 async def share(node: Node, params: ShareParams) -> answers.ShareAnswer:
-    """Shows who may read files without a password, or changes it for the whole cluster."""
+    """Show who may read files without a password, or change it for the whole cluster."""
     if params.readers is not None:
         await node.share(params.readers)
         for _ in range(_HEARD_LOOKS):
@@ -85,7 +87,9 @@ def _unheard(engine: Engine) -> str:
 
 
 async def rotate(node: Node, params: RotateParams) -> answers.RotatedAnswer:
-    """Raises UnavailableError, nothing changed, when one of the named nodes is off or does not take the secret."""
+    """Give this node and the named ones a new cluster secret. Raise UnavailableError, with nothing changed, if one is
+    offline or refuses.
+    """
     engine = node.engine
     named = {found.id: found for found in (find_node(engine.nodes(), word) for word in params.nodes)}
     named.pop(engine.me.id, None)
@@ -112,7 +116,7 @@ async def rotate(node: Node, params: RotateParams) -> answers.RotatedAnswer:
 
 
 async def keep_secret(node: Node, params: SecretParams) -> answers.DoneAnswer:
-    """From the node that runs `rotate`."""
+    """Save the new cluster secret that the node running `rotate` has sent."""
     try:
         secret = bytes.fromhex(params.secret)
     except ValueError:
@@ -124,12 +128,12 @@ async def keep_secret(node: Node, params: SecretParams) -> answers.DoneAnswer:
 
 
 def page_of(node: Node) -> ManagedUi | None:
-    """Its status page, if that has sign-in."""
+    """Return the node's status page if it supports sign-in, else None."""
     return next((each.service for each in node.pages if isinstance(each.service, ManagedUi)), None)
 
 
 async def page(node: Node, params: PageParams) -> answers.PageAnswer:
-    """Who may sign in to this node's status page. Only over the socket, for the owners of the machine."""
+    """Show or change who may sign in to this node's status page. Only the control socket may send this."""
     page = page_of(node)
     if page is None:
         raise NotFoundError("this node has no status page with sign-in; see [use] ui in the configuration")
@@ -144,7 +148,7 @@ async def hint_peer(node: Node, params: HintParams) -> answers.DoneAnswer:
 
 
 def join_code(node: Node) -> str:
-    """With the addresses where this node's transport listens."""
+    """Return the pool's join code, with the addresses on which this node's transport listens."""
     return JoinCode(node.identity.cluster_secret, node.engine.me.addresses).encode()
 
 
@@ -153,7 +157,7 @@ async def invite(node: Node, _params: Nothing) -> answers.InviteAnswer:
 
 
 async def verify(node: Node, params: VerifyParams) -> answers.VerifyAnswer:
-    """Starts, stops or shows the one verification of this node."""
+    """Control or show this node's scrub, of which there is one at a time, or accept a loss."""
     job = node.verify_job
     if params.action == "start":
         await job.start(params.bytes_per_second)

@@ -1,4 +1,4 @@
-"""Commands about files and folders: adapters from their parameters to the tree."""
+"""Handles the control commands for files and folders, by passing their parameters to the node's tree and namespace."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def copies(node: Node, params: PathParams) -> answers.CopiesAnswer:
 
 
 async def cid_of(node: Node, params: PathParams) -> answers.CidAnswer:
-    """Of a folder it is made now, the same that `ipfs add` gives."""
+    """Return the CID of a path. A folder's CID is computed on demand, and equals the one that `ipfs add` gives."""
     path = await node.namespace.reader.resolve(params.path.strip("/"))
     found = await node.namespace.reader.open(path)
     return answers.CidAnswer(params.path, cid.to_text(found.cid or await node.folders.cid_of(path)))

@@ -1,4 +1,6 @@
-"""Commands about the plan: what it gives this node of each file, what is here, and why one block is where it is."""
+"""Handles `plan`, `plan_why` and `plan_view`: this node's share of each file, the reason for one block's placement, and
+the plan's inputs.
+"""
 
 from __future__ import annotations
 
@@ -113,7 +115,7 @@ def _line(entry: Entry, counts: list[int], share: float, node_count: int) -> ans
 
 
 def _reason(entry: Entry, planned_count: int, block_count: int, share: float, node_count: int) -> str:
-    """In a sentence what the count comes from; why single blocks went here is `plan_why`."""
+    """Explain in a sentence why this node gets `planned_count` replicas of an entry's blocks."""
     copies = min(entry.copies, node_count)
     whole = copies * block_count
     text = f"{planned_count:,} of {copies} × {block_count:,} copies"
@@ -129,14 +131,14 @@ def _machines(count: int) -> str:
 
 
 def _share(made: Made) -> float:
-    """This node's part of the planned room."""
+    """Return this node's fraction of all space that the plan uses."""
     total = sum(node.room_bytes for node in made.view.nodes)
     mine = sum(node.room_bytes for node in made.view.nodes if node.id == made.view.me)
     return mine / total if total else 0.0
 
 
 async def _explain(node: Node, made: Made, rows: Rows) -> tuple[str, ...]:
-    """In a thread: explaining may cost as much as planning, up to seconds."""
+    """Ask the planner why a block is placed where it is. Call this in a thread: it can take as long as planning."""
     planner, view = made.rule.planner if made.rule else node.planner, made.view
     if not isinstance(planner, ExplainingPlanner) or not len(rows):
         return ()
@@ -153,7 +155,7 @@ async def _explain(node: Node, made: Made, rows: Rows) -> tuple[str, ...]:
 
 
 def _named(line: str, names: dict[str, str]) -> str:
-    """Planners know nodes by id alone; people know their names."""
+    """Replace the peer ids in a planner's explanation with the nodes' names."""
     for peer_id, name in names.items():
         line = line.replace(peer_id, name)
     return line

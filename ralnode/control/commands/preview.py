@@ -1,6 +1,5 @@
-"""What can be lost by a change, and whether it would be refused. Changes nothing.
-
-Asked of the node that would be changed, since only that node knows what its store uses.
+"""Handles the control command `preview`, which reports what a change would put at risk and whether it would be refused.
+It changes nothing. Clients send it to the node that would be changed, since only that node knows what its store uses.
 """
 
 from __future__ import annotations
@@ -80,7 +79,7 @@ def _drain(engine: Engine, *, one_copy: bool) -> ChangePreview:
 
 
 def _room(engine: Engine, lines: tuple[str, ...], room_bytes: int, *, one_copy: bool) -> ChangePreview:
-    """Whether the others have room for what this node would let go of."""
+    """Preview whether the other nodes have space for the replicas that this node would give up."""
     reason, is_one_left = lacking_room(engine, room_bytes)
     if not reason:
         return ChangePreview(engine.me.name, lines)
@@ -90,7 +89,9 @@ def _room(engine: Engine, lines: tuple[str, ...], room_bytes: int, *, one_copy: 
 
 
 def _stop(engine: Engine, away_minutes: float) -> ChangePreview:
-    """Nobody asks for it but people, so what would be out of reach is told in general: the status names it once it is off."""
+    """Preview stopping this node. The warning is general; the status names the unreachable files once the node
+    is off.
+    """
     me = engine.me
     wait = format_duration(60 * away_minutes) if away_minutes else "a minute"
     lines = (

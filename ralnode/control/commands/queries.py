@@ -1,4 +1,4 @@
-"""Commands that only look: status, nodes, sources, plugins, configuration."""
+"""Handles the read-only control commands `status`, `nodes`, `plugins` and `config`."""
 
 from __future__ import annotations
 

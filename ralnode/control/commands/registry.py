@@ -1,6 +1,5 @@
-"""Every control command in one table: its parameters, and who may send it; and its way to the node that it is meant for.
-
-The unix socket, `/ral/v1/command` from another node of the cluster, and the status page all come through `run`.
+"""Lists every control command with its handler, its parameters and who may send it, and routes a request to the node
+that it is meant for. Requests from the control socket, from peers and from the status page all go through `run`.
 """
 
 from __future__ import annotations
@@ -68,7 +67,9 @@ from ralnode.node.node import Node
 
 
 class Origin(StrEnum):
-    """Who asks. Each was authenticated before: by file rights, by certificate, by the page's own means."""
+    """The way by which a request arrived. The sender is already authenticated: by file permissions, by certificate or
+    by the page.
+    """
 
     SOCKET = "socket"
     PEER = "peer"
@@ -77,7 +78,9 @@ class Origin(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """`run(node, params)` returns a dataclass of control/protocol/answers.py (or ClusterStatus)."""
+    """A control command. `run(node, params)` gets an instance of the dataclass `params`, and returns a dataclass or a
+    mapping.
+    """
 
     name: str
     run: Callable[[Node, Any], Awaitable[Any]]
@@ -175,8 +178,10 @@ def _of_plugin(command: NodeCommand) -> Command:
 async def run(
     node: Node, name: str, params: Mapping[str, Any], origin: Origin = Origin.SOCKET, *, old_keys: bool = False
 ) -> Mapping[str, Any]:
-    """The answer, ready for JSON. Raises RalnodeError: NotFoundError for an unknown command, UsageError for wrong
-    parameters, RefusedError when this origin may not ask. `old_keys` adds the keys that 5bd0c8b answered."""
+    """Run a command on this node and return its answer as JSON values; `old_keys` adds the keys of release 5bd0c8b.
+    Raise NotFoundError for an unknown command, UsageError for wrong parameters, and RefusedError if `origin` may not
+    send it.
+    """
     commands = all_commands(node.plugins)
     command = commands.get(name)
     if command is None:
@@ -209,7 +214,9 @@ async def dispatch(
     *,
     old_keys: bool = False,
 ) -> Mapping[str, Any]:
-    """Runs a command here, or on the node called `to` (name or peer id). Raises RalnodeError."""
+    """Run a command here, or forward it to the node with the name or peer id `to`. Return its answer, or raise its
+    RalnodeError.
+    """
     if to is None:
         return await run(node, name, params, origin, old_keys=old_keys)
     target = find_node(node.engine.nodes(), to)
@@ -226,7 +233,7 @@ async def dispatch(
 
 
 async def answer(node: Node, _peer: NodeId, body: bytes) -> bytes:
-    """What `PeerService.answer_command` returns: the answer or the error. Never raises for what a peer can send."""
+    """Run a peer's encoded command, and return the encoded answer or error for `PeerService.answer_command`."""
     try:
         name, params, old_keys = decode(body)
         found = await run(node, name, params, Origin.PEER, old_keys=old_keys)

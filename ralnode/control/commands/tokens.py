@@ -1,4 +1,7 @@
-"""`token`: what programs sign in with. Some are for the status page of one machine, which keeps them, and some for the gateways of all machines."""
+"""Handles the control command `token` (`ralnode key`), which lists, adds and removes the keys of other programs. Keys
+with the scope read or write are for the gateways of all nodes. The others are kept by one node's status page and valid
+only there.
+"""
 
 from __future__ import annotations
 

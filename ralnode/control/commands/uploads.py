@@ -13,7 +13,7 @@ from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.node.node import Node
 
 _ANSWER_SECONDS: Final = 10.0
-"""A peer that has just gone offline holds up `du` and `rm` for no longer."""
+"""The longest that a peer which has just gone offline can delay `du` and `rm`."""
 
 
 async def uploads(node: Node, params: UploadsParams, *, asks_all: bool = True) -> UploadsAnswer:

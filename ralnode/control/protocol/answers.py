@@ -1,4 +1,6 @@
-"""What the control commands answer: the dataclasses behind both `--json` and the human output of the command line."""
+"""Defines the answers of the control commands. The node returns these dataclasses, and the command line prints them as
+JSON or renders them for people.
+"""
 
 from __future__ import annotations
 
@@ -23,12 +25,12 @@ class EntriesAnswer:
 
 @dataclass(frozen=True, slots=True)
 class CopiesAnswer:
-    """On how many machines every block of a file or folder is kept, at least."""
+    """The smallest number of machines that keep any block of a file or folder."""
 
     path: str
     copies: int
     wanted_copies: int = 0
-    """The most that one of its files should have."""
+    """The highest number of copies that the policy of any of its files asks for."""
     is_complete: bool | None = None
     """Whether each file has all the copies that it should. None from a node of an earlier release."""
 
@@ -51,12 +53,12 @@ class StopAnswer:
     node: str
     away_seconds: float | None
     pid: int = 0
-    """Of its process, so that a client on the same machine can wait for its end."""
+    """The node's process id, so that a client on the same machine can wait for its end."""
 
 
 @dataclass(frozen=True, slots=True)
 class PlanLine:
-    """One file or folder as this node's plan has it."""
+    """This node's share of one top-level file or folder."""
 
     name: str
     leaf_count: int
@@ -64,9 +66,9 @@ class PlanLine:
     planned_count: int
     planned_bytes: int
     missing_count: int
-    """Of the planned ones."""
+    """The planned blocks that this node does not hold yet."""
     extra_count: int
-    """Copies that the plan gives to others; they stay until those have them."""
+    """The replicas here that the plan assigns to others. They stay until those nodes hold them."""
     why: str
 
 
@@ -99,17 +101,19 @@ class WhyAnswer:
     holders: tuple[str, ...]
     """Names of live nodes with a copy."""
     there: tuple[str, ...]
-    """Names of others that can send it: from their cache, or from a user's file."""
+    """The names of other nodes that can send the block from their cache or from a linked file."""
 
 
 @dataclass(frozen=True, slots=True)
 class ViewAnswer:
-    """What the plan in force was made from, the same on every node that agrees with it; for `ralnode plan simulate`."""
+    """The inputs of the active plan, for `ralnode plan simulate`. They are equal on all nodes that agree on the
+    plan.
+    """
 
     planner: str
     nodes: tuple[PlanNode, ...]
     names: tuple[str, ...]
-    """Of the nodes, in their order."""
+    """The names of `nodes`, in the same order."""
     sources: tuple[Source, ...]
 
 
@@ -122,7 +126,7 @@ class ConfigRow:
 
 
 def format_value(value: Any) -> str:
-    """A value of the configuration for people: nothing for None, lists without their brackets."""
+    """Format a configuration value for people: None is empty, and a list has no brackets."""
     if value is None:
         return ""
     return ", ".join(map(str, value)) if isinstance(value, tuple) and not hasattr(value, "_fields") else str(value)
@@ -156,11 +160,11 @@ class VerifyAnswer:
     reason: str = ""
     """Why it failed."""
     ended_unix_ms: int = 0
-    """When all blocks had been checked last; 0 is never."""
+    """The end of the last complete scrub, or 0 if there was none."""
     due_unix_ms: int = 0
     """When the next check begins by itself."""
     names: str = ""
-    """What the check of the names found: good, repaired or incomplete. Empty until it has ended."""
+    """The result of checking the namespace: good, repaired or incomplete. It is empty until that check has ended."""
     quarantined_count: int = 0
     """Blocks that were set aside earlier and still cannot be read. Those that the pool misses also count as bad."""
     recovered_count: int = 0
@@ -175,7 +179,9 @@ class ListingAnswer:
 
 @dataclass(frozen=True, slots=True)
 class AddProgress:
-    """Durable bytes of content, what an earlier attempt left here included. `bytes_total` is 0 while it is unknown."""
+    """The progress of an add. `bytes_done` counts durable content, including an earlier attempt's; `bytes_total` is 0
+    while unknown.
+    """
 
     bytes_done: int
     bytes_total: int = 0
@@ -201,7 +207,7 @@ class RenamedFile:
 
 @dataclass(frozen=True, slots=True)
 class AddedAnswer:
-    """A file or folder that everybody can find now."""
+    """The result of adding one file or folder, which is now published in the namespace."""
 
     path: str
     size_bytes: int
@@ -216,13 +222,13 @@ class AddedAnswer:
     changed_count: int = 0
     same_count: int = 0
     missing_count: int = 0
-    """Files that are there and were not added."""
+    """The files that are at the destination but not in the added folder."""
     removed_count: int = 0
     reused_bytes: int = 0
     machine_count: int = 0
-    """Online now and not being drained: more copies than that cannot be made."""
+    """The machines that are online and not draining, which limits the number of copies."""
     lacking_bytes: int = 0
-    """Of further copies, which have no room on any machine."""
+    """The size of the further copies for which no machine has space."""
     left_out: tuple[SkippedFile, ...] = ()
     moved_aside: tuple[RenamedFile, ...] = ()
     """Older files that gave up their names."""
@@ -230,7 +236,7 @@ class AddedAnswer:
     """Added files whose names were taken."""
     originals_removed_count: int = 0
     originals_kept: tuple[SkippedFile, ...] = ()
-    """Stored, but not removed by `--move`."""
+    """The files that were stored, but that `--move` did not remove."""
 
 
 def describe_added(added: AddedAnswer) -> dict[str, Any]:
@@ -240,7 +246,7 @@ def describe_added(added: AddedAnswer) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True)
 class ChangePreview:
-    """What a change would put at risk; nothing was changed."""
+    """The risks of a change that has not been made."""
 
     target: str
     """Name of the node or source."""
@@ -249,12 +255,12 @@ class ChangePreview:
     refusal: str = ""
     """Why it would be refused; empty when it would not."""
     one_copy_helps: bool = False
-    """It would not be refused with `one_copy`."""
+    """Whether `one_copy` would lift the refusal."""
 
 
 @dataclass(frozen=True, slots=True)
 class DrainAnswer:
-    """How far a node's draining is. It serves what it has until it is stopped."""
+    """The progress of a node's draining. The node keeps serving its blocks until it is stopped."""
 
     node: str
     draining: bool
@@ -270,12 +276,12 @@ class ReplacedAnswer:
     old: str
     old_id: str
     was_live: bool
-    """Then the old one is being drained, and says when it can be switched off."""
+    """Whether the old node was online. It is then being drained, and reports when it can be switched off."""
 
 
 @dataclass(frozen=True, slots=True)
 class DoneAnswer:
-    """Of what has nothing to tell but who did it."""
+    """The answer of a command that reports only the node that ran it."""
 
     node: str
 
@@ -291,32 +297,32 @@ class ShareAnswer:
     """Who may read files without a password: members or lan."""
 
     readers: str
-    """On every machine that does not decide by itself."""
+    """The pool's setting, which applies on every node that does not override it."""
     node: str
     node_readers: str
-    """On the machine that answers."""
+    """The setting that applies on the answering node."""
     is_own: bool
-    """That one decides by itself: its configuration says so."""
+    """Whether the answering node overrides the pool's setting in its configuration."""
     url: str
     """Where other devices read from it, if they may; empty while its gateway for HTTP is closed."""
     unheard: str
-    """On which machines that are offline it is still otherwise, as a sentence; empty when all know."""
+    """A sentence that names the offline nodes which still have the old setting, or empty if there are none."""
 
 
 @dataclass(frozen=True, slots=True)
 class RotatedAnswer:
-    """Who has the new secret. All others are no members any more."""
+    """The result of a rotation. Only this node and `nodes` have the new secret and remain members."""
 
     code: str
     nodes: tuple[str, ...]
     offline: tuple[str, ...]
     left_out: tuple[str, ...]
-    """These are online, and were not named."""
+    """The nodes that are online but were not named."""
 
 
 @dataclass(frozen=True, slots=True)
 class PageAnswer:
-    """What came of telling the status page who may sign in. Secrets are shown once, here."""
+    """The status page's answer to a request about sign-in. A secret in it is shown only this once."""
 
     page_url: str
     link: str = ""
@@ -333,14 +339,14 @@ class TokenLine:
     name: str
     scopes: tuple[str, ...]
     expires_unix_ms: int = 0
-    """0: valid until it is removed."""
+    """The time of expiry, or 0 if the key is valid until it is removed."""
     folder: str = ""
-    """It is for this one alone."""
+    """The folder to which the key is restricted, if any."""
 
 
 @dataclass(frozen=True, slots=True)
 class SignInLines:
-    """What to type into some programs."""
+    """The values that a user types into `programs` to sign in with a key."""
 
     programs: str
     fields: Mapping[str, str]
@@ -352,6 +358,6 @@ class TokensAnswer:
     """Empty when this machine has no status page with sign-in."""
     tokens: tuple[TokenLine, ...]
     secret: str = ""
-    """Of one that was added."""
+    """The secret of the key that was just added."""
     sign_in: tuple[SignInLines, ...] = ()
-    """How programs use it."""
+    """The instructions for using the new key with each gateway."""

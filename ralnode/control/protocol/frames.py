@@ -87,7 +87,7 @@ class Entry:
 
     @classmethod
     def decode(cls, payload: bytes) -> Entry:
-        """Raises UsageError for anything that is not a harmless entry (see `check_path`)."""
+        """Parse an ENTRY payload. Raise UsageError if it is malformed or its path is unsafe (see `check_path`)."""
         try:
             table = json.loads(payload)
             found = cls(**{name: table[name] for name in cls.__slots__ if name in table})
@@ -112,7 +112,7 @@ class Unreadable:
 
     @classmethod
     def decode(cls, payload: bytes) -> Unreadable:
-        """Raises UsageError for a malformed one."""
+        """Parse an UNREADABLE payload. Raise UsageError if it is malformed."""
         try:
             table = json.loads(payload)
             return cls(str(table["path"]), str(table["reason"]), bool(table["is_folder"]))
@@ -121,23 +121,23 @@ class Unreadable:
 
 
 def encode(frame: Frame) -> bytes:
-    """The bytes of a frame. The payload must not be longer than FRAME_BYTES_MAX."""
+    """Return the bytes of a frame, whose payload must not exceed FRAME_BYTES_MAX."""
     assert len(frame.payload) <= FRAME_BYTES_MAX
     return head(frame.tag, len(frame.payload)) + frame.payload
 
 
 def head(tag: Tag, length: int) -> bytes:
-    """The five bytes before a payload, for senders that do not want to copy it."""
+    """Return the five bytes that precede a payload, for senders that avoid copying the payload."""
     return _HEAD.pack(tag, length)
 
 
 def failure(error: Exception) -> Frame:
-    """A FAILURE frame that `client` turns into the same error."""
+    """Return a FAILURE frame, from which the client raises the same error."""
     return Frame(Tag.FAILURE, json.dumps(error_table(error)).encode()[:FRAME_BYTES_MAX])
 
 
 class FrameReader:
-    """Bytes in, frames out; holds at most one frame and what was fed last."""
+    """An incremental parser of frames. It buffers at most one frame and the last piece that it was fed."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
@@ -145,7 +145,7 @@ class FrameReader:
         """Whether END or FAILURE was seen; nothing may follow it."""
 
     def feed(self, data: bytes) -> Iterator[Frame]:
-        """Yields every frame that is complete. Raises UsageError on a malformed stream."""
+        """Add `data` and yield every frame that is complete. Raise UsageError if the stream is malformed."""
         self._buffer += data
         at = 0
         try:
@@ -170,7 +170,7 @@ class FrameReader:
 
 
 def check_path(path: str) -> None:
-    """Refuses what could lead out of the folder it is unpacked into. Raises UsageError."""
+    """Raise UsageError for a path that is too long or could lead out of the folder into which it is unpacked."""
     parts = path.split("/")
     if path and (len(path.encode("utf-8", "surrogateescape")) > PATH_BYTES_MAX or len(parts) > READ_DEPTH_MAX):
         raise UsageError(f"the path {path[:80]!r}… is too long")

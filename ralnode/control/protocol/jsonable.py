@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 
 def to_jsonable(value: Any) -> Any:
-    """Lists, dicts, text, numbers, truth, None. A number that JSON has no word for (inf, nan) becomes None."""
+    """Convert a value to lists, dicts, strings, numbers, booleans and None. Infinity and NaN become None."""
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: to_jsonable(getattr(value, field.name)) for field in dataclasses.fields(value)}
     if isinstance(value, StrEnum):
@@ -39,7 +39,9 @@ def to_jsonable(value: Any) -> Any:
 
 
 def from_jsonable(cls: type[T], data: Any) -> T:
-    """An instance of the dataclass `cls`. Unknown keys are ignored (a newer node may say more). Raises PeerError."""
+    """Build the dataclass `cls` from JSON values. Unknown keys are ignored, since a newer node may send more. Raise
+    PeerError for malformed data.
+    """
     made: T = _convert(data, cls, cls.__name__)
     return made
 

@@ -1,4 +1,6 @@
-"""What each control command may be told: frozen dataclasses that `ralnode.core.config.parsing` fills strictly."""
+"""Defines the parameters of the control commands. control/commands/registry.py maps each command to one of these frozen
+dataclasses, and fills it strictly from the request.
+"""
 
 from __future__ import annotations
 
@@ -15,20 +17,20 @@ AWAY_MINUTES_MAX = ABSENCE_DAYS_MAX * 24 * 60
 
 @dataclass(frozen=True, slots=True)
 class Nothing:
-    """No parameters."""
+    """The parameters of a command that takes none."""
 
 
 @dataclass(frozen=True, slots=True)
 class PathParams:
     path: str = ""
-    """NAME or NAME/path, as people see it."""
+    """A path in the pool, as users write it."""
 
 
 @dataclass(frozen=True, slots=True)
 class ListParams:
     path: str = ""
     start: str = ""
-    """What the page before said in `next`."""
+    """The value of `next` in the previous page."""
     limit: int = 1000
 
     def __post_init__(self) -> None:
@@ -40,7 +42,7 @@ class ListParams:
 class DamagedParams:
     path: str = ""
     start: str = ""
-    """What the page before said in `next`."""
+    """The value of `next` in the previous page."""
     limit: int = PAGE_FILES_MAX
 
 
@@ -50,7 +52,7 @@ class FindParams:
     words: str
     limit: int = 1000
     start: str = ""
-    """What the page before said in `next`."""
+    """The value of `next` in the previous page."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +78,7 @@ class UsageParams:
 class RemoveParams:
     path: str
     now: bool = False
-    """For good, with all versions: nothing goes into the trash."""
+    """Whether to delete all versions for good, bypassing the trash."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +91,9 @@ class UndeleteParams:
 @dataclass(frozen=True, slots=True)
 class EmptyTrashParams:
     path: str | None = None
-    """Left out: the whole trash. Earlier releases refuse the key, so they never empty more than was asked."""
+    """The path whose trash is emptied; None means all. Earlier releases refuse this key, so they never empty more than
+    was asked.
+    """
 
     def __post_init__(self) -> None:
         if self.path is not None and not self.path.strip("/"):
@@ -100,7 +104,7 @@ class EmptyTrashParams:
 class SetParams:
     path: str
     settings: Any = field(default_factory=dict)
-    """A `PolicyChange`."""
+    """The JSON form of a `PolicyChange`."""
     create: bool = False
 
     def __post_init__(self) -> None:
@@ -132,25 +136,25 @@ class ReplaceParams:
 @dataclass(frozen=True, slots=True)
 class ShareParams:
     readers: Readers | None = None
-    """Left out: only show."""
+    """The new setting, or None to only show the present one."""
 
 
 @dataclass(frozen=True, slots=True)
 class RotateParams:
     nodes: tuple[str, ...] = ()
-    """Who shall have the new secret beside this node: names or peer ids."""
+    """The names or peer ids of the other nodes that get the new secret."""
 
 
 @dataclass(frozen=True, slots=True)
 class SecretParams:
     secret: str = field(repr=False)
-    """In hexadecimal."""
+    """The new cluster secret in hexadecimal."""
 
 
 @dataclass(frozen=True, slots=True)
 class CapacityParams:
     capacity_bytes: int | None = None
-    """Left out: only show."""
+    """The new capacity, or None to only show the present one."""
     one_copy: bool = False
     """Accept that some files are on one machine only afterwards."""
 
@@ -175,7 +179,7 @@ class VerifyParams:
     action: str = "start"
     """start, progress, pause, resume, stop or accept-loss."""
     bytes_per_second: int | None = None
-    """A limit on reading; left out: as fast as the disk."""
+    """A limit on the reading speed, or None for no limit."""
 
     def __post_init__(self) -> None:
         if self.action not in ("start", "progress", "pause", "resume", "stop", "accept-loss"):
@@ -199,21 +203,21 @@ class HintParams:
 @dataclass(frozen=True, slots=True)
 class DrainParams:
     draining: bool | None = None
-    """Left out: only show how far it is."""
+    """True to start draining, False to cancel it, and None to only show the progress."""
     one_copy: bool = False
     """Accept that some files are on one machine only afterwards."""
 
 
 @dataclass(frozen=True, slots=True)
 class PreviewParams:
-    """The change that is asked about, with the parameters that it would have."""
+    """The change to preview, with the parameters that it would have."""
 
     action: str
     """remove, capacity, drain, stop or forget."""
     path: str = ""
     now: bool = False
     node: str = ""
-    """Which one is to be forgotten; all else is asked of the node that would be changed."""
+    """The node to forget. The other actions concern the node that gets the request."""
     capacity_bytes: int | None = None
     one_copy: bool = False
     away_minutes: float = 0.0
@@ -225,7 +229,7 @@ class PreviewParams:
 
 @dataclass(frozen=True, slots=True)
 class PageParams:
-    """What to tell the status page about who may sign in; which parameters count is the page's business."""
+    """A request about sign-in for the status page, which decides which fields each action uses."""
 
     action: str
     """show, link, password or remove_password."""
@@ -235,16 +239,16 @@ class PageParams:
 
 @dataclass(frozen=True, slots=True)
 class TokenParams:
-    """Tokens for programs, of the status page and of gateways such as S3."""
+    """A request about the keys with which programs sign in to the status page or to gateways such as S3."""
 
     action: str = "list"
     """list, add or remove."""
     name: str = ""
     scopes: tuple[str, ...] = ("view",)
     days: int = 90
-    """Only of those for the page."""
+    """The lifetime of a key for the status page. Keys for gateways do not expire."""
     folder: str = ""
-    """Only of those for gateways."""
+    """The folder to which a key for gateways is restricted."""
 
     def __post_init__(self) -> None:
         if self.action not in ("list", "add", "remove"):

@@ -1,4 +1,4 @@
-"""Where the control socket lies: the node and the command line must agree without talking."""
+"""Computes the path of the control socket, on which the node and the command line must agree before they can talk."""
 
 from __future__ import annotations
 
@@ -24,8 +24,9 @@ REFUSED: Final = b"\x00"
 
 
 def node_socket(explicit: Path | None, environ: Mapping[str, str], data_dir: Path) -> Path:
-    """What a node binds: `--socket`, else RALNODE_SOCKET, else systemd's RuntimeDirectory, else the data folder.
-    Raises ConfigError when the path is longer than the system allows."""
+    """Return the path that a node binds: `--socket`, else RALNODE_SOCKET, else in systemd's RuntimeDirectory, else in
+    the data folder. Raise ConfigError if it is too long for a socket.
+    """
     if explicit:
         return checked(explicit)
     if environ.get(VARIABLE):
@@ -35,7 +36,9 @@ def node_socket(explicit: Path | None, environ: Mapping[str, str], data_dir: Pat
 
 
 def client_sockets(explicit: Path | None, environ: Mapping[str, str], data_dir: Path) -> list[Path]:
-    """Where a command looks for the node, in this order; only one place when the user named it."""
+    """Return the paths at which a command looks for the node, in order. A path that the user has named is the
+    only one.
+    """
     if explicit or environ.get(VARIABLE):
         return [node_socket(explicit, environ, data_dir)]
     return [checked(data_dir / FILE_NAME), SYSTEM_SOCKET]
@@ -51,6 +54,6 @@ def checked(path: Path) -> Path:
 
 
 def lending_path(control_socket: Path) -> Path | None:
-    """The socket for lent files; None when there can be none, since its path would be too long."""
+    """Return the path of the socket for lent files, or None if that path would be too long."""
     path = control_socket.with_name(control_socket.name + LENDING_SUFFIX)
     return path if len(str(path).encode()) <= PATH_BYTES_MAX else None

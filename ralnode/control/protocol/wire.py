@@ -1,4 +1,6 @@
-"""How commands, their answers and errors travel: as JSON on the control socket, in frames, and between nodes. Pure."""
+"""Encodes and decodes control commands, answers and errors as JSON, for the control socket and for requests between
+nodes. It does no IO.
+"""
 
 from __future__ import annotations
 
@@ -11,11 +13,11 @@ from ralnode.api.errors import PeerError, RalnodeError, UsageError
 
 VERSION: Final = 1
 REQUEST_BYTES_MAX: Final = 64 * 1024
-"""64 addresses and a long name are far below."""
+"""The size limit of an encoded command. The largest, 64 addresses and a long name, is far smaller."""
 
 
 def error_table(error: Exception) -> dict[str, Any]:
-    """What is sent: `error` (the message), `exit_code`, `class`."""
+    """Return the JSON form of an error: its message as `error`, its `exit_code`, and its nearest public `class`."""
     code = getattr(error, "exit_code", 1)
     public = next((each for each in type(error).__mro__ if each.__module__ == errors.__name__), type(error))
     return {"error": str(error) or type(error).__name__, "exit_code": code, "class": public.__name__}
@@ -26,7 +28,7 @@ def is_error(table: Any) -> bool:
 
 
 def decode_error(table: Any) -> RalnodeError:
-    """The error of such a table, as the class it had there; a PeerError when it is none."""
+    """Rebuild the error that `error_table` described, with its class. Return a PeerError if `table` describes none."""
     if not is_error(table):
         return PeerError(f"the answer makes no sense: {str(table)[:200]!r}")
     kind = getattr(errors, str(table.get("class")), None)
@@ -43,7 +45,9 @@ def encode(name: str, params: Mapping[str, Any], *, old_keys: bool = False) -> b
 
 
 def decode(body: bytes) -> tuple[str, Mapping[str, Any], bool]:
-    """(command, parameters, whether the keys of 5bd0c8b are wanted). Raises UsageError."""
+    """Return a request's command, its parameters, and whether it wants the keys of release 5bd0c8b. Raise UsageError if
+    it is malformed.
+    """
     if len(body) > REQUEST_BYTES_MAX:
         raise UsageError(f"a command of {len(body)} bytes is too long")
     try:
@@ -57,7 +61,7 @@ def decode(body: bytes) -> tuple[str, Mapping[str, Any], bool]:
 
 
 def decode_answer(body: bytes) -> Mapping[str, Any]:
-    """Raises the error that the other node told of, or PeerError when its answer makes no sense."""
+    """Return a peer's answer. Raise the error that the peer reported, or PeerError if the answer is malformed."""
     try:
         table = json.loads(body)
     except (ValueError, RecursionError) as error:
