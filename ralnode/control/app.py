@@ -19,7 +19,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
@@ -27,8 +27,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response
 from starlette.routing import Route as StarletteRoute
 
-from ralnode.api import NotFoundError, RalnodeError, UsageError
-from ralnode.compat.node.requests import refuse_add_path
+from ralnode.api import NotFoundError, RalnodeError, RefusedError, UsageError
 from ralnode.control.commands.registry import Origin, dispatch
 from ralnode.control.downloads import Downloads
 from ralnode.control.entries import Take
@@ -82,6 +81,11 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
     ]
     handlers: Mapping[Any, Any] = {RalnodeError: failed, HTTPException: unknown, Exception: broken}
     return Starlette(routes=routes, exception_handlers=handlers)
+
+
+async def refuse_add_path(_request: object) -> NoReturn:
+    """Refuse /v1/add-path: it made the node read files for a user who might not be allowed to."""
+    raise RefusedError("the node no longer opens a path for its clients; use: ralnode add --link PATH")
 
 
 async def read_params(request: Request) -> dict[str, Any]:

@@ -1,16 +1,14 @@
 """Translate control requests of 5bd0c8b into today's."""
 
 from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, NoReturn
-
-from ralnode.api import RefusedError, UsageError
+from ralnode.api import UsageError
 from ralnode.compat.node.roots import resolve_source
 from ralnode.namespace.model.rows import Kind
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.node.node import Node
+from typing import Any
 
 
 async def translate_request(node: Node, name: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
@@ -30,11 +28,6 @@ async def translate_request(node: Node, name: str, params: Mapping[str, Any]) ->
                 partial(_find_block, folder=entry.name, index=index)
             )
     return name, params
-
-
-async def refuse_add_path(_request: object) -> NoReturn:
-    """Refuse /v1/add-path: it made the node read files for a user who might not be allowed to."""
-    raise RefusedError("the node no longer opens a path for its clients; use: ralnode add --link PATH")
 
 
 def _find_block(txn: ReadTransaction, folder: str, index: int) -> tuple[str, int]:
