@@ -35,9 +35,9 @@ class FdReceiver:
         self._path = lending_path(control_socket)
         self._listener: socket.socket | None = None
         self._lent: dict[socket.socket, WeakSet[PassedFile]] = {}
-        """By connection: what is open."""
+        """The open files that each connection has lent."""
         self._waiting: dict[bytes, PassedFile] = {}
-        """By token: not asked for yet."""
+        """The lent files that no upload has taken yet, by token."""
 
     async def __aenter__(self) -> FdReceiver:
         """Start listening. Raise LocalError if the socket cannot be created."""

@@ -55,7 +55,7 @@ class AddQuery:
     raw_leaves: bool | None = None
     content_bytes: int = 0
     here_bytes: int = 0
-    """Of `content_bytes`, what is here of an earlier, interrupted upload."""
+    """The part of `content_bytes` that the node has from an interrupted upload."""
     entry_count: int = 0
     link: bool = False
     """By reference; every file is lent, as a proof that the client may read it."""
@@ -73,9 +73,9 @@ class AddQuery:
     keep_both: bool = False
     checksum: bool = False
     confirm: bool = False
-    """Of `add-offsets`: ask which files are stored, before their originals are removed."""
+    """Makes `add-offsets` report which files are stored, before their originals are removed."""
     is_car: bool = False
-    """Of `add-room`: the source is a CAR file."""
+    """Tells `add-room` that the source is a CAR file."""
     new_bytes: int | None = None
     changed_bytes: int = 0
     """The `Measurement` of a client that has hashed its source."""

@@ -62,17 +62,17 @@ class Entry:
     """file, directory or symlink."""
     size_bytes: int = 0
     target: str = ""
-    """Of a symlink."""
+    """The target of a symlink."""
     mtime_ns: int = 0
     is_executable: bool = False
     cid: str = ""
-    """Of what is read; unknown (empty) for what is added."""
+    """The entry's CID in a download. It is empty in an upload."""
     origin: str = ""
-    """Of what is added: the absolute path where it came from, by which an interrupted upload is continued."""
+    """The absolute source path in an upload, by which an interrupted upload is resumed."""
     offset: int = 0
-    """Of what is added: where the DATA that follow begin."""
+    """The position in the file at which an upload's DATA frames begin."""
     token: str = ""
-    """Of what is added: under which the file itself was handed over (see control/fd_receiver.py); no DATA follow then."""
+    """The token under which an uploaded file was lent (see control/fd_receiver.py). No DATA frames follow then."""
     mode: int | None = None
     """Permission bits."""
     inode: int = 0
