@@ -302,7 +302,7 @@ class Engine:
             self._machines = Machines([info for info in self.nodes() if not has_left(info, self.liveness(info.id))])
         return self._machines
 
-    def damage(self, _now: Instant) -> Damaged:
+    def damage(self, now: Instant) -> Damaged:
         """Return the contents that cannot be read now."""
         return self._losses.damaged(lambda info: not has_left(info, self.liveness(info.id)))
 
