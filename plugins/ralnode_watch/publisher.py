@@ -19,7 +19,7 @@ from ralnode.api.workers import Workers
 from ralnode.blocks.block_listing import all_keys
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.compat.format1.seeds import Untouched
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence, split_local
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, AddOptions, Item, Made
@@ -52,7 +52,10 @@ class NodeParts(Protocol):
 
     storage: Storage
     dag: DagIndex
-    engine: Engine
+
+    @property
+    def engine(self) -> PoolView: ...
+
     namespace: NamespaceAccess
     writes: WritePath
     ingest: Ingest

@@ -17,8 +17,8 @@ from ralnode.blocks import list_file
 from ralnode.blocks.disk_retry import outlast_outage
 from ralnode.engine.blockmap.block_lists import BlockLists, Leaves
 from ralnode.engine.blockmap.key_sets import key_ranges
-from ralnode.engine.engine import Engine
 from ralnode.engine.events import BlocksListed, ContentsChanged, Event, HeldListed, ListsRecalled, NamesChanged
+from ralnode.engine.pool_view import PoolView
 
 FRAME_FILES: Final = 1000
 FRAME_LEAVES: Final = 50_000
@@ -34,7 +34,7 @@ class ListCache:
     Nothing here fails: what is not saved is walked.
     """
 
-    def __init__(self, folder: Path, storage: Storage, held: ListsHeld | None, engine: Engine) -> None:
+    def __init__(self, folder: Path, storage: Storage, held: ListsHeld | None, engine: PoolView) -> None:
         self._path = folder / list_file.FILE
         self._storage = storage
         self._held = held

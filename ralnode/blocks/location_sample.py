@@ -10,7 +10,7 @@ import numpy as np
 from ralnode.api import Keys, NodeId
 from ralnode.blocks.finder import BlockFinder
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.engine.replication.have import Answer, Flags
 
 CELLS: Final = 32
@@ -19,7 +19,7 @@ _EACH: Final = 256
 """Blocks asked about in each: it tells tenths."""
 
 
-async def sample_map(finder: BlockFinder, engine: Engine, leaves: Keys) -> Mapping[NodeId, tuple[str, str]]:
+async def sample_map(finder: BlockFinder, engine: PoolView, leaves: Keys) -> Mapping[NodeId, tuple[str, str]]:
     """(copies, all that it can send) of each node that answers, this one too; a digit for each stretch, 0 none of it, 9 all."""
     places = np.unique(np.linspace(0, len(leaves) - 1, min(len(leaves), CELLS * _EACH)).astype(np.int64))
     if not len(leaves):

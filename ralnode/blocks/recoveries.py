@@ -19,8 +19,8 @@ from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.key_sets import distinct, key_ranges, within
-from ralnode.engine.engine import Engine
 from ralnode.engine.events import BlocksGone, BlocksRecovered
+from ralnode.engine.pool_view import PoolView
 
 
 class Recoveries:
@@ -55,7 +55,7 @@ class Recoveries:
                 await outlast_outage(storage, partial(_compare_all, storage, table, inbox))
 
 
-def missed_blocks(engine: Engine, keys: Sequence[BlockKey]) -> list[BlockKey]:
+def missed_blocks(engine: PoolView, keys: Sequence[BlockKey]) -> list[BlockKey]:
     """Return those of these absent blocks that the plan gives to this node, or that an unreadable file may need."""
     if len(engine.damage(clock())):
         return list(keys)

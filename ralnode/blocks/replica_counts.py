@@ -14,15 +14,15 @@ from ralnode.blocks.finder import BlockFinder
 from ralnode.core import limits
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.blockmap.key_sets import union
-from ralnode.engine.engine import Engine
 from ralnode.engine.placement.space_offer import has_failed
+from ralnode.engine.pool_view import PoolView
 
 _LOOKS: Final = 20
 """For blocks that no machine says it has: one of them may be busy, or copies on their way."""
 
 
 class Copies:
-    def __init__(self, engine: Engine, finder: BlockFinder) -> None:
+    def __init__(self, engine: PoolView, finder: BlockFinder) -> None:
         self._engine = engine
         self._finder = finder
 

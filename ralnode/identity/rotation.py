@@ -21,7 +21,7 @@ from typing import Final
 from ralnode.api import Address, LocalError, NodeInfo, UnavailableError
 from ralnode.core.limits import STOP_DELAY_SECONDS
 from ralnode.core.process.logs import logger
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import SECRET_BYTES, NodeIdentity, keep_next, next_secret, use_next
 
@@ -37,7 +37,7 @@ _SLOW_RETRY_SECONDS: Final = 30.0
 class Rotation:
     """A node's part in a rotation. Its methods run on the event loop, and do their disk IO in threads."""
 
-    def __init__(self, identity: NodeIdentity, data: DataDir, engine: Engine, reopen: Callable[[], None]) -> None:
+    def __init__(self, identity: NodeIdentity, data: DataDir, engine: PoolView, reopen: Callable[[], None]) -> None:
         self._identity = identity
         self._data = data
         self._engine = engine

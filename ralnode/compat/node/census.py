@@ -18,7 +18,7 @@ from ralnode.api.limits import KEYS_MAX
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.location_sample import CELLS
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY, LINKED, Rows
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.engine.replication.have import Flags
 
 LEVELS: Final = ("0", "1", "2", "3+")
@@ -143,7 +143,7 @@ class CensusTaker:
         self._next_seconds = 0.0
 
     async def take(
-        self, engine: Engine, finder: BlockFinder, *, names: Sequence[str] = (), fresh: bool = False
+        self, engine: PoolView, finder: BlockFinder, *, names: Sequence[str] = (), fresh: bool = False
     ) -> Census:
         """Return a census that has `names`, as far as they exist. Unless `fresh`, that of a large pool may lag."""
         asked_seconds = time.monotonic()
@@ -164,13 +164,13 @@ class CensusTaker:
             return self._last
 
 
-def _state_of(engine: Engine) -> object:
+def _state_of(engine: PoolView) -> object:
     """Summarise everything that changes when files or copies do."""
     table, reports = engine.table, [(each.report, each.copy_bytes, each.used_bytes) for each in engine.nodes()]
     return engine.files.turn, table.files_sum, table.figures(), table.count(ABSENT), reports
 
 
-async def _count(engine: Engine, finder: BlockFinder, peers: Sequence[NodeId]) -> tuple[Census, bool]:
+async def _count(engine: PoolView, finder: BlockFinder, peers: Sequence[NodeId]) -> tuple[Census, bool]:
     """Return a census, and whether all peers have answered. One that fails to is asked no further."""
     table, positions = engine.table, {name: position for position, name in enumerate(engine.files.entries)}
     census, asked = Census(positions, _unlisted_counts(engine, positions)), list(peers)
@@ -186,7 +186,7 @@ async def _count(engine: Engine, finder: BlockFinder, peers: Sequence[NodeId]) -
     return census, len(asked) == len(peers)
 
 
-def _unlisted_counts(engine: Engine, positions: Mapping[str, int]) -> Numbers:
+def _unlisted_counts(engine: PoolView, positions: Mapping[str, int]) -> Numbers:
     """Count the leaves of unlisted files by entry. Of very many files, a sample stands for all."""
     numbers, counts = engine.files.known.numbers(), np.zeros(len(positions), np.int64)
     numbers = numbers[~engine.table.listed.flags[numbers]]
@@ -196,14 +196,14 @@ def _unlisted_counts(engine: Engine, positions: Mapping[str, int]) -> Numbers:
     return counts
 
 
-def _contents_of(engine: Engine, rows: Rows, positions: Mapping[str, int]) -> Contents:
+def _contents_of(engine: PoolView, rows: Rows, positions: Mapping[str, int]) -> Contents:
     places, files = engine.table.users_of(rows)
     at, entries = engine.files.by_entry(files, positions)
     order = np.lexsort((places[at], files[at], entries))
     return Contents(rows.keys, rows.rank > 0, places[at][order], np.bincount(entries, minlength=len(positions)))
 
 
-async def _ask(engine: Engine, finder: BlockFinder, node: NodeId, keys: Keys) -> Holdings | None:
+async def _ask(engine: PoolView, finder: BlockFinder, node: NodeId, keys: Keys) -> Holdings | None:
     found = Holdings(np.zeros(len(keys), bool), np.zeros(len(keys), bool))
     for start in range(0, len(keys), KEYS_MAX):
         part = slice(start, start + KEYS_MAX)

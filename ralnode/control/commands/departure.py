@@ -3,24 +3,29 @@ releases no replica before others hold it.
 """
 
 from __future__ import annotations
-
-import asyncio
-import time
 from dataclasses import asdict
-from typing import Final
-
-from ralnode.api import Liveness, NodeId, NodeInfo, RefusedError, UnavailableError
+from ralnode.api import Liveness
+from ralnode.api import NodeId
+from ralnode.api import NodeInfo
+from ralnode.api import RefusedError
+from ralnode.api import UnavailableError
 from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import refusal
 from ralnode.control.commands.lookup import find_node
 from ralnode.control.protocol import answers
-from ralnode.control.protocol.params import CapacityParams, DrainParams, ReplaceParams
-from ralnode.control.protocol.wire import decode_answer, encode
+from ralnode.control.protocol.params import CapacityParams
+from ralnode.control.protocol.params import DrainParams
+from ralnode.control.protocol.params import ReplaceParams
+from ralnode.control.protocol.wire import decode_answer
+from ralnode.control.protocol.wire import encode
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.engine import Engine
 from ralnode.engine.placement.space_offer import lacking_bytes
+from ralnode.engine.pool_view import PoolView
 from ralnode.node.node import Node
+from typing import Final
+import asyncio
+import time
 
 _PLAN_WAIT_SECONDS: Final = 10.0
 """How long `replace` waits for the old machine to plan with a new one that has only just joined."""
@@ -103,12 +108,12 @@ async def _drain_replaced(node: Node, old: NodeId, *, one_copy: bool) -> None:
         await asyncio.sleep(_PLAN_POLL_SECONDS)
 
 
-def live_nodes(engine: Engine) -> list[NodeInfo]:
+def live_nodes(engine: PoolView) -> list[NodeInfo]:
     """Return the nodes that are alive or suspected, including this one."""
     return [info for info in engine.nodes() if engine.liveness(info.id) in (Liveness.ALIVE, Liveness.SUSPECT)]
 
 
-def check_room(engine: Engine, room_bytes: int, *, one_copy: bool) -> None:
+def check_room(engine: PoolView, room_bytes: int, *, one_copy: bool) -> None:
     """Raise RefusedError if replicas that have a place now would lose it when this node offers only `room_bytes`."""
     reason, is_one_left = lacking_room(engine, room_bytes)
     if reason and not (one_copy and is_one_left):
@@ -116,7 +121,7 @@ def check_room(engine: Engine, room_bytes: int, *, one_copy: bool) -> None:
         raise RefusedError(f"{reason}. Add a machine or a disk{way}. Nothing was changed")
 
 
-def lacking_room(engine: Engine, room_bytes: int) -> tuple[str, bool]:
+def lacking_room(engine: PoolView, room_bytes: int) -> tuple[str, bool]:
     """Return why not all replicas fit if this node offers only `room_bytes` (empty if they do), and whether one replica
     of everything still fits.
     """

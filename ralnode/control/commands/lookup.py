@@ -1,14 +1,16 @@
 """Finds the node that a user means by a name or peer id, for the handlers of control commands."""
 
 from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import Final
-
-from ralnode.api import Liveness, NodeInfo, NotFoundError, RefusedError, UsageError
+from ralnode.api import Liveness
+from ralnode.api import NodeInfo
+from ralnode.api import NotFoundError
+from ralnode.api import RefusedError
+from ralnode.api import UsageError
 from ralnode.core.config.parsing import suggest
 from ralnode.dag import cid
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
+from typing import Final
 
 _WORD_SHOWN_MAX: Final = 200
 
@@ -27,7 +29,7 @@ def find_node(nodes: Sequence[NodeInfo], word: str) -> NodeInfo:
     raise NotFoundError(f"no machine is called {_quoted(word)}{suggest(word, [n.name for n in nodes[:1000]])}")
 
 
-def find_dead_node(engine: Engine, word: str) -> NodeInfo:
+def find_dead_node(engine: PoolView, word: str) -> NodeInfo:
     """Find a node that is dead or has left, preferring it to a live successor of the same name. Raise RefusedError if
     the match is online.
     """

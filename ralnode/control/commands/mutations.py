@@ -35,8 +35,8 @@ from ralnode.control.protocol.params import (
 )
 from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.dag import cid
-from ralnode.engine.engine import Engine
 from ralnode.engine.health.headline import listed
+from ralnode.engine.pool_view import PoolView
 from ralnode.identity.identity import SECRET_BYTES
 from ralnode.identity.join_code import JoinCode
 from ralnode.node.node import Node
@@ -74,7 +74,7 @@ async def share(node: Node, params: ShareParams) -> answers.ShareAnswer:
     )
 
 
-def _unheard(engine: Engine) -> str:
+def _unheard(engine: PoolView) -> str:
     names = sorted(info.name for info in map(engine.node, engine.unaware_of_sharing()) if info is not None)
     if not names:
         return ""

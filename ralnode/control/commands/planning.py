@@ -16,8 +16,8 @@ from ralnode.control.protocol.params import Nothing, WhyParams
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY, Rows
 from ralnode.engine.blockmap.key_sets import distinct
-from ralnode.engine.engine import Engine
 from ralnode.engine.placement.plan_scheduler import Made
+from ralnode.engine.pool_view import PoolView
 from ralnode.node.node import Node
 
 
@@ -76,7 +76,7 @@ async def plan_view(node: Node, _params: Nothing) -> answers.ViewAnswer:
     return answers.ViewAnswer(engine.me.planner, made.view.nodes, held_by, tuple(engine.files.all()))
 
 
-def _plan_in_force(engine: Engine) -> Made:
+def _plan_in_force(engine: PoolView) -> Made:
     if engine.made is None:
         raise UnavailableError(
             "there is no plan yet: the node has just started, or its planner failed (ralnode status)"
@@ -84,7 +84,7 @@ def _plan_in_force(engine: Engine) -> Made:
     return engine.made
 
 
-async def _count_by_entry(engine: Engine) -> list[tuple[Entry, list[int]]]:
+async def _count_by_entry(engine: PoolView) -> list[tuple[Entry, list[int]]]:
     """Count for each file and folder at the top its blocks, those planned here, their bytes, the missing and the extra ones."""
     entries = [entry for _, entry in sorted(engine.files.entries.items())]
     positions, sums = {entry.name: at for at, entry in enumerate(entries)}, np.zeros((len(entries), 5), np.int64)

@@ -3,16 +3,19 @@ It changes nothing. Clients send it to the node that would be changed, since onl
 """
 
 from __future__ import annotations
-
-from ralnode.api import RefusedError, Usage, UsageError
+from ralnode.api import RefusedError
+from ralnode.api import Usage
+from ralnode.api import UsageError
 from ralnode.api.policy_text import undo_sentence
-from ralnode.api.quantities import format_duration, format_size
+from ralnode.api.quantities import format_duration
+from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import refusal as capacity_refusal
-from ralnode.control.commands.departure import lacking_room, live_nodes
+from ralnode.control.commands.departure import lacking_room
+from ralnode.control.commands.departure import live_nodes
 from ralnode.control.commands.lookup import find_dead_node
 from ralnode.control.protocol.answers import ChangePreview
 from ralnode.control.protocol.params import PreviewParams
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.query import totals
 from ralnode.node.node import Node
 
@@ -53,7 +56,7 @@ async def _remove(node: Node, path: str, *, now: bool) -> ChangePreview:
     return ChangePreview(path, (f"Moves {what} to the trash. {undo_sentence(kept)}",))
 
 
-def _capacity(engine: Engine, usage: Usage, params: PreviewParams) -> ChangePreview:
+def _capacity(engine: PoolView, usage: Usage, params: PreviewParams) -> ChangePreview:
     name, capacity_bytes = engine.me.name, params.capacity_bytes
     if capacity_bytes is None:
         raise UsageError("a preview of a new capacity needs the capacity. Nothing was changed")
@@ -67,7 +70,7 @@ def _capacity(engine: Engine, usage: Usage, params: PreviewParams) -> ChangePrev
     return ChangePreview(name, (line,), refusal=f"It cannot: {reason}." if reason else "")
 
 
-def _drain(engine: Engine, *, one_copy: bool) -> ChangePreview:
+def _drain(engine: PoolView, *, one_copy: bool) -> ChangePreview:
     name = engine.me.name
     lines = (
         f"The other machines copy everything that {name} has. It stays online, and you can undo this.",
@@ -78,7 +81,7 @@ def _drain(engine: Engine, *, one_copy: bool) -> ChangePreview:
     return _room(engine, lines, 0, one_copy=one_copy)
 
 
-def _room(engine: Engine, lines: tuple[str, ...], room_bytes: int, *, one_copy: bool) -> ChangePreview:
+def _room(engine: PoolView, lines: tuple[str, ...], room_bytes: int, *, one_copy: bool) -> ChangePreview:
     """Preview whether the other nodes have space for the replicas that this node would give up."""
     reason, is_one_left = lacking_room(engine, room_bytes)
     if not reason:
@@ -88,7 +91,7 @@ def _room(engine: Engine, lines: tuple[str, ...], room_bytes: int, *, one_copy: 
     return ChangePreview(engine.me.name, lines, refusal=f"{reason}.", one_copy_helps=is_one_left)
 
 
-def _stop(engine: Engine, away_minutes: float) -> ChangePreview:
+def _stop(engine: PoolView, away_minutes: float) -> ChangePreview:
     """Preview stopping this node. The warning is general; the status names the unreachable files once the node
     is off.
     """
@@ -103,7 +106,7 @@ def _stop(engine: Engine, away_minutes: float) -> ChangePreview:
     return ChangePreview(me.name, lines, _only_here(me.name) if is_alone and not engine.is_drained else ())
 
 
-def _forget(engine: Engine, word: str) -> ChangePreview:
+def _forget(engine: PoolView, word: str) -> ChangePreview:
     try:
         found = find_dead_node(engine, word)
     except RefusedError as error:

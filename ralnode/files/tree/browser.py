@@ -14,7 +14,7 @@ from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.location_sample import sample_map
 from ralnode.dag import cid
 from ralnode.engine.blockmap.key_sets import distinct
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.name_finder import line_of, next_of, resumed
 from ralnode.files.tree.policies import PathPolicies
@@ -32,7 +32,7 @@ class Browser:
         self,
         namespace: NamespaceAccess,
         policies: PathPolicies,
-        engine: Engine,
+        engine: PoolView,
         finder: BlockFinder,
         status: Callable[[], ClusterStatus],
     ) -> None:

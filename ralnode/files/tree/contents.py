@@ -19,7 +19,7 @@ from ralnode.api import (
     Staged,
     joined_etag,
 )
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.ingest.staging import Staging
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.item_rows import check_condition, checked_facts, complete_facts, item_at, version_of
@@ -40,7 +40,7 @@ class ContentWriter:
         staging: Staging,
         writes: WritePath,
         trash: Trash,
-        engine: Engine,
+        engine: PoolView,
         now: Callable[[], Instant],
     ) -> None:
         self._namespace = namespace

@@ -16,8 +16,8 @@ from ralnode.api.damaged import PAGE_FILES_MAX, DamagedFile, DamagedPage
 from ralnode.blocks.fallbacks import reference_of
 from ralnode.blocks.reader import Reader
 from ralnode.engine.blockmap.content_set import HIDDEN
-from ralnode.engine.engine import Engine
 from ralnode.engine.health.unreadable_contents import Damage
+from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.rows import Kind, folders_above, joined
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
@@ -66,7 +66,7 @@ class DamagedPaths:
 class DamageIndex:
     """Keeps its last answer until the names or the damaged contents change."""
 
-    def __init__(self, db: NamespaceDb, engine: Engine, reader: Reader, now: Callable[[], Instant]) -> None:
+    def __init__(self, db: NamespaceDb, engine: PoolView, reader: Reader, now: Callable[[], Instant]) -> None:
         self._db = db
         self._engine = engine
         self._reader = reader

@@ -12,7 +12,7 @@ import numpy as np
 from ralnode.api import Liveness, RalnodeError, limits
 from ralnode.blocks.finder import BlockFinder
 from ralnode.core.limits import ROOM_SECONDS
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.name_sizes import ROW_BYTES
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
@@ -28,7 +28,7 @@ _CONFIRMING_SECONDS: Final = 15.0
 class FormerNames:
     """Drops former names once every member knows that their files were erased, or if they do harm."""
 
-    def __init__(self, names: NamespaceDb, engine: Engine, finder: BlockFinder) -> None:
+    def __init__(self, names: NamespaceDb, engine: PoolView, finder: BlockFinder) -> None:
         self._names = names
         self._engine = engine
         self._finder = finder

@@ -11,8 +11,8 @@ from functools import partial
 from typing import Final, cast
 
 from ralnode.api import Identity, KeyScope, ProgramKey, UsageError
-from ralnode.engine.engine import Engine
 from ralnode.engine.events import GivenKey
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.namespace.model.access_keys import add_key, remove_key
 from ralnode.namespace.model.rows import check_path
@@ -23,7 +23,7 @@ _SECRET_BYTES: Final = 20
 
 
 class ProgramKeys:
-    def __init__(self, identity: Identity, engine: Engine, namespace: NamespaceAccess) -> None:
+    def __init__(self, identity: Identity, engine: PoolView, namespace: NamespaceAccess) -> None:
         self._identity = identity
         self._engine = engine
         self._namespace = namespace

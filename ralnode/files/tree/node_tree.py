@@ -28,7 +28,7 @@ from ralnode.api import (
 from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import MovedAnswer
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.browser import Browser
 from ralnode.files.tree.contents import ContentWriter
@@ -71,7 +71,7 @@ class NodeTree:
         contents: ContentWriter,
         browser: Browser,
         policies: PathPolicies,
-        engine: Engine,
+        engine: PoolView,
         now: Callable[[], Instant],
     ) -> None:
         self._namespace = namespace

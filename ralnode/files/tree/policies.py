@@ -10,7 +10,7 @@ from ralnode.api import Instant, Liveness, NotFoundError, RefusedError, UsageErr
 from ralnode.api.policy import Policy, PolicyChange, check_policy_change
 from ralnode.api.tree_answers import PolicyAnswer, PolicyPreview, QuotaUse
 from ralnode.engine.cluster.features import PATH_POLICY
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.write.checks import check_not_hidden
 from ralnode.namespace.model import retention
@@ -27,7 +27,7 @@ class PathPolicies:
     def __init__(
         self,
         namespace: NamespaceAccess,
-        engine: Engine,
+        engine: PoolView,
         now: Callable[[], Instant],
         default_copies: int,
         require_feature: Callable[[str, str], Awaitable[None]],

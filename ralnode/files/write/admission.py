@@ -29,8 +29,8 @@ from ralnode.core.clock import clock
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.dag import cid as cids
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.engine import Engine
 from ralnode.engine.placement.space_offer import lacking_bytes, storable_bytes
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.spill import Spill, Spiller
@@ -100,7 +100,7 @@ class Admission:
     def __init__(
         self,
         storage: Storage,
-        engine: Engine,
+        engine: PoolView,
         spiller: Spiller,
         trash: Trash,
         committer: Committer,

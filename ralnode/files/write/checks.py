@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from ralnode.api import RefusedError, limits
 from ralnode.engine.blockmap.content_set import HIDDEN
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.depth import check_depth, is_too_deep
 from ralnode.namespace.model.rows import split
 from ralnode.namespace.service.database import NamespaceDb
@@ -18,7 +18,7 @@ class WriteChecks:
     The write may put further paths below the one that is checked here. `WriteBatch` applies the depth limit to each of them.
     """
 
-    def __init__(self, check_clock: Callable[[], None], names: NamespaceDb, engine: Engine) -> None:
+    def __init__(self, check_clock: Callable[[], None], names: NamespaceDb, engine: PoolView) -> None:
         self._check_clock = check_clock
         self._names = names
         self._engine = engine

@@ -21,8 +21,8 @@ from ralnode.dag.keys import KeyList
 from ralnode.dag.walk import Dag
 from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct
-from ralnode.engine.engine import Engine
 from ralnode.engine.events import Listed
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.uncommitted import UncommittedBlocks
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.database import NamespaceDb
@@ -35,7 +35,7 @@ Dags: TypeAlias = Sequence[tuple[Root, Dag]]
 class Committer:
     """One per node."""
 
-    def __init__(self, storage: Storage, guard: GcGuard, names: NamespaceDb, engine: Engine, copies: Copies) -> None:
+    def __init__(self, storage: Storage, guard: GcGuard, names: NamespaceDb, engine: PoolView, copies: Copies) -> None:
         self.uncommitted = UncommittedBlocks()
         self._storage = storage
         self._guard = guard

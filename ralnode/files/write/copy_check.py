@@ -8,12 +8,12 @@ from ralnode.api import Root
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.replica_counts import Copies
-from ralnode.engine.engine import Engine
 from ralnode.engine.health.replica_reports import has_disk_problem
+from ralnode.engine.pool_view import PoolView
 
 
 class CopyCheck:
-    def __init__(self, engine: Engine, finder: BlockFinder, index: DagIndex) -> None:
+    def __init__(self, engine: PoolView, finder: BlockFinder, index: DagIndex) -> None:
         self._engine = engine
         self._finder = finder
         self._index = index

@@ -27,7 +27,7 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.node import open_node
 from ralnode.dag.profile import V1_2025
 from ralnode.engine.blockmap.content_set import HIDDEN
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.commit import Committer, content_of
 from ralnode.namespace.model.rows import Content
 from ralnode.namespace.service.database import NamespaceDb
@@ -100,7 +100,7 @@ class Spiller:
     """One per node. `run` is an essential service."""
 
     def __init__(
-        self, storage: Storage, index: DagIndex, engine: Engine, names: NamespaceDb, committer: Committer
+        self, storage: Storage, index: DagIndex, engine: PoolView, names: NamespaceDb, committer: Committer
     ) -> None:
         self.spills: dict[str, Spill] = {}
         """Those of open transactions, by name."""

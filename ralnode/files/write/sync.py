@@ -10,7 +10,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from ralnode.api import RalnodeError, UnavailableError
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.admission import Admission
 from ralnode.files.write.commit import Committer, Dags
 from ralnode.files.write.copy_check import CopyCheck
@@ -32,7 +32,7 @@ class SyncCommitter:
 
     def __init__(
         self,
-        engine: Engine,
+        engine: PoolView,
         names: NamespaceDb,
         copies: CopyCheck,
         committer: Committer,

@@ -37,7 +37,7 @@ from ralnode.dag.drive import drive
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import Flags
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.admission import Admission, Claim, Interrupted, Trash
 from ralnode.files.write.commit import Committer, Dags
 from ralnode.files.write.copy_check import CopyCheck
@@ -403,7 +403,7 @@ class WritePath:
         *,
         storage: Storage,
         index: DagIndex,
-        engine: Engine,
+        engine: PoolView,
         names: NamespaceDb,
         finder: BlockFinder,
         guard: GcGuard,

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from ralnode.api.quantities import format_size
-from ralnode.engine.engine import Engine
+from ralnode.engine.pool_view import PoolView
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.spill import Spiller
 from ralnode.files.write.unfinished import UnfinishedUploads, Upload
@@ -37,7 +37,7 @@ class UploadEvictor:
         uploads: UnfinishedUploads,
         destinations: Destinations,
         spiller: Spiller,
-        engine: Engine,
+        engine: PoolView,
         say: Callable[[str], None],
     ) -> None:
         self._uploads = uploads
@@ -93,6 +93,6 @@ class UploadEvictor:
         return f"Unfinished uploads hold {format_size(size_bytes)}; {ending}" if size_bytes else ""
 
 
-def peers_upload_bytes(engine: Engine) -> int:
+def peers_upload_bytes(engine: PoolView) -> int:
     """Return the size of the unfinished uploads that online peers have announced. A restart ends a node's uploads."""
     return sum(each.upload_bytes for each in engine.nodes() if each.id != engine.me.id and each.id in engine.live())
