@@ -214,7 +214,7 @@ async def test_a_command_for_nobody_or_for_a_dead_node_is_not_sent(node: Control
     with pytest.raises(NotFoundError, match="did you mean 'cellar'"):
         await dispatch(node, "stop", {}, "celar")
     gone = Member(other.identity.id, "cellar", other.address, 10090, Liveness.DEAD)
-    node.engine._carry([MemberChanged(gone)], node.now)
+    node.engine._cluster.apply_gossip([MemberChanged(gone)], node.now)
     with pytest.raises(UnavailableError, match="was not sent"):
         await dispatch(node, "stop", {}, "cellar")
     assert not other.stops

@@ -31,8 +31,9 @@ def home(tmp_path, monkeypatch):
         monkeypatch.setattr(module, "PART_CONTENTS_MAX", 7)
     monkeypatch.setattr(list_cache, "FRAME_FILES", 10)
     monkeypatch.setattr(list_cache, "RANGE_BLOCKS", 50)
-    for name in ("_SETTLING_SECONDS", "_LOOK_SECONDS", "_RETRY_SECONDS"):
+    for name in ("_SETTLING_SECONDS", "_LOOK_SECONDS"):
         monkeypatch.setattr(engine, name, 0.3)
+    monkeypatch.setattr("ralnode.engine.blockmap.content_index._RETRY_SECONDS", 0.3)
     return Home(tmp_path / "home")
 
 

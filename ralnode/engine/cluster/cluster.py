@@ -1,0 +1,466 @@
+"""A part of the engine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from random import Random
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import (
+    Address,
+    Gossip,
+    GossipOutput,
+    Instant,
+    Liveness,
+    Member,
+    MemberChanged,
+    NodeId,
+    PeerError,
+    SendDatagram,
+    VersionHeard,
+)
+from ralnode.engine import events as ev
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.dag_indexer import Listing
+from ralnode.engine.blockmap.interior_nodes import Interiors
+from ralnode.engine.cluster.anti_entropy import Exchange, News
+from ralnode.engine.cluster.clock_guard import DOCUMENT as CLOCK_DOCUMENT
+from ralnode.engine.cluster.clock_guard import ClockGuard
+from ralnode.engine.cluster.clone_detector import Runs
+from ralnode.engine.cluster.exchange_failures import RETRY_SECONDS, Failures
+from ralnode.engine.cluster.fault_boundary import Border
+from ralnode.engine.cluster.features import TURNED_AWAY
+from ralnode.engine.cluster.local_record import LOOKING_FOR_PEERS, LocalRecord
+from ralnode.engine.cluster.membership import LIVE, Membership
+from ralnode.engine.cluster.node_records import TOO_FAR_AHEAD, Catalogue, Merged
+from ralnode.engine.cluster.reachability import cut_off_nodes
+from ralnode.engine.cluster.record_schedule import Announcing
+from ralnode.engine.cluster.roster import Roster
+from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync
+from ralnode.engine.cluster.sync_scheduler import Rounds
+from ralnode.engine.event_log import EventLog
+from ralnode.engine.events import Effect
+from ralnode.engine.health.loss_detector import Losses
+from ralnode.engine.placement.eligibility import Placement
+from ralnode.engine.placement.plan_scheduler import Planning
+from ralnode.engine.placement.space_offer import has_failed
+from ralnode.engine.replication import have
+from ralnode.engine.replication.fetch_scheduler import Fetcher
+from ralnode.engine.replication.release import LettingGo
+from ralnode.engine.replication.replicator import Replicator
+
+_MAINTAIN_SECONDS: Final = 3600.0
+_TOGETHER_SECONDS: Final = 60
+"""Machines that start within this time were switched on together, after a power cut for instance."""
+_COPY_SILENT_SECONDS: Final = 3600.0
+"""Between two log lines about the same copied disk."""
+CUT_OFF_WARNING: Final = "no other machine can reach it, so the others store its copies too"
+
+
+class Cluster:
+    def __init__(
+        self,
+        border: Border,
+        gossip: Gossip,
+        rng: Random,
+        catalogue: Catalogue,
+        files: Files,
+        membership: Membership,
+        placement: Placement,
+        planning: Planning,
+        fetcher: Fetcher,
+        letting_go: LettingGo,
+        interiors: Interiors,
+        listing: Listing,
+        losses: Losses,
+        failed_syncs: Failures,
+        failed_pulls: Failures,
+        rounds: Rounds,
+        exchange: Exchange,
+        announcing: Announcing,
+        clocks: ClockGuard,
+        runs: Runs,
+        marks: dict[NodeId, bytes],
+        documents: dict[bytes, bytes | None],
+        log: EventLog,
+        roster: Roster,
+        replicator: Replicator,
+        record: LocalRecord,
+    ) -> None:
+        self._border = border
+        self._gossip = gossip
+        self._rng = rng
+        self._catalogue = catalogue
+        self._files = files
+        self._membership = membership
+        self._placement = placement
+        self._planning = planning
+        self._fetcher = fetcher
+        self._letting_go = letting_go
+        self._interiors = interiors
+        self._listing = listing
+        self._losses = losses
+        self._failed_syncs = failed_syncs
+        self._failed_pulls = failed_pulls
+        self._rounds = rounds
+        self._exchange = exchange
+        self._announcing = announcing
+        self._clocks = clocks
+        self._runs = runs
+        self._marks = marks
+        self._documents = documents
+        self._log = log
+        self._roster = roster
+        self._replicator = replicator
+        self._record = record
+        self.turned_away: dict[NodeId, Member] = {}
+        """Outdated nodes that count as dead, as gossip really sees them."""
+        self._pulling: dict[NodeId, bytes] = {}
+        """Whose names are being asked for, and the mark of their table."""
+        self._hurried: set[NodeId] = set()
+        """Peers whose names are being pulled without an exchange before."""
+        self.disagreeing_since: float | None = None
+        self._is_clock_wrong = False
+        self.clock_reported_at = float("-inf")
+        self.maintain_at = float("inf")
+        self._clone_logged_at = self._stale_record_logged_at = float("-inf")
+
+    def datagram_received(self, event: ev.DatagramReceived, now: Instant) -> list[Effect]:
+        try:
+            with self._border.around():
+                return self.apply_gossip(self._gossip.datagram_received(event.data, event.sender, now), now)
+        except PeerError as error:
+            self._log.add(now, "error", f"{event.sender}: {error}")
+            return []
+
+    def apply_gossip(self, outputs: Sequence[GossipOutput], now: Instant) -> list[Effect]:
+        effects: list[Effect] = []
+        for output in outputs:
+            if isinstance(output, SendDatagram):
+                effects.append(output)
+            elif isinstance(output, MemberChanged):
+                effects += self._admit(output.member, now)
+            elif isinstance(output, VersionHeard):
+                self._version_heard(output.author, output.version, now)
+        return effects
+
+    def _admit(self, member: Member, now: Instant) -> list[Effect]:
+        """Take in what gossip says of a member. An outdated one counts as dead, so nothing relies on its copies."""
+        self.turned_away.pop(member.id, None)
+        if member.liveness in LIVE and self._catalogue.is_outdated(member.id):
+            self.turned_away[member.id] = member
+            member = replace(member, liveness=Liveness.DEAD)
+        self._member_changed(member, now)
+        return [] if member.liveness in LIVE else self._replicator.cancel_requests(member.id, now)
+
+    def _review_admissions(self, now: Instant) -> list[Effect]:
+        """Turn away the nodes that have become outdated, and admit those that were upgraded."""
+        if not self._catalogue.features.active:
+            return []
+        is_outdated = self._catalogue.is_outdated
+        changed = [member for member in self.turned_away.values() if not is_outdated(member.id)]
+        changed += [member for member in self._membership.all() if member.liveness in LIVE and is_outdated(member.id)]
+        return [effect for member in changed for effect in self._admit(member, now)]
+
+    def _member_changed(self, member: Member, now: Instant) -> None:
+        before = self._membership.changed(member, now)
+        if before is member.liveness:
+            return
+        self._observe_presence(member.id, now)
+        self._roster.cached_machines = None
+        if member.liveness not in LIVE:
+            self._failed_syncs.clear(member.id)
+            self._failed_pulls.clear(member.id)
+            self._losses.went_offline(member.id, now)
+        elif before not in LIVE:
+            self._losses.came_online(member.id, now)
+        if member.liveness is Liveness.ALIVE:
+            self._rounds.news_at(member.id, now.seconds)
+            if self._roster.me.activity == LOOKING_FOR_PEERS:
+                self._announcing.record_soon(now, 1.0)
+            if before is not Liveness.SUSPECT:
+                self._fetcher.look_again()
+                self._interiors.look_again()
+                self._letting_go.soon(now.seconds)
+                self._log.add(now, "info", f"{member.name} is online")
+        elif member.liveness is not Liveness.SUSPECT:
+            word = "left the pool" if member.liveness is Liveness.LEFT else "is offline"
+            word = "is turned away until its ralnode is upgraded" if member.id in self.turned_away else word
+            self._log.add(now, "warning", f"{member.name} {word}")
+        self._review_reachability(now)
+        self._planning.again(now)
+        self._replicator.is_due = True
+
+    def _observe_presence(self, node: NodeId, now: Instant) -> None:
+        """Tell placement whether a node is there. A node that is cut off counts as dead."""
+        self._placement.observe(
+            node, Liveness.DEAD if node in self._roster.cut_off else self._membership.liveness(node), now
+        )
+
+    def _review_reachability(self, now: Instant) -> None:
+        """Publish which peers this node cannot reach, and plan again if that changes which nodes are cut off."""
+        if self._record.unreachable() != self._roster.me.unreachable:
+            self._record.publish(now)
+        before, self._roster.cut_off = (
+            self._roster.cut_off,
+            cut_off_nodes(self._roster.me, self._membership.live(), self._catalogue),
+        )
+        for node in sorted(before ^ self._roster.cut_off):
+            self._observe_presence(node, now)
+            if node in self._roster.cut_off:
+                self._log.add(now, "warning", f"node {self._roster.name(node)}: {CUT_OFF_WARNING}")
+            self._planning.again(now)
+            self._letting_go.soon(now.seconds)
+            self._replicator.is_due = True
+
+    def _version_heard(self, author: NodeId, version: int, now: Instant) -> None:
+        if author == self._roster.me.id or version <= self._exchange.version(author):
+            return
+        self._exchange.heard(author, version, now)
+        others = self._membership.live_others()
+        if others and not self._membership.is_live(author):
+            self._exchange.has_more(self._rng.choice(others), now)
+
+    def peer_hinted(self, event: ev.PeerHinted, now: Instant) -> list[Effect]:
+        try:
+            event.address.check_host()
+        except ValueError as error:
+            self._log.add(now, "warning", f"ignored the address of a peer ({event.origin}): {error}")
+            return []
+        if event.address not in self._roster.me.addresses:
+            self._rounds.hinted(event.address, now.seconds)
+        return []
+
+    def sync_requested(self, event: ev.SyncRequested, now: Instant) -> list[Effect]:
+        if event.peer == self._roster.me.id:
+            reply = ev.ReplySync(event.request, self._exchange.introduction(now))
+            return [reply, *self._check_for_clone(event.body, event.seen_at, now)]
+        effects: list[Effect] = []
+        try:
+            with self._border.around():
+                if have.is_question(event.body):
+                    return self._answer_have_request(event, now)
+                news = self._exchange.take(event.body, event.peer, event.seen_at, now)
+                effects += self.apply_gossip(news.gossip, now) + self._apply_sync_result(news, event.peer, now)
+                answer = self._exchange.answer(news.body, now)
+        except PeerError as error:
+            return [*effects, ev.ReplySync(event.request, b"", refusal=str(error))]
+        return [*effects, ev.ReplySync(event.request, answer)]
+
+    def sync_answered(self, event: ev.SyncAnswered, now: Instant) -> list[Effect]:
+        if event.question:
+            return self._replicator.have_answered(event, now)
+        self._rounds.answered(event.asked, event.peer, now.seconds)
+        self._failed_syncs.clear(event.peer)
+        self._review_reachability(now)
+        if event.peer == self._roster.me.id:
+            return self._check_for_clone(event.body, event.seen_at, now)
+        effects: list[Effect] = []
+        try:
+            with self._border.around():
+                news = self._exchange.take(event.body, event.peer, event.seen_at, now)
+                effects += self.apply_gossip(news.gossip, now) + self._apply_sync_result(news, event.peer, now)
+                effects += self._exchange.push(news.body, event.asked, event.peer, now)
+        except PeerError as error:
+            self._log.add(now, "warning", f"{event.seen_at}: {error}")
+        return effects
+
+    def sync_failed(self, event: ev.SyncFailed, now: Instant) -> list[Effect]:
+        if event.question:
+            self._replicator.have_ended(event.question, now)
+            return []
+        self._exchange.failed(event.asked, now)
+        if (peer := event.asked.id) is not None and self._membership.is_live(peer):
+            self._failed_syncs.failed(peer, event.reason, now.seconds)
+            self._review_reachability(now)
+            self._exchange.has_more(peer, now._replace(seconds=now.seconds + RETRY_SECONDS))
+        return []
+
+    def _answer_have_request(self, event: ev.SyncRequested, now: Instant) -> list[Effect]:
+        """Raises PeerError for a malformed question, or one of an outdated node."""
+        if self._catalogue.is_outdated(event.peer):
+            raise PeerError(TURNED_AWAY)
+        try:
+            question = have.decode_question(event.body)
+        except ValueError as error:
+            raise PeerError(f"the question about blocks is malformed: {error}") from error
+        seen = question.seen or {}
+        is_behind = any(number > self._files.seen.get(writer, 0) for writer, number in seen.items())
+        if is_behind:
+            self._exchange.has_more(event.peer, now)
+        answer = self._letting_go.answer(question, event.peer, is_behind=is_behind)
+        if has_failed(self._replicator.usage):
+            nothing = np.zeros_like(answer.copies)
+            answer = replace(
+                answer, copies=nothing, there=nothing if self._replicator.usage.unreadable_reason else answer.there
+            )
+        if self._listing.is_checking and question.seen is None:  # it may have more than it knows yet
+            answer = replace(answer, is_behind=True)
+        reply = ev.ReplySync(event.request, have.encode_answer(answer))
+        return [reply, *self._hurry(event.peer, now, is_behind=is_behind)] if question.is_urgent else [reply]
+
+    def _hurry(self, peer: NodeId, now: Instant, *, is_behind: bool) -> list[Effect]:
+        """Skip the pauses that gather changes, since a write on that peer waits for this node."""
+        self._planning.hurry(now)
+        if not is_behind or peer in self._pulling or not self._membership.is_live(peer):
+            return []
+        self._pulling[peer] = self._marks.get(peer, b"")
+        self._hurried.add(peer)
+        return [ev.PullNames(self._membership.peer(peer))]
+
+    def _check_for_clone(self, message: bytes, seen_at: Address, now: Instant) -> list[Effect]:
+        """Who speaks with this node's own key is this process, or runs on a copy of its disk: a run that is over speaks no
+        more, so neither a restart nor another address is taken for a copy. The one that has run for a shorter time ends.
+        A message that was on its way for long tells too short a time, so it never ends the wrong one."""
+        try:
+            body = decode_sync(message)
+        except ValueError:  # of another version of ralnode
+            return []
+        if body.run == self._exchange.run:
+            return []
+        what = f"({self._roster.me.name}): one of the two disks is a copy of the other"
+        cure = (
+            f"Start the machine that is not to be {self._roster.me.name} with a new folder of its own (ralnode run --data FOLDER "
+            "--join CODE), and keep its old folder: it may have the only copy of a file"
+        )
+        if body.run_seconds > self._exchange.run_seconds(now) + _TOGETHER_SECONDS:
+            return [
+                ev.GiveUp(
+                    f"the machine at {seen_at.host} already runs as this same node {what}. This one was started later and "
+                    f"stops; nothing was deleted. {cure}"
+                )
+            ]
+        if now.seconds >= self._clone_logged_at + _COPY_SILENT_SECONDS:
+            self._clone_logged_at = now.seconds
+            self._log.add(now, "error", f"the machine at {seen_at.host} also runs as this same node {what}. {cure}")
+            self._roster.me = replace(self._roster.me, copied_unix_ms=max(0, now.unix_ms))
+            self._record.publish(now)
+        return []
+
+    def probe_for_clones(self, addresses: Iterable[Address], now: Instant) -> None:
+        """Records of this node name addresses that are not its own: formerly they were, or a copy of it runs there."""
+        for address in sorted(set(addresses) - set(self._roster.me.addresses)):
+            self._rounds.hinted(address, now.seconds)
+
+    def _apply_sync_result(self, news: News, peer: NodeId, now: Instant) -> list[Effect]:
+        self._runs.heard(peer, news.body.run, now.seconds)
+        effects = self._records_changed(news.merged, now)
+        self._marks[peer] = news.body.names
+        if news.body.names == self._files.mark:
+            self._failed_pulls.clear(peer)
+        return effects + self._pull(peer) + self._clock_compared(peer, news.body, now)
+
+    def _pull(self, peer: NodeId) -> list[Effect]:
+        """Both ask when their tables differ: nobody knows who lacks something."""
+        mark = self._marks.get(peer, b"")
+        if peer in self._pulling or not mark or mark == self._files.mark or self._catalogue.is_outdated(peer):
+            return []
+        self._pulling[peer] = mark
+        return [ev.PullNames(self._membership.peer(peer))]
+
+    def names_pulled(self, event: ev.NamesPulled, now: Instant) -> list[Effect]:
+        """Once more if that node has said something new meanwhile."""
+        mark, was_hurried = self._pulling.pop(event.peer, b""), event.peer in self._hurried
+        self._hurried.discard(event.peer)
+        if event.reason and was_hurried:  # it may have overtaken a record; an ordinary pull reports what lasts
+            return self._pull(event.peer) if self._marks.get(event.peer, b"") != mark else []
+        if event.reason:
+            self._log.warn_about_peer(now, f"{self._roster.name(event.peer)}: {event.reason}")
+            if self._membership.is_live(event.peer):
+                self._failed_pulls.failed(event.peer, event.reason, now.seconds)
+            return []
+        self._failed_pulls.clear(event.peer)
+        return self._pull(event.peer) if self._marks.get(event.peer) != mark else []
+
+    def _clock_compared(self, peer: NodeId, body: SyncBody, now: Instant) -> list[Effect]:
+        """Says whose clock is wrong, once; the catalogue is tended only while this machine's own is known to be right."""
+        was_warned = self._clocks.warning_of(peer, now)
+        self._clocks.heard(peer, body, now)
+        self.report_clock(now)
+        if not was_warned and (warning := self._clocks.warning_of(peer, now)):
+            self._log.add(
+                now, "warning", f"node {self._roster.name(peer)}: {warning}, so nothing can be added or removed there"
+            )
+        is_due = now.seconds >= self.maintain_at or self._catalogue.is_ahead(now)
+        return self._maintain_records(now) if is_due and self._clocks.is_agreed(now) else []
+
+    def report_clock(self, now: Instant) -> None:
+        """Log when this machine's clock begins or ceases to be in doubt."""
+        doubt, self.clock_reported_at = self._clocks.fault(now) or self._clocks.describe_jump(now), now.seconds
+        if bool(doubt) != self._is_clock_wrong:
+            self._is_clock_wrong = bool(doubt)
+            self._log.add(now, "warning" if doubt else "info", doubt or "this machine's clock is no longer in doubt")
+
+    def time_confirmed(self, _event: ev.TimeConfirmed, now: Instant) -> list[Effect]:
+        self._clocks.confirm(now)
+        return self._maintain_records(now)
+
+    def _maintain_records(self, now: Instant) -> list[Effect]:
+        self.maintain_at = now.seconds + _MAINTAIN_SECONDS
+        return self._records_changed(self._catalogue.maintain(now), now)
+
+    def _records_changed(self, merged: Merged, now: Instant) -> list[Effect]:
+        self._documents.update(merged.documents)
+        self._replicator.is_due |= bool(merged.nodes)
+        if merged.own_came_back and now.seconds >= self._stale_record_logged_at + _COPY_SILENT_SECONDS:
+            self._stale_record_logged_at = now.seconds
+            self._log.add(
+                now,
+                "warning",
+                "other machines know newer records of this node: its disk was lost, or its key is used twice",
+            )
+        self.probe_for_clones(merged.own_addresses, now)
+        for refusal in merged.refused:
+            if refusal.reason != TOO_FAR_AHEAD:  # said of the node whose clock is wrong, once
+                self._log.warn_about_peer(now, f"refused a record: {refusal}")
+        for node in merged.nodes:  # one that gossip has never met would otherwise be planned with for ever
+            self._observe_presence(node, now)
+            info = self._catalogue.node_info(node)
+            if info is not None and self._membership.is_live(node):
+                self._losses.reported(node, info.report.nowhere_count, now)
+        if merged.nodes:
+            self._roster.cached_machines = None
+            self.compare_plans(now)
+            self._letting_go.soon(now.seconds)
+            self._membership.records_changed()
+            self._review_reachability(now)
+            self._planning.again(now)
+        if merged.own_changed:
+            self._announcing.announce_soon(now, 0.0)
+        return self._review_admissions(now) if merged.nodes or merged.own_changed else []
+
+    def compare_plans(self, now: Instant) -> None:
+        """Note since when some live node of the plan has had another one."""
+        infos = (self._catalogue.node_info(node) for node in self._planning.holders if self._membership.is_live(node))
+        if all(info is None or info.report.digest == self._planning.digest for info in infos):
+            self.disagreeing_since = None
+        elif self.disagreeing_since is None:
+            self.disagreeing_since = now.seconds
+
+    def node_forgotten(self, event: ev.NodeForgotten, now: Instant) -> list[Effect]:
+        if self._membership.is_live(event.node) or event.node == self._roster.me.id:
+            return []
+        self._log.add(now, "info", f"{self._roster.name(event.node)} was forgotten")
+        self._documents.update(self._catalogue.forget_node(event.node, now))
+        self._roster.cached_machines = None
+        self._announcing.announce_soon(now, 0.0)
+        self._planning.again(now)
+        return []
+
+    def readers_chosen(self, event: ev.ReadersChosen, now: Instant) -> list[Effect]:
+        self._documents.update(self._catalogue.share(now, members_only=event.readers == "members"))
+        self._announcing.announce_soon(now, 0.0)
+        return []
+
+    def feature_activated(self, event: ev.FeatureActivated, now: Instant) -> list[Effect]:
+        self._log.add(
+            now, "info", f"the pool now uses the feature {event.feature!r}: older releases can no longer join"
+        )
+        return self._records_changed(Merged(self._catalogue.activate(event.feature, now), own_changed=True), now)
+
+    def stopping(self, event: ev.Stopping, now: Instant) -> list[Effect]:
+        self._documents[CLOCK_DOCUMENT] = self._clocks.document(now)
+        return self.apply_gossip(self._gossip.leave(now), now) if event.for_good else []

@@ -1,0 +1,46 @@
+"""A part of the engine."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from ralnode.api import (
+    NodeId,
+    NodeInfo,
+)
+from ralnode.engine.cluster.hosts import Machines
+from ralnode.engine.cluster.membership import Membership
+from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.health.pool_status import has_left
+from ralnode.engine.options import EngineOptions
+
+
+class Roster:
+    def __init__(self, me: NodeInfo, options: EngineOptions, catalogue: Catalogue, membership: Membership) -> None:
+        self._options = options
+        self._catalogue = catalogue
+        self._membership = membership
+        self.me = me
+        self.cut_off: frozenset[NodeId] = frozenset()
+        """Live nodes that no other node can reach; see engine/cluster/reachability.py."""
+        self.cached_machines: Machines | None = None
+
+    def nodes(self) -> Sequence[NodeInfo]:
+        """All nodes with a record, this one included, sorted by name."""
+        infos = {info.id: info for info in self._catalogue.node_infos()} | {self.me.id: self.me}
+        return sorted(infos.values(), key=lambda info: (info.name, info.id))
+
+    def node(self, node: NodeId) -> NodeInfo | None:
+        return self.me if node == self.me.id else self._catalogue.node_info(node)
+
+    def machines(self) -> Machines:
+        """Return the machines of all members, online or not."""
+        if self.cached_machines is None:
+            self.cached_machines = Machines(
+                [info for info in self.nodes() if not has_left(info, self._membership.liveness(info.id))]
+            )
+        return self.cached_machines
+
+    def name(self, node: NodeId) -> str:
+        info = self.node(node)
+        return info.name if info else self._membership.name(node) or self._options.node_text(node)

@@ -1,0 +1,75 @@
+"""A part of the engine."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping
+from typing import Final
+
+from ralnode.api import (
+    Entry,
+    EventLine,
+    Instant,
+    limits,
+)
+from ralnode.engine import events as ev
+from ralnode.engine.events import Effect
+
+_SAID_MAX: Final = 5
+"""Names that one change writes into the event log."""
+_CHANGE_TOLD_MS: Final = 600_000
+"""A program that writes file after file into a folder must not push everything else out of the event log."""
+_COMPLAINTS_MAX: Final = 3
+_COMPLAINTS_SECONDS: Final = 600.0
+
+
+class EventLog:
+    def __init__(self) -> None:
+        self.lines: deque[EventLine] = deque(maxlen=limits.EVENT_LOG_MAX)
+        self._reports: list[Effect] = []
+        self._peer_warning_times: list[float] = []
+        """When the last ones of what peers send were written to the log."""
+
+    def add(self, now: Instant, level: str, text: str) -> None:
+        self.lines.append(EventLine(now.unix_ms, level, text))
+        self._reports.append(ev.Report(level, text))
+
+    def warn_about_peer(self, now: Instant, text: str) -> None:
+        """Of what a peer sends. It may send that as fast as it likes, so only a few are said in ten minutes."""
+        if (
+            len(self._peer_warning_times) < _COMPLAINTS_MAX
+            or now.seconds - self._peer_warning_times[0] >= _COMPLAINTS_SECONDS
+        ):
+            self._peer_warning_times = [*self._peer_warning_times, now.seconds][-_COMPLAINTS_MAX:]
+            self.add(now, "warning", text)
+
+    def take_reports(self) -> list[Effect]:
+        reports, self._reports = self._reports, []
+        return reports
+
+    def add_name_changes(self, before: Mapping[str, Entry], event: ev.NamesChanged, now: Instant) -> None:
+        if len(event.entries) == 2:
+            (old, gone), (new, come) = sorted(event.entries.items(), key=lambda each: each[1] is not None)
+            was = before.get(old)
+            if (
+                gone is None
+                and was
+                and come
+                and new not in before
+                and (was.size_bytes, was.file_count) == (come.size_bytes, come.file_count)
+            ):
+                self.add(now, "info", f"{old} is now called {new}")
+                return
+        for name, entry in list(event.entries.items())[:_SAID_MAX]:
+            if entry is None:
+                if name in before:
+                    self.add(now, "info", f"{name} was removed")
+            elif name not in before:
+                self.add(now, "info", f"{name} was added")
+            elif not self._has_line(text := f"{name} has changed", now.unix_ms - _CHANGE_TOLD_MS):
+                self.add(now, "info", text)
+        if len(event.entries) > _SAID_MAX:
+            self.add(now, "info", f"{len(event.entries) - _SAID_MAX:,} other files and folders have changed")
+
+    def _has_line(self, text: str, since_ms: int) -> bool:
+        return any(line.text == text and line.unix_ms > since_ms for line in reversed(self.lines))

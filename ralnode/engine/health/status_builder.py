@@ -1,0 +1,192 @@
+"""A part of the engine."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from ralnode.api import (
+    ClusterStatus,
+    Instant,
+    NodeId,
+    NodeInfo,
+)
+from ralnode.api.problems import Problem
+from ralnode.engine.blockmap.block_table import BlockTable
+from ralnode.engine.blockmap.content_index import ContentIndex
+from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.cluster.clock_guard import ClockGuard
+from ralnode.engine.cluster.clone_detector import Runs
+from ralnode.engine.cluster.cluster import CUT_OFF_WARNING, Cluster
+from ralnode.engine.cluster.features import TURNED_AWAY
+from ralnode.engine.cluster.hosts import same_kernel
+from ralnode.engine.cluster.local_record import LocalRecord
+from ralnode.engine.cluster.membership import LIVE, Membership
+from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.cluster.roster import Roster
+from ralnode.engine.event_log import EventLog
+from ralnode.engine.health.headline import listed
+from ralnode.engine.health.loss_detector import Losses
+from ralnode.engine.health.pool_status import Facts, NodeFacts, StatusMaker
+from ralnode.engine.health.problem_status import with_problems
+from ralnode.engine.options import EngineOptions
+from ralnode.engine.placement.eligibility import Placement
+from ralnode.engine.placement.plan_changes import PlanChanges
+from ralnode.engine.placement.plan_scheduler import Planning
+from ralnode.engine.replication.replicator import Replicator
+
+_COPY_TOLD_MS: Final = 86_400_000
+"""How long the status of every node warns of a copied disk."""
+_SAME_KERNEL: Final = "it shares a computer with another node, but counts as a machine of its own: set [node] host"
+_LOST: Final = "The list of files was lost on this machine. It comes back from any machine that knows it, or from a backup (`ralnode restore`)."
+
+
+class StatusBuilder:
+    def __init__(
+        self,
+        options: EngineOptions,
+        catalogue: Catalogue,
+        files: Files,
+        table: BlockTable,
+        membership: Membership,
+        placement: Placement,
+        plan_changes: PlanChanges,
+        planning: Planning,
+        losses: Losses,
+        clocks: ClockGuard,
+        runs: Runs,
+        marks: dict[NodeId, bytes],
+        log: EventLog,
+        roster: Roster,
+        replicator: Replicator,
+        contents: ContentIndex,
+        record: LocalRecord,
+        cluster: Cluster,
+    ) -> None:
+        self._options = options
+        self._catalogue = catalogue
+        self._files = files
+        self._table = table
+        self._membership = membership
+        self._placement = placement
+        self._plan_changes = plan_changes
+        self._planning = planning
+        self._losses = losses
+        self._clocks = clocks
+        self._runs = runs
+        self._marks = marks
+        self._log = log
+        self._roster = roster
+        self._replicator = replicator
+        self._contents = contents
+        self._record = record
+        self._cluster = cluster
+        self._maker = StatusMaker(self._table, self._files)
+
+    def status(
+        self,
+        now: Instant,
+        rates: Mapping[NodeId, tuple[float, float]] | None = None,
+        problems: tuple[Problem, ...] | None = None,
+    ) -> ClusterStatus:
+        """Make the status. `problems` are this node's at this moment; its record follows them with a delay."""
+        own = self._roster.me.problems if problems is None else problems
+        infos = [
+            replace(info, problems=own) if info.id == self._roster.me.id else info for info in self._record.all_nodes()
+        ]
+        infos = [self._clocks.with_problem(info, now) for info in infos]
+        is_urgent, twins = self._planning.is_urgent(), self._on_one_kernel()
+        facts = Facts(
+            me=self._roster.me.id,
+            group=self._options.group,
+            version=self._options.version,
+            now=now,
+            nodes=[self._node_facts(info, now, twins, is_urgent=is_urgent) for info in infos],
+            unlisted=self._contents.unlisted_entries(),
+            holders=self._planning.holders,
+            digest=self._planning.digest,
+            copies=self._record.copies(),
+            usage=self._replicator.usage,
+            events=list(self._log.lines),
+            node_text=self._options.node_text,
+            root_text=self._options.root_text,
+            machines=self._roster.machines(),
+            damaged=self._replicator.damage(now),
+            is_damage_exact=self._losses.survey.is_exact,
+            disagreeing_seconds=0.0
+            if self._cluster.disagreeing_since is None
+            else now.seconds - self._cluster.disagreeing_since,
+            rates=rates or {},
+            default_copies=self._options.default_copies,
+            plan_changes=self._plan_changes.all(),
+            checking=self._contents.check_progress(),
+            names_from=self._names_awaited(),
+            is_settling=now.seconds < self._replicator.settled_at,
+            alarm=self._alarm(now),
+        )
+        status = with_problems(self._maker.make(facts))
+        if jump := self._clocks.describe_jump(now):
+            status = replace(status, sentence=f"{status.sentence} {jump}")
+        if twins:
+            advice = (
+                f"{listed([info.name for info in twins], 'and')} run on one computer: give them the same `[node] host`."
+            )
+            status = replace(status, sentence=f"{status.sentence} {advice}")
+        if names := sorted(map(self._roster.name, self._cluster.turned_away)):
+            advice = f"Upgrade ralnode on {listed(names, 'and')}: an outdated machine counts as offline."
+            return replace(status, sentence=f"{status.sentence} {advice}")
+        return status
+
+    def _on_one_kernel(self) -> Sequence[NodeInfo]:
+        return same_kernel(info for info in self._roster.nodes() if self._membership.liveness(info.id) in LIVE)
+
+    def _alarm(self, now: Instant) -> str:
+        """Give every reason why this node cannot take changes or judge the pool, as sentences."""
+        outdated = (
+            f"{TURNED_AWAY[0].upper()}{TURNED_AWAY[1:]}." if self._catalogue.is_outdated(self._roster.me.id) else ""
+        )
+        return " ".join(filter(None, (outdated, self._clocks.fault(now), _LOST if self._files.is_all_lost else "")))
+
+    def _upgrade_advice(self, info: NodeInfo) -> str:
+        if self._catalogue.is_outdated(info.id):
+            return f"its ralnode {info.version} is too old for this pool: it counts for no copies until you upgrade it"
+        if info.version and self._options.features - self._catalogue.features_of(info.id).supported:
+            return f"it runs ralnode {info.version}: upgrade it to use everything in {self._options.version}"
+        return ""
+
+    def _node_facts(self, info: NodeInfo, now: Instant, twins: Sequence[NodeInfo], *, is_urgent: bool) -> NodeFacts:
+        twin = _SAME_KERNEL if any(each.id == info.id for each in twins) else ""
+        is_cut_off = info.id in self._roster.cut_off
+        warnings = (
+            self._copied_disk_warning(info, now),
+            self._clocks.warning_of(info.id, now),
+            CUT_OFF_WARNING if is_cut_off else "",
+            twin,
+            self._upgrade_advice(info),
+        )
+        repair_at = self._placement.repair_at(info, now, is_urgent=is_urgent)
+        return NodeFacts(
+            info,
+            self._membership.liveness(info.id),
+            self._membership.silent_seconds(info.id, now),
+            None if repair_at is None else max(0.0, repair_at - now.seconds),
+            warning="; ".join(filter(None, warnings)),
+            is_cut_off=is_cut_off,
+        )
+
+    def _names_awaited(self) -> list[str]:
+        if self._files.seen:
+            return []
+        others = self._membership.live_others()
+        return sorted(
+            self._roster.name(each) for each in others if self._marks.get(each) not in (None, b"", self._files.mark)
+        )
+
+    def _copied_disk_warning(self, info: NodeInfo, now: Instant) -> str:
+        """Warn if a second machine runs, or has lately run, on a copy of this node's disk."""
+        if info.copied_unix_ms and now.unix_ms - info.copied_unix_ms < _COPY_TOLD_MS:
+            return "another machine was started with a copy of its disk. Start that one with a new data folder (--data)"
+        if self._runs.are_two(info.id, now.seconds):
+            return "two machines run as this node, one of them on a copy of its disk. Switch that one off"
+        return ""
