@@ -135,7 +135,7 @@ async def test_each_plugin_has_its_own_state(start):
 
 async def test_the_warning_of_a_service_shows_beside_the_other_warnings_of_its_node(start, monkeypatch):
     async with start("warning", "return 'the worker is tired'") as node:
-        monkeypatch.setattr(node.engine, "_on_one_kernel", lambda: [node.engine.me])
+        monkeypatch.setattr(node.engine._status_builder, "_on_one_kernel", lambda: [node.engine.me])
         await until(lambda: node.services.warning() == "the worker is tired")
         (me,) = node.status().nodes
         assert "shares a computer" in me.warning and "the worker is tired" in me.warning
