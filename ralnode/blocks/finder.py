@@ -36,10 +36,10 @@ from ralnode.core.limits import SILENCE_SECONDS_MAX
 from ralnode.dag import cid as cids
 from ralnode.engine.health.headline import listed
 from ralnode.engine.pool_view import PoolView
-from ralnode.engine.replication.have import Answer
-from ralnode.engine.replication.have import Question
-from ralnode.engine.replication.have import decode_answer
-from ralnode.engine.replication.have import encode_question
+from ralnode.engine.replication.have import HaveRequest
+from ralnode.engine.replication.have import HaveResponse
+from ralnode.engine.replication.have import decode_response
+from ralnode.engine.replication.have import encode_request
 from ralnode.namespace.service.folder_dags import FolderDags
 from typing import Final
 import asyncio
@@ -196,7 +196,7 @@ class BlockFinder:
 
     async def who_has(
         self, keys: Keys, seen: Mapping[bytes, int] | None = None, *, is_urgent: bool = False
-    ) -> Mapping[NodeId, Answer]:
+    ) -> Mapping[NodeId, HaveResponse]:
         """What each peer that answers in time has of these blocks. `keys` ascending. `seen`: only who knows as much may speak of copies."""
         peers = _rotated(self._everybody(), next(self._turn))
         peers = peers[:_ASKED_AT_ONCE_MAX] if seen is None else peers  # a count of copies needs every answer
@@ -205,15 +205,15 @@ class BlockFinder:
 
     async def ask_about(
         self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None, *, is_urgent: bool = False
-    ) -> Answer | None:
+    ) -> HaveResponse | None:
         """Ask one peer which of these blocks it has; None when it does not answer in time."""
         patience, asked_at = current_patience(), _now()
         if peer.id in patience.skipped(asked_at):
             return None
         try:
             async with asyncio.timeout(_ASKED_SECONDS_MAX):
-                _, _, body = await self._transport.sync(peer, encode_question(Question(keys, seen, is_urgent)))
-            answer = decode_answer(body, len(keys))
+                _, _, body = await self._transport.sync(peer, encode_request(HaveRequest(keys, seen, is_urgent)))
+            answer = decode_response(body, len(keys))
         except (PeerError, UnavailableError, LocalError, TimeoutError, ValueError):
             patience.failed(peer.id, "have", asked_at, _now())
             return None

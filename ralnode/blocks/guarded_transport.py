@@ -7,7 +7,7 @@ from typing import Any
 
 from ralnode.api import Address, Block, BlockKey, Keys, NodeId, Peer, Root, Transport
 from ralnode.api.roles.transport import CopyingTransport
-from ralnode.engine.cluster.fault_boundary import Border
+from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 
 
 def copy_fetcher(transport: Transport) -> Callable[[Peer, Keys], AsyncIterator[Sequence[Block]]]:
@@ -18,7 +18,7 @@ def copy_fetcher(transport: Transport) -> Callable[[Peer, Keys], AsyncIterator[S
 class GuardedTransport:
     """A `Transport` around another one. What asks no peer is that one's own."""
 
-    def __init__(self, transport: Transport, border: Border) -> None:
+    def __init__(self, transport: Transport, border: PeerFaultBoundary) -> None:
         self._transport = transport
         self._border = border
 

@@ -47,6 +47,7 @@ from ralnode.engine.events import (
     BlocksGone,
     BlocksKept,
     BlocksListed,
+    BlocksReleased,
     CopiesListed,
     DeleteBlocks,
     EvictedFound,
@@ -55,10 +56,9 @@ from ralnode.engine.events import (
     InteriorFailed,
     InteriorStored,
     KeepBlocks,
-    LetGo,
-    LetGoEnded,
     ListBlocks,
     ListCopies,
+    ReleaseBlocks,
 )
 
 _NONE = np.empty(0, np.uint64)
@@ -232,10 +232,10 @@ class Inventory:
                 gone.append(np.setdiff1d(part, cid.short_keys(await self._storage.find(part))))
         await self._inbox.put(EvictedFound(np.concatenate(gone)))
 
-    def begin_let_go(self, effect: LetGo) -> None:
+    def begin_let_go(self, effect: ReleaseBlocks) -> None:
         self._tasks.spawn("let go of blocks", self._let_go(effect, self._guard.watch()))
 
-    async def _let_go(self, effect: LetGo, watch: Watch) -> None:
+    async def _let_go(self, effect: ReleaseBlocks, watch: Watch) -> None:
         keys: Keys = _NONE
         found: Sequence[BlockKey] = ()
         try:
@@ -250,7 +250,7 @@ class Inventory:
         finally:
             watch.end()
         self._stored()
-        await self._inbox.put(LetGoEnded(effect.number, keys))
+        await self._inbox.put(BlocksReleased(effect.number, keys))
 
     async def _no_copies(self, keys: Sequence[BlockKey]) -> Keys:
         """Of a release that broke off: others must not be told that this is a copy when it is none any more."""

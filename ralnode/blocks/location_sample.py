@@ -11,7 +11,7 @@ from ralnode.api import Keys, NodeId
 from ralnode.blocks.finder import BlockFinder
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY
 from ralnode.engine.pool_view import PoolView
-from ralnode.engine.replication.have import Answer, Flags
+from ralnode.engine.replication.have import Flags, HaveResponse
 
 CELLS: Final = 32
 """Stretches of a file: what fits a phone's width."""
@@ -27,7 +27,7 @@ async def sample_map(finder: BlockFinder, engine: PoolView, leaves: Keys) -> Map
     keys = leaves[places]
     asked, at = np.unique(keys, return_inverse=True)
     held = engine.table.held_of(asked)
-    answers = {engine.me.id: Answer(held == COPY, held != ABSENT), **await finder.who_has(asked)}
+    answers = {engine.me.id: HaveResponse(held == COPY, held != ABSENT), **await finder.who_has(asked)}
     cells = places * CELLS // len(leaves) if len(leaves) > CELLS else np.arange(len(places))
     return {
         node: (_digits(found.copies[at], cells), _digits(found.there[at], cells)) for node, found in answers.items()

@@ -23,37 +23,37 @@ from ralnode.api import (
 from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_index import ContentIndex
-from ralnode.engine.blockmap.content_set import Files
-from ralnode.engine.blockmap.dag_indexer import Listing
-from ralnode.engine.blockmap.interior_nodes import Interiors
-from ralnode.engine.cluster.anti_entropy import Exchange
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.blockmap.dag_indexer import DagIndexer
+from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
+from ralnode.engine.cluster.anti_entropy import AntiEntropy
 from ralnode.engine.cluster.clock_guard import DOCUMENT as CLOCK_DOCUMENT
 from ralnode.engine.cluster.clock_guard import ClockGuard
-from ralnode.engine.cluster.clone_detector import Runs
+from ralnode.engine.cluster.clone_detector import CloneDetector
 from ralnode.engine.cluster.cluster import Cluster
-from ralnode.engine.cluster.exchange_failures import Failures
-from ralnode.engine.cluster.fault_boundary import Border
+from ralnode.engine.cluster.exchange_failures import FailureStreaks
+from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 from ralnode.engine.cluster.features import PLACING_RULES
 from ralnode.engine.cluster.local_record import LocalRecord
 from ralnode.engine.cluster.membership import Membership
-from ralnode.engine.cluster.node_records import Catalogue
-from ralnode.engine.cluster.record_schedule import Announcing
+from ralnode.engine.cluster.node_records import NodeRecords
+from ralnode.engine.cluster.record_schedule import RecordSchedule
 from ralnode.engine.cluster.roster import Roster
-from ralnode.engine.cluster.sync_scheduler import Rounds
+from ralnode.engine.cluster.sync_scheduler import SyncScheduler
 from ralnode.engine.encoding import dagcbor
 from ralnode.engine.event_log import EventLog
 from ralnode.engine.events import Effect, Event
-from ralnode.engine.health.loss_detector import Losses
-from ralnode.engine.health.replica_reports import Reports
+from ralnode.engine.health.loss_detector import LossDetector
+from ralnode.engine.health.replica_reports import ReplicaReports
 from ralnode.engine.health.status_builder import StatusBuilder
 from ralnode.engine.options import EngineOptions
-from ralnode.engine.placement.eligibility import Placement
+from ralnode.engine.placement.eligibility import Eligibility
 from ralnode.engine.placement.plan_changes import Moves, PlanChanges
-from ralnode.engine.placement.plan_scheduler import Made, Planning
-from ralnode.engine.placement.space_offer import Room
-from ralnode.engine.placement.stalled_nodes import Idlers
-from ralnode.engine.replication.fetch_scheduler import Fetcher
-from ralnode.engine.replication.release import LettingGo
+from ralnode.engine.placement.plan_scheduler import ActivePlan, PlanScheduler
+from ralnode.engine.placement.space_offer import SpaceOffer
+from ralnode.engine.placement.stalled_nodes import StallDetector
+from ralnode.engine.replication.fetch_scheduler import FetchScheduler
+from ralnode.engine.replication.release import ReplicaReleaser
 from ralnode.engine.replication.replicator import Replicator
 
 _ABSENCES: Final = b"catalogue/absences"
@@ -78,48 +78,48 @@ class Engine:
         options: EngineOptions,
         rng: Random,
         gossip_address: Address,
-        border: Border | None = None,
+        border: PeerFaultBoundary | None = None,
     ) -> None:
         self.options = options
-        self.border = border or Border()
+        self.border = border or PeerFaultBoundary()
         self._gossip = gossip
         self._gossip_address = gossip_address
         self._rng = rng
-        self._catalogue = Catalogue(me.id, identity, options.features)
-        self._files = Files()
+        self._catalogue = NodeRecords(me.id, identity, options.features)
+        self._files = ContentSet()
         self._table = BlockTable(self._files.roots)
         self._membership = Membership(me.id, self._catalogue)
         self._roster = Roster(
             replace(me, planner=options.planner, version=options.version), options, self._catalogue, self._membership
         )
-        self._placement = Placement(me.id, options.repair_grace_seconds, options.repair_grace_last_copy_seconds)
+        self._placement = Eligibility(me.id, options.repair_grace_seconds, options.repair_grace_last_copy_seconds)
         self._plan_changes = PlanChanges(options.planner, self._roster.name, self.liveness)
-        self._planning = Planning(
+        self._planning = PlanScheduler(
             options.plan,
             options.planner,
             self._table,
             self._placement,
             self._membership,
-            Idlers(self._membership, options.repair_grace_last_copy_seconds),
+            StallDetector(self._membership, options.repair_grace_last_copy_seconds),
             self._files,
         )
-        self._fetcher = Fetcher(self._table, rng)
-        self._letting_go = LettingGo(me.id, self._table, rng)
-        self._reports = Reports(self._table, self._files.are_trash)
-        self._room = Room()
-        self._interiors = Interiors(self._files.roots, rng)
-        self._listing = Listing(self._files, self._table, self._interiors)
-        self._losses = Losses(
+        self._fetcher = FetchScheduler(self._table, rng)
+        self._letting_go = ReplicaReleaser(me.id, self._table, rng)
+        self._reports = ReplicaReports(self._table, self._files.are_trash)
+        self._room = SpaceOffer()
+        self._interiors = InteriorScheduler(self._files.roots, rng)
+        self._listing = DagIndexer(self._files, self._table, self._interiors)
+        self._losses = LossDetector(
             self._table, self._files, self._planning, self._membership, self._catalogue, self._interiors
         )
-        self._failed_syncs, self._failed_pulls = Failures(), Failures()
-        self._rounds = Rounds(me.id, self._membership, options.rounds, rng)
-        self._exchange = Exchange(gossip, self._catalogue, self._files, self._rounds)
-        self._announcing = Announcing(
+        self._failed_syncs, self._failed_pulls = FailureStreaks(), FailureStreaks()
+        self._rounds = SyncScheduler(me.id, self._membership, options.rounds, rng)
+        self._exchange = AntiEntropy(gossip, self._catalogue, self._files, self._rounds)
+        self._announcing = RecordSchedule(
             options.record_interval_seconds, options.announce_interval_seconds, lambda: len(self._membership.live())
         )
         self.clocks = ClockGuard(self._roster.me, self._membership, self._catalogue, self._files, self._roster.name)
-        self._runs = Runs()
+        self._runs = CloneDetector()
         self._marks: dict[NodeId, bytes] = {}
         """Of the tables of others, as they told last."""
         self._absences: Mapping[NodeId, int] = {}
@@ -262,7 +262,7 @@ class Engine:
             ev.BlocksRecovered: self._replicator.blocks_recovered,
             ev.EvictedFound: self._replicator.evicted_found,
             ev.BlocksDeleted: self._replicator.blocks_deleted,
-            ev.LetGoEnded: self._replicator.release_ended,
+            ev.BlocksReleased: self._replicator.release_ended,
             ev.FetchEnded: self._replicator.fetch_ended,
             ev.PlanComputed: self._plan_computed,
             ev.UsageMeasured: self._replicator.usage_measured,
@@ -447,7 +447,7 @@ class Engine:
         return self._membership.all()
 
     @property
-    def made(self) -> Made | None:
+    def made(self) -> ActivePlan | None:
         return self._planning.made
 
     @property
@@ -455,7 +455,7 @@ class Engine:
         return self._table
 
     @property
-    def files(self) -> Files:
+    def files(self) -> ContentSet:
         return self._files
 
     @property

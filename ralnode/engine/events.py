@@ -249,8 +249,8 @@ class BlocksDeleted:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class LetGoEnded:
-    """Outcome of `LetGo`: these are cache now; none when the store refused."""
+class BlocksReleased:
+    """Outcome of `ReleaseBlocks`: these are cache now; none when the store refused."""
 
     number: int
     keys: Keys
@@ -361,7 +361,7 @@ Event: TypeAlias = (
     | BlocksRecovered
     | EvictedFound
     | BlocksDeleted
-    | LetGoEnded
+    | BlocksReleased
     | FetchEnded
     | PlanComputed
     | UsageMeasured
@@ -469,8 +469,8 @@ class FindEvicted:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class LetGo:
-    """Make cache of copies that others have vouched for; `LetGoEnded` follows. What an add has begun to rely on since this was asked
+class ReleaseBlocks:
+    """Make cache of copies that others have vouched for; `BlocksReleased` follows. What an add has begun to rely on since this was asked
     for is left out, also when that add has ended: those who vouched do not know its file."""
 
     number: int
@@ -530,7 +530,7 @@ Effect: TypeAlias = (
     | CopyLinked
     | KeepBlocks
     | FindEvicted
-    | LetGo
+    | ReleaseBlocks
     | CancelFetch
     | CancelInterior
     | DeleteBlocks

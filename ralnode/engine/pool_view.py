@@ -23,13 +23,13 @@ from ralnode.api import (
 )
 from ralnode.api.problems import Problem
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.clock_guard import ClockGuard
 from ralnode.engine.cluster.hosts import Machines
-from ralnode.engine.health.replica_reports import Copies
+from ralnode.engine.health.replica_reports import ReplicaSummary
 from ralnode.engine.health.unreadable_contents import Damaged
 from ralnode.engine.placement.plan_changes import Moves
-from ralnode.engine.placement.plan_scheduler import Made
+from ralnode.engine.placement.plan_scheduler import ActivePlan
 
 
 class PoolView(Protocol):
@@ -56,7 +56,7 @@ class PoolView(Protocol):
         """The members as gossip reports them."""
 
     @property
-    def made(self) -> Made | None:
+    def made(self) -> ActivePlan | None:
         """The plan in force with its inputs, or None before the first plan."""
 
     @property
@@ -64,7 +64,7 @@ class PoolView(Protocol):
         """The block table. Readers must not change it."""
 
     @property
-    def files(self) -> Files:
+    def files(self) -> ContentSet:
         """The contents that the pool keeps. Readers must not change them."""
 
     @property
@@ -125,7 +125,7 @@ class PoolView(Protocol):
     def seen(self) -> Mapping[bytes, int]:
         """Return the version vector of this node's namespace."""
 
-    def copies(self) -> Copies:
+    def copies(self) -> ReplicaSummary:
         """Return whether every block has its replicas, according to the nodes' reports."""
 
     @property

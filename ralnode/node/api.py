@@ -47,7 +47,7 @@ from ralnode.core.config.effective import Config
 from ralnode.core.limits import CHANGES_SECONDS_MIN
 from ralnode.core.plugins.host import PluginSet
 from ralnode.dag import cid
-from ralnode.engine.replication.have import is_question
+from ralnode.engine.replication.have import is_request
 from ralnode.files.ingest import Added, AddOptions, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals
 from ralnode.files.ingest.model import FILE, UploadEntry
@@ -324,7 +324,7 @@ class Peers:
                 raise UnavailableError("this node is still starting; try again in a moment")
             return await self._node.namespace_sync.answer(peer, body)
         answered = await self._node.exchanges.answer(peer, seen_at, body)
-        return self._node.folders.vouch(body, answered) if is_question(body) else answered
+        return self._node.folders.vouch(body, answered) if is_request(body) else answered
 
     async def answer_command(self, peer: NodeId, body: bytes) -> bytes:
         if not self._node.is_open:

@@ -7,7 +7,7 @@ from itertools import permutations
 from typing import Final
 
 from ralnode.api import Instant, NodeInfo, Source
-from ralnode.engine.cluster.node_records import Catalogue, Documents, Merged
+from ralnode.engine.cluster.node_records import Documents, MergeResult, NodeRecords
 from ralnode.testing.clock import START_UNIX_MS
 from ralnode.testing.fake_identity import FakeIdentity
 
@@ -31,8 +31,8 @@ class Author:
         self.id = self.identity.id
         self.disk: dict[bytes, bytes] = {}
         self.unix_ms = unix_ms
-        self.catalogue = Catalogue(self.id, self.identity)
-        self.merges: list[Merged] = []
+        self.catalogue = NodeRecords(self.id, self.identity)
+        self.merges: list[MergeResult] = []
 
     @property
     def now(self) -> Instant:
@@ -49,7 +49,7 @@ class Author:
         """Starts again from the disk, or from nothing."""
         if lose_disk:
             self.disk.clear()
-        self.catalogue = Catalogue(self.id, self.identity)
+        self.catalogue = NodeRecords(self.id, self.identity)
         self.catalogue.load(self.disk)
 
     def say(self, capacity_bytes: int = 1000) -> None:
@@ -69,13 +69,13 @@ class Author:
         """The capacities of all that count here, by name."""
         return {info.name: info.capacity_bytes for info in self.catalogue.node_infos()}
 
-    def take(self, envelopes: Sequence[bytes]) -> Merged:
+    def take(self, envelopes: Sequence[bytes]) -> MergeResult:
         merged = self.catalogue.merge(envelopes, self.now)
         self.save(merged.documents)
         self.merges.append(merged)
         return merged
 
-    def pull(self, peer: Author, limit_bytes: int = LIMIT_BYTES) -> Merged:
+    def pull(self, peer: Author, limit_bytes: int = LIMIT_BYTES) -> MergeResult:
         """One exchange: only this one takes records."""
         return self.take(peer.catalogue.delta(self.catalogue.digest(), limit_bytes))
 

@@ -33,7 +33,7 @@ class SimulatedFetches:
         self._interiors: list[ev.FetchInterior] = []
         """Under way. Each ends once."""
         self._leaving: dict[int, list[BlockKey]] = {}
-        """What becomes cache or is deleted in a moment, by the number of the `LetGo` or `DeleteBlocks`."""
+        """What becomes cache or is deleted in a moment, by the number of the `ReleaseBlocks` or `DeleteBlocks`."""
 
     def carry(self, effect: Effect) -> None:
         match effect:
@@ -54,7 +54,7 @@ class SimulatedFetches:
                 self._node.later(self._node.world.timings.save_seconds, self._keep, effect)
             case ev.FindEvicted():
                 self._node.later(self._node.world.timings.list_seconds, self._find_evicted, effect)
-            case ev.LetGo():
+            case ev.ReleaseBlocks():
                 self._leaving[effect.number] = self._node.world.contents.keys_of(effect.keys)
                 self._node.world.watch.decided_to_let_go(self._node, self._leaving[effect.number])
                 self._node.later(self._node.world.timings.save_seconds, self._let_go, effect)
@@ -201,14 +201,14 @@ class SimulatedFetches:
         gone = [key for key in node.world.contents.keys_of(effect.keys) if node.disk.held(key) is Held.NO]
         node.tell(ev.EvictedFound(np.unique(cid.short_keys(gone))))
 
-    def _let_go(self, effect: ev.LetGo) -> None:
+    def _let_go(self, effect: ev.ReleaseBlocks) -> None:
         node = self._node
         keys = [key for key in self._leaving.pop(effect.number) if node.disk.held(key) is Held.COPY]
         node.world.watch.letting_go(node, keys)
         node.disk.release(keys)
         node.world.counters["blocks_let_go"] += len(keys)
         node.usage_changed()
-        node.tell(ev.LetGoEnded(effect.number, np.unique(cid.short_keys(keys))))
+        node.tell(ev.BlocksReleased(effect.number, np.unique(cid.short_keys(keys))))
 
     def rely_on(self, keys: Collection[BlockKey]) -> None:
         """A file that is being added has these."""

@@ -9,7 +9,7 @@ import pytest
 
 from ralnode.api import Address, Block, Peer, PeerError, Transport, UnavailableError
 from ralnode.blocks.guarded_transport import GuardedTransport
-from ralnode.engine.cluster.fault_boundary import REFUSED, UNFORESEEN, Border
+from ralnode.engine.cluster.fault_boundary import REFUSED, UNFORESEEN, PeerFaultBoundary
 
 PEER = Peer(b"a" * 32, (Address("10.0.0.1", 1),))
 BLOCK = Block(b"key", b"data")
@@ -53,7 +53,7 @@ class Failing:
 async def test_an_answer_that_nobody_had_foreseen_is_the_peers_fault(
     ask: str, error: Exception, seen: type[Exception], counted: dict[str, int]
 ) -> None:
-    border, failing = Border(), Failing(error)
+    border, failing = PeerFaultBoundary(), Failing(error)
     transport = cast("Transport", GuardedTransport(cast("Transport", failing), border))
     found: list[Block] = []
     with pytest.raises(seen):
@@ -69,7 +69,7 @@ async def test_an_answer_that_nobody_had_foreseen_is_the_peers_fault(
 
 async def test_a_stream_that_is_left_early_is_closed() -> None:
     failing = Failing(OSError())
-    stream = GuardedTransport(cast("Transport", failing), Border()).fetch_interior(PEER, b"root")
+    stream = GuardedTransport(cast("Transport", failing), PeerFaultBoundary()).fetch_interior(PEER, b"root")
     assert await anext(stream) == [BLOCK]
     await cast(Any, stream).aclose()
     assert failing.closed == 1

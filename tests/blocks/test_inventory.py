@@ -16,6 +16,7 @@ from ralnode.engine.events import (
     BlocksGone,
     BlocksKept,
     BlocksListed,
+    BlocksReleased,
     CopiesListed,
     DeleteBlocks,
     EvictedFound,
@@ -26,10 +27,9 @@ from ralnode.engine.events import (
     InteriorFailed,
     InteriorStored,
     KeepBlocks,
-    LetGo,
-    LetGoEnded,
     ListBlocks,
     ListCopies,
+    ReleaseBlocks,
 )
 from ralnode.testing.content import content
 
@@ -138,8 +138,8 @@ async def test_lost_blocks_are_told_together_and_said_once(bench: Any, monkeypat
 async def test_blocks_become_cache_and_copies_again_and_those_that_vanished_are_told(bench: Any) -> None:
     source, keeping = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
     keys = np.sort(await bench.keys(source))
-    keeping.begin_let_go(LetGo(3, keys))
-    (ended,) = await bench.until(LetGoEnded)
+    keeping.begin_let_go(ReleaseBlocks(3, keys))
+    (ended,) = await bench.until(BlocksReleased)
     assert (ended.number, ended.keys.tolist()) == (3, keys.tolist())
     assert await bench.states(source) == [CACHED] * 40
     gone = (await bench.dag.leaf_keys(source)).keys[:4]
@@ -162,8 +162,8 @@ async def test_a_store_that_takes_no_changes_keeps_copies_and_makes_none(
     keys = np.sort(await bench.keys(source))
     monkeypatch.setattr(bench.storage, "release", refuse)
     monkeypatch.setattr(bench.storage, "keep", refuse)
-    keeping.begin_let_go(LetGo(3, keys))
-    assert len((await bench.until(LetGoEnded))[0].keys) == 0
+    keeping.begin_let_go(ReleaseBlocks(3, keys))
+    assert len((await bench.until(BlocksReleased))[0].keys) == 0
     keeping.begin_keep(KeepBlocks(keys))
     (kept,) = await bench.until(BlocksKept)
     assert (len(kept.keys), len(kept.gone)) == (0, 40), "they are fetched then, and the store says what is wrong"
@@ -176,8 +176,8 @@ async def test_what_is_being_published_is_neither_let_go_of_nor_deleted(bench: A
     with guard.relying_on(keys[:10]), guard.relying_on(keys[5:15]):
         with guard.relying_on(keys[20:]):
             pass
-        keeping.begin_let_go(LetGo(1, keys))
-        assert (await bench.until(LetGoEnded))[0].keys.tolist() == keys[15:].tolist()
+        keeping.begin_let_go(ReleaseBlocks(1, keys))
+        assert (await bench.until(BlocksReleased))[0].keys.tolist() == keys[15:].tolist()
     assert guard.free(keys).all()
 
 
@@ -185,10 +185,10 @@ async def test_what_was_published_since_it_was_to_go_stays(bench: Any) -> None:
     """Those who have vouched for it know nothing of the new file."""
     source, guard = await stored(bench, content("a", SIZE_BYTES)), GcGuard()
     keys, keeping = np.sort(await bench.keys(source)), bench.inventory(guard=guard)
-    keeping.begin_let_go(LetGo(1, keys))
+    keeping.begin_let_go(ReleaseBlocks(1, keys))
     with guard.relying_on(keys[:10]):
         pass
-    assert (await bench.until(LetGoEnded))[0].keys.tolist() == keys[10:].tolist()
+    assert (await bench.until(BlocksReleased))[0].keys.tolist() == keys[10:].tolist()
 
 
 # --- blocks of no file ------------------------------------------------------------------------------------------------
@@ -253,8 +253,8 @@ async def test_a_deletion_that_breaks_off_tells_what_has_gone(bench: Any, monkey
 async def test_copies_are_listed_and_cache_is_not(bench: Any) -> None:
     source, keeping = await stored(bench, content("a", SIZE_BYTES)), bench.inventory()
     keys = np.sort(await bench.keys(source))
-    keeping.begin_let_go(LetGo(3, keys[:10]))
-    await bench.until(LetGoEnded)
+    keeping.begin_let_go(ReleaseBlocks(3, keys[:10]))
+    await bench.until(BlocksReleased)
     keeping.begin_copies(ListCopies())
     (listed,) = await bench.until(CopiesListed)
     assert np.isin(keys, listed.keys).tolist() == [False] * 10 + [True] * 30

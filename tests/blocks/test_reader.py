@@ -33,8 +33,8 @@ from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.reader import Reader
 from ralnode.dag import cid as cids
 from ralnode.dag.profile import Profile
-from ralnode.engine.blockmap.content_set import Files
-from ralnode.engine.replication.have import Answer, decode_question, encode_answer
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.replication.have import HaveResponse, decode_request, encode_response
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.write.batch import WriteBatch
@@ -67,8 +67,8 @@ class FakeTransport:
         if peer.id in self.down:
             raise UnavailableError("it does not answer")
         leaves = [key for key in self.held[peer.id] if cids.codec_of(key) == cids.RAW]
-        has = np.isin(decode_question(body).keys, cids.short_keys(leaves))
-        return peer.id, peer.addresses[0], encode_answer(Answer(has, has))
+        has = np.isin(decode_request(body).keys, cids.short_keys(leaves))
+        return peer.id, peer.addresses[0], encode_response(HaveResponse(has, has))
 
     async def fetch_blocks(self, peer: Peer, keys: Keys) -> AsyncIterator[Sequence[Block]]:
         assert peer.id
@@ -97,7 +97,7 @@ class FakeTransport:
 class FakeEngine:
     """Whom the plan names for what."""
 
-    files: Files
+    files: ContentSet
     transport: FakeTransport
     planned: dict[int, list[NodeId]]
     """By short key."""

@@ -416,8 +416,8 @@ class ControlNode:
                 self.tell(ev.BlocksListed(tuple(listed(source.root, ABSENT) for source in effect.sources)))
             elif isinstance(effect, ev.PullNames):
                 self._pull(effect)
-            elif isinstance(effect, ev.LetGo):
-                self.tell(ev.LetGoEnded(effect.number, effect.keys))
+            elif isinstance(effect, ev.ReleaseBlocks):
+                self.tell(ev.BlocksReleased(effect.number, effect.keys))
 
     def _pull(self, effect: ev.PullNames) -> None:
         assert effect.peer.id is not None

@@ -8,11 +8,11 @@ from random import Random
 import pytest
 
 from ralnode.api import Address, GossipOutput, Instant, NodeId, NodeInfo, Peer, PeerError
-from ralnode.engine.blockmap.content_set import Files
-from ralnode.engine.cluster.anti_entropy import Exchange, News
-from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.cluster.anti_entropy import AntiEntropy, SyncResult
+from ralnode.engine.cluster.node_records import NodeRecords
 from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync, encode_sync
-from ralnode.engine.cluster.sync_scheduler import RoundOptions, Rounds
+from ralnode.engine.cluster.sync_scheduler import RoundOptions, SyncScheduler
 from ralnode.testing.fake_identity import FakeIdentity
 
 NOW = Instant(100.0, 1_700_000_000_000)
@@ -35,11 +35,11 @@ class Side:
         self.id = self.identity.id
         self.asked = Peer(self.id, (Address("10.0.0.1", 10090),))
         self.others: list[Peer] = []
-        self.catalogue = Catalogue(self.id, self.identity)
+        self.catalogue = NodeRecords(self.id, self.identity)
         self.name = name
         self.say(1000)
-        self.rounds = Rounds(self.id, self, RoundOptions(1e9, 1e9), Random(1))
-        self.exchange = Exchange(NoGossip(), self.catalogue, Files(), self.rounds)  # type: ignore[arg-type]
+        self.rounds = SyncScheduler(self.id, self, RoundOptions(1e9, 1e9), Random(1))
+        self.exchange = AntiEntropy(NoGossip(), self.catalogue, ContentSet(), self.rounds)  # type: ignore[arg-type]
 
     def say(self, capacity_bytes: int) -> None:
         self.catalogue.put_node(NodeInfo(self.id, self.name, capacity_bytes), NOW)
@@ -59,7 +59,7 @@ class Side:
     def lost_peers(self) -> Sequence[Peer]:
         return []
 
-    def take(self, data: bytes, sender: Side) -> News:
+    def take(self, data: bytes, sender: Side) -> SyncResult:
         return self.exchange.take(data, sender.id, SOMEWHERE, NOW)
 
 

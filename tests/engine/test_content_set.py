@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from ralnode.api import Entry, Source
 from ralnode.engine.blockmap import content_set as files_module
 from ralnode.engine.blockmap import packed_arrays
-from ralnode.engine.blockmap.content_set import HIDDEN, Files
+from ralnode.engine.blockmap.content_set import HIDDEN, ContentSet
 from ralnode.engine.events import ContentsChanged, NamesChanged
 
 ANN, BOB = b"a" * 32, b"b" * 32
@@ -22,7 +22,7 @@ def entry(name: str) -> Entry:
 
 
 def test_what_only_deleted_files_have_is_counted() -> None:
-    files = Files()
+    files = ContentSet()
     files.take(NamesChanged((FILM, BOOK)))
     assert files.trash_bytes == 0
     files.take(NamesChanged((replace(FILM, entries=()),)))
@@ -32,7 +32,7 @@ def test_what_only_deleted_files_have_is_counted() -> None:
 
 
 def test_what_has_come_changed_and_gone_is_told_once() -> None:
-    files = Files()
+    files = ContentSet()
     assert [files.roots.at(each) for each in files.take(NamesChanged((FILM, BOOK)))] == [[b"film", b"book"], [], [], []]
     (number,) = files.roots.numbers_of([FILM.root]).tolist()
     dear = replace(FILM, copies=3)
@@ -43,7 +43,7 @@ def test_what_has_come_changed_and_gone_is_told_once() -> None:
 
 
 def test_people_find_a_content_by_the_names_at_the_top() -> None:
-    files = Files()
+    files = ContentSet()
     files.take(NamesChanged((FILM, BOOK), entries={name: entry(name) for name in ("film", "copy", "shelf")}))
     assert files.entries_with([BOOK.root, b"unknown"]) == {"copy", "shelf"}
     files.take(NamesChanged((replace(BOOK, entries=()),), entries={"copy": None, "shelf": None}))
@@ -52,7 +52,7 @@ def test_people_find_a_content_by_the_names_at_the_top() -> None:
 
 
 def test_an_entry_has_changed_when_its_content_or_its_copies_have() -> None:
-    files = Files()
+    files = ContentSet()
     files.take(NamesChanged((FILM,)))
     files.take(NamesChanged((BOOK,)))
     assert (files.changed_at("film"), files.changed_at("shelf"), files.changed_at("nothing")) == (1, 2, 0)
@@ -63,13 +63,13 @@ def test_an_entry_has_changed_when_its_content_or_its_copies_have() -> None:
 
 
 def test_the_changes_of_a_node_are_those_of_all_its_writers() -> None:
-    files = Files()
+    files = ContentSet()
     files.take(NamesChanged(seen={ANN + b"0001": 3, ANN + b"0002": 4, BOB + b"0001": 5}))
     assert (files.number_of(ANN), files.number_of(BOB), files.number_of(b"?")) == (7, 5, 0)
 
 
 def test_parts_of_an_add_that_is_under_way_are_known_apart() -> None:
-    files, part = Files(), replace(FILM, name=f"{HIDDEN}1/part", entries=())
+    files, part = ContentSet(), replace(FILM, name=f"{HIDDEN}1/part", entries=())
     files.take(NamesChanged((part, BOOK)))
     assert files.parts() == [part]
     files.take(NamesChanged(gone=(part.root,)))
@@ -77,7 +77,7 @@ def test_parts_of_an_add_that_is_under_way_are_known_apart() -> None:
 
 
 def test_a_change_that_comes_in_parts_is_partial_until_its_names_come() -> None:
-    files = Files()
+    files = ContentSet()
     files.take(ContentsChanged((FILM,)))
     assert files.is_partial and files.get(FILM.root) == FILM
     files.take(NamesChanged())
@@ -99,7 +99,7 @@ def test_contents_come_back_from_their_packed_form_as_they_were_told(history) ->
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(files_module, "_UNPACKED_MAX", 1)
         patch.setattr(packed_arrays, "_PAGE_ITEMS", 3)
-        files, expected = Files(), {}
+        files, expected = ContentSet(), {}
         for each in history:
             if isinstance(each, Source):
                 files.take(NamesChanged((each,)))

@@ -33,12 +33,12 @@ from ralnode.engine.encoding import dagcbor
 from ralnode.engine.engine import Engine
 from ralnode.engine.options import EngineOptions
 from ralnode.engine.replication.have import (
-    Answer,
-    Question,
-    decode_answer,
-    decode_question,
-    encode_answer,
-    encode_question,
+    HaveRequest,
+    HaveResponse,
+    decode_request,
+    decode_response,
+    encode_request,
+    encode_response,
 )
 from ralnode.testing.authors import Author
 from ralnode.testing.fake_identity import FakeIdentity
@@ -145,11 +145,11 @@ class Driven:
         self.tell(computed(compute, Plan(mine)))
         return compute
 
-    def ask(self, seen: Mapping[bytes, int] | None = None) -> Answer:
+    def ask(self, seen: Mapping[bytes, int] | None = None) -> HaveResponse:
         """Ann asks for the blocks of the film."""
-        body = encode_question(Question(KEYS, seen))
+        body = encode_request(HaveRequest(KEYS, seen))
         (reply,) = self.of(ev.ReplySync, self.tell(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body)))
-        return decode_answer(reply.body, len(KEYS))
+        return decode_response(reply.body, len(KEYS))
 
     def _keep(self, effects: list[ev.Effect]) -> list[ev.Effect]:
         flat = list(effects)
@@ -174,7 +174,7 @@ def test_after_a_start_the_blocks_of_all_files_are_counted_and_copies_of_none_lo
     effects = driven.tell(ev.BlocksListed((listed(),)))
     assert driven.of(ev.ListCopies, effects)
     strays = np.array([5, 77, 78], np.uint64)
-    (let_go,) = driven.of(ev.LetGo, driven.tell(ev.CopiesListed(strays)))
+    (let_go,) = driven.of(ev.ReleaseBlocks, driven.tell(ev.CopiesListed(strays)))
     assert let_go.keys.tolist() == [77, 78]
 
 
@@ -189,16 +189,16 @@ def test_who_has_lost_its_table_of_names_keeps_all_copies_until_it_has_it_again(
     driven = Driven()
     driven.wait(1)
     strays = np.array([5, 77], np.uint64)
-    assert not driven.of(ev.LetGo, driven.tell(ev.CopiesListed(strays)))
+    assert not driven.of(ev.ReleaseBlocks, driven.tell(ev.CopiesListed(strays)))
     meet_ann(driven)
     body = encode_sync(SyncBody(run=1, names=b"m" * 16))
     effects = driven.tell(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body))
     assert [pull.peer.id for pull in driven.of(ev.PullNames, effects)] == [ANN.id]
     driven.tell(driven.names(FILM, blocks=(listed(),)))
-    assert not driven.of(ev.LetGo, driven.tell(ev.CopiesListed(strays))), "ann knows more"
+    assert not driven.of(ev.ReleaseBlocks, driven.tell(ev.CopiesListed(strays))), "ann knows more"
     driven.tell(driven.names(mark=b"m" * 16))
     driven.tell(ev.NamesPulled(ANN.id))
-    (let_go,) = driven.of(ev.LetGo, driven.tell(ev.CopiesListed(strays)))
+    (let_go,) = driven.of(ev.ReleaseBlocks, driven.tell(ev.CopiesListed(strays)))
     assert let_go.keys.tolist() == [77]
 
 
@@ -226,12 +226,12 @@ def test_blocks_of_files_that_are_gone_become_cache_or_are_deleted_when_a_user_s
     assert driven.ask().copies.all()
     erased = frozenset([FILM.root]) if for_good else frozenset()
     effects = driven.tell(driven.names(gone=[FILM], erased=erased))
-    (effect,) = driven.of(ev.DeleteBlocks if for_good else ev.LetGo, effects)
+    (effect,) = driven.of(ev.DeleteBlocks if for_good else ev.ReleaseBlocks, effects)
     assert effect.keys.tolist() == KEYS.tolist()
-    assert not driven.of(ev.LetGo if for_good else ev.DeleteBlocks)
+    assert not driven.of(ev.ReleaseBlocks if for_good else ev.DeleteBlocks)
     driven.add(another("book"), held=COPY)
     assert not driven.ask().copies.any(), "they are about to go"
-    driven.tell(ev.BlocksDeleted(effect.number, KEYS) if for_good else ev.LetGoEnded(effect.number, KEYS))
+    driven.tell(ev.BlocksDeleted(effect.number, KEYS) if for_good else ev.BlocksReleased(effect.number, KEYS))
     assert driven.ask().there.any() is np.bool_(not for_good)
 
 
@@ -267,7 +267,7 @@ def test_a_node_that_does_not_know_all_that_the_asker_knows_vouches_for_nothing_
 
 def test_a_malformed_question_is_refused() -> None:
     driven = Driven()
-    body = encode_question(Question(KEYS))[:-3]
+    body = encode_request(HaveRequest(KEYS))[:-3]
     (reply,) = driven.of(ev.ReplySync, driven.tell(ev.SyncRequested(1, ANN.id, Address("10.0.0.2", 5), body)))
     assert "malformed" in reply.refusal
 
@@ -489,8 +489,8 @@ def fetching(driven: Driven) -> ev.FetchBlocks:
     driven.add(held=ABSENT)
     driven.plan(range(10))
     (asked,) = [each for each in driven.of(ev.SyncWith) if each.question]
-    question = decode_question(asked.body)
-    answer = encode_answer(Answer(np.ones(len(question.keys), bool), np.ones(len(question.keys), bool)))
+    question = decode_request(asked.body)
+    answer = encode_response(HaveResponse(np.ones(len(question.keys), bool), np.ones(len(question.keys), bool)))
     effects = driven.tell(ev.SyncAnswered(asked.peer, ANN.id, Address("10.0.0.2", 5), answer, asked.question))
     (fetch,) = driven.of(ev.FetchBlocks, effects)
     assert isinstance(fetch, ev.FetchBlocks)
@@ -573,7 +573,7 @@ def test_a_waiting_write_makes_a_node_pull_and_plan_without_pauses(is_urgent: bo
     driven.tell(ev.DatagramReceived(b"alive", address))
     driven.tell(ev.BlocksListed([listed()]))
     driven.plan()
-    question = ev.SyncRequested(1, ANN.id, address, encode_question(Question(KEYS, {b"w" * 36: 7}, is_urgent)))
+    question = ev.SyncRequested(1, ANN.id, address, encode_request(HaveRequest(KEYS, {b"w" * 36: 7}, is_urgent)))
     assert len(driven.of(ev.PullNames, driven.tell(question) + driven.tell(question))) == is_urgent
     other = another("other")
     effects = driven.tell(driven.names(other, blocks=(listed(other, first=100),))) + driven.wait(0.05)

@@ -14,8 +14,8 @@ from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, LINKED
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.events import CopyLinked, Effect, FetchBlocks, FetchEnded, KeepBlocks
-from ralnode.engine.replication.fetch_scheduler import PEERS_ASKED_MAX, Fetcher
-from ralnode.engine.replication.have import Answer, Question
+from ralnode.engine.replication.fetch_scheduler import PEERS_ASKED_MAX, FetchScheduler
+from ralnode.engine.replication.have import HaveRequest, HaveResponse
 
 ME, ANN, BOB = b"m" * 32, b"a" * 32, b"b" * 32
 ALL = range(100)
@@ -45,7 +45,7 @@ class Setting:
         self._put("important", important, held, priority=5)
         rank = np.array([(key in wanted) * (1 + (key in second)) for key in ALL], np.uint8)
         take_plan(self.table, Plan(rank))
-        self.fetcher = Fetcher(self.table, Random(1))
+        self.fetcher = FetchScheduler(self.table, Random(1))
         self.use(room_mib, 0)
         self.fetcher.look_again()
 
@@ -77,9 +77,9 @@ class Setting:
                 break
         return effects
 
-    def answer(self, node: NodeId, question: Question) -> Answer:
+    def answer(self, node: NodeId, question: HaveRequest) -> HaveResponse:
         has = np.isin(question.keys, _keys(self.there[node]))
-        return Answer(has, has)
+        return HaveResponse(has, has)
 
     def end(self, task: int, got: Collection[int] = (), reason: str = "", now: float = 0.0, **how: bool) -> None:
         self.table.set_held(_keys(got), 3)

@@ -9,35 +9,35 @@ from ralnode.api import limits
 from ralnode.engine.cluster.sync_messages import SyncBody, encode_sync
 from ralnode.engine.encoding import dagcbor
 from ralnode.engine.replication.have import (
-    Answer,
-    Question,
-    decode_answer,
-    decode_question,
-    encode_answer,
-    encode_question,
-    is_question,
+    HaveRequest,
+    HaveResponse,
+    decode_request,
+    decode_response,
+    encode_request,
+    encode_response,
+    is_request,
 )
 
 ANN = b"a" * 36
 """A writer of names."""
 numbers = st.integers(0, (1 << 64) - 1)
 KEYS = np.array([1, 2, 1 << 63], np.uint64)
-QUESTION = dagcbor.decode(encode_question(Question(KEYS, {ANN: 7})))
-ANSWER = dagcbor.decode(encode_answer(Answer(np.ones(9, bool), np.ones(9, bool))))
+QUESTION = dagcbor.decode(encode_request(HaveRequest(KEYS, {ANN: 7})))
+ANSWER = dagcbor.decode(encode_response(HaveResponse(np.ones(9, bool), np.ones(9, bool))))
 
 
 @given(st.sets(numbers), st.none() | st.dictionaries(st.binary(min_size=36, max_size=36), numbers, max_size=9))
 def test_a_question_survives(keys: set[int], seen: dict[bytes, int] | None) -> None:
-    body = encode_question(Question(np.array(sorted(keys), np.uint64), seen))
-    found = decode_question(body)
-    assert is_question(body)
+    body = encode_request(HaveRequest(np.array(sorted(keys), np.uint64), seen))
+    found = decode_request(body)
+    assert is_request(body)
     assert (found.keys.tolist(), found.seen) == (sorted(keys), seen)
 
 
 @given(st.lists(st.tuples(st.booleans(), st.booleans())), st.booleans())
 def test_an_answer_survives(flags: list[tuple[bool, bool]], is_behind: bool) -> None:
     copies, there = np.array(flags, bool).reshape(-1, 2).T
-    found = decode_answer(encode_answer(Answer(copies, there, is_behind)), len(flags))
+    found = decode_response(encode_response(HaveResponse(copies, there, is_behind)), len(flags))
     assert (found.copies.tolist(), found.there.tolist(), found.is_behind) == (
         copies.tolist(),
         there.tolist(),
@@ -46,15 +46,15 @@ def test_an_answer_survives(flags: list[tuple[bool, bool]], is_behind: bool) -> 
 
 
 def test_an_exchange_of_state_is_no_question() -> None:
-    assert not is_question(encode_sync(SyncBody()))
-    assert not is_question(b"")
+    assert not is_request(encode_sync(SyncBody()))
+    assert not is_request(b"")
 
 
 def test_the_most_that_may_be_asked_at_once_is_read_and_one_more_is_not() -> None:
     keys = np.arange(limits.KEYS_MAX + 1, dtype=np.uint64)
-    assert len(decode_question(encode_question(Question(keys[1:]))).keys) == limits.KEYS_MAX
+    assert len(decode_request(encode_request(HaveRequest(keys[1:]))).keys) == limits.KEYS_MAX
     with pytest.raises(ValueError, match="the keys"):
-        decode_question(encode_question(Question(keys)))
+        decode_request(encode_request(HaveRequest(keys)))
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_the_most_that_may_be_asked_at_once_is_read_and_one_more_is_not() -> Non
 )
 def test_a_malformed_question_is_refused(at: int, value: object) -> None:
     with pytest.raises(ValueError, match=r".+"):
-        decode_question(dagcbor.encode([*QUESTION[:at], value, *QUESTION[at + 1 :]]))
+        decode_request(dagcbor.encode([*QUESTION[:at], value, *QUESTION[at + 1 :]]))
 
 
 @pytest.mark.parametrize(
@@ -82,21 +82,21 @@ def test_a_malformed_question_is_refused(at: int, value: object) -> None:
 )
 def test_a_malformed_answer_is_refused(at: int, value: object) -> None:
     with pytest.raises(ValueError, match=r".+"):
-        decode_answer(dagcbor.encode([*ANSWER[:at], value, *ANSWER[at + 1 :]]), 9)
+        decode_response(dagcbor.encode([*ANSWER[:at], value, *ANSWER[at + 1 :]]), 9)
 
 
 @given(st.binary(max_size=100))
 def test_junk_is_refused(data: bytes) -> None:
     for head in (b"", b"\x84\x01\x03"):
         with pytest.raises(ValueError, match=r".+"):
-            decode_question(head + data)
+            decode_request(head + data)
         with pytest.raises(ValueError, match=r".+"):
-            decode_answer(head + data, 3)
+            decode_response(head + data, 3)
 
 
 @pytest.mark.parametrize("length", range(4))
 def test_a_short_message_is_refused(length: int) -> None:
     with pytest.raises(ValueError, match=r".+"):
-        decode_question(dagcbor.encode(QUESTION[:length]))
+        decode_request(dagcbor.encode(QUESTION[:length]))
     with pytest.raises(ValueError, match=r".+"):
-        decode_answer(dagcbor.encode(ANSWER[:length]), 9)
+        decode_response(dagcbor.encode(ANSWER[:length]), 9)

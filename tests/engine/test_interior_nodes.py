@@ -3,7 +3,7 @@
 from random import Random
 
 from ralnode.api import Address, NodeId, Peer, Source
-from ralnode.engine.blockmap.interior_nodes import Interiors
+from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
 from ralnode.engine.blockmap.root_numbers import Roots
 from ralnode.engine.events import FetchInterior
 
@@ -18,14 +18,14 @@ def sources_at(sources):
     return lambda numbers: [by_root[root] for root in ROOTS.at(numbers)]
 
 
-def schedule(interiors: Interiors, now: float) -> list[NodeId | None]:
+def schedule(interiors: InteriorScheduler, now: float) -> list[NodeId | None]:
     """Who is asked."""
     effects: list[FetchInterior] = interiors.schedule(sources_at([FILM]), LIVE, now)
     return [effect.peer.id for effect in effects]
 
 
 def test_metadata_that_were_lost_just_after_they_were_stored_are_fetched_again() -> None:
-    interiors = Interiors(ROOTS, Random(1))
+    interiors = InteriorScheduler(ROOTS, Random(1))
     interiors.want([FILM])
     assert len(schedule(interiors, 1)) == 1
     interiors.stored(ROOTS.numbers_of([FILM.root]))
@@ -37,7 +37,7 @@ def test_metadata_that_were_lost_just_after_they_were_stored_are_fetched_again()
 
 
 def test_the_node_that_added_a_file_is_asked_first_then_each_other_once_then_all_again_after_a_pause() -> None:
-    interiors, now, asked = Interiors(ROOTS, Random(1)), 1.0, list[NodeId | None]()
+    interiors, now, asked = InteriorScheduler(ROOTS, Random(1)), 1.0, list[NodeId | None]()
     interiors.want([FILM])
     for _ in range(6):
         found = schedule(interiors, now)
@@ -55,7 +55,7 @@ def test_the_node_that_added_a_file_is_asked_first_then_each_other_once_then_all
 
 
 def test_a_full_disk_here_does_not_mean_that_nobody_has_them() -> None:
-    interiors, now = Interiors(ROOTS, Random(1)), 1.0
+    interiors, now = InteriorScheduler(ROOTS, Random(1)), 1.0
     interiors.want([FILM])
     for _ in range(9):
         assert schedule(interiors, now) == [ADDER]
@@ -66,7 +66,7 @@ def test_a_full_disk_here_does_not_mean_that_nobody_has_them() -> None:
 
 
 def test_what_was_asked_of_a_node_is_known_until_it_answers() -> None:
-    interiors = Interiors(ROOTS, Random(1))
+    interiors = InteriorScheduler(ROOTS, Random(1))
     interiors.want([FILM])
     schedule(interiors, 1)
     assert interiors.is_asked(ADDER)
@@ -75,7 +75,7 @@ def test_what_was_asked_of_a_node_is_known_until_it_answers() -> None:
 
 
 def test_small_files_of_one_node_are_asked_for_together_and_each_is_answered_for() -> None:
-    interiors = Interiors(ROOTS, Random(1))
+    interiors = InteriorScheduler(ROOTS, Random(1))
     small = {root: Source(root, "x", 100, 10, 100, 1, 50, author=ADDER) for root in (b"%d" % i for i in range(1500))}
     large = Source(b"large", "large", 100, 10, 100, 7, 350, author=ADDER)
     interiors.want([*small.values(), large])

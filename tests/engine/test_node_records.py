@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ralnode.api import NodeInfo
-from ralnode.engine.cluster.node_records import RECORD, Catalogue
+from ralnode.engine.cluster.node_records import RECORD, NodeRecords
 from ralnode.engine.cluster.signed_records import SIGNED_PREFIX
 from ralnode.engine.encoding import dagcbor
 from ralnode.testing.authors import DAY_MS, LIMIT_BYTES, Author, settle
@@ -354,7 +354,7 @@ def test_foreign_documents_are_left_alone_and_none_make_an_empty_catalogue() -> 
     ann.disk |= {b"node/x": b"?", b"catalogue/later/x": b"?", b"ingest/y": b"?"}
     ann.crash()
     assert ann.known() == {"ann": 1000}
-    fresh = Catalogue(ann.id, ann.identity)
+    fresh = NodeRecords(ann.id, ann.identity)
     assert fresh.load({}) == []
     assert (fresh.node_infos(), fresh.digest(), fresh.version(ann.id)) == ((), {}, 0)
 

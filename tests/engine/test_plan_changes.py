@@ -6,7 +6,7 @@ import pytest
 from ralnode.api import Blocks, Entry, Instant, Liveness, NodeId, PlanNode, View
 from ralnode.engine.blockmap.block_table import Figures
 from ralnode.engine.placement.plan_changes import KEPT_MAX, REASONS_MAX, PlanChanges
-from ralnode.engine.placement.plan_scheduler import Made
+from ralnode.engine.placement.plan_scheduler import ActivePlan
 
 ME, ANN = b"m" * 32, b"a" * 32
 NAMES = {ME: "me", ANN: "ann"}
@@ -24,7 +24,7 @@ class Changes:
         """The reasons of the last change."""
         entries = {name: Entry(name, 10_000, 1, 2, changed_at, is_folder=False) for name in files}
         view = View(ME, tuple(PlanNode(node, room) for node in nodes), NOTHING)
-        self.kept.taken_over(Made(view, nodes, digest), entries, FIGURES, Instant(1, 1000))
+        self.kept.taken_over(ActivePlan(view, nodes, digest), entries, FIGURES, Instant(1, 1000))
         return self.kept.all()[-1].reasons
 
 

@@ -26,12 +26,12 @@ from ralnode.api import (
 from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.hosts import Machines
 from ralnode.engine.events import NamesChanged
 from ralnode.engine.health.headline import listed
-from ralnode.engine.health.pool_status import DRAINED, Facts, NodeFacts, StatusMaker
-from ralnode.engine.health.replica_reports import Copies
+from ralnode.engine.health.pool_status import DRAINED, HealthAssessor, HealthInputs, NodeInputs
+from ralnode.engine.health.replica_reports import ReplicaSummary
 from ralnode.engine.health.unreadable_contents import Damaged
 
 ME, ANN, BOB = NODES = [name * 32 for name in (b"m", b"a", b"b")]
@@ -39,7 +39,7 @@ NAMES = {ME: "me", ANN: "ann", BOB: "bob"}
 FILM = Source(b"film", "film", 10_000_000, 10, 10_000_000, 1, 50, entries=("film",))
 BOOK = replace(FILM, root=b"book", name="book", entries=("book",))
 REPORT = Report(b"plan", planned_count=1)
-WHOLE = Copies()
+WHOLE = ReplicaSummary()
 
 
 class Pool:
@@ -47,7 +47,7 @@ class Pool:
 
     def __init__(self, *sources: Source, kept: Collection[tuple[NodeId, ...]] = ((ANN, BOB),)) -> None:
         self.sources = sources or (FILM,)
-        self.files = Files()
+        self.files = ContentSet()
         self.table = BlockTable(self.files.roots)
         entries = {
             each.name: Entry(each.name, each.size_bytes, 1, each.copies, 5, each.is_directory, each.root)
@@ -64,7 +64,7 @@ class Pool:
             [NODES.index(o[rank]) if rank < len(o) else -1 for o in owners] * len(self.sources) for rank in range(3)
         ]
         take_plan(self.table, Plan(np.zeros(len(self.table), np.uint8), np.array(rows, np.int16)))
-        self.maker = StatusMaker(self.table, self.files)
+        self.maker = HealthAssessor(self.table, self.files)
 
     def damaged(self, nodes, holders):
         """What a survey finds if every node has just what the plan gives it."""
@@ -75,7 +75,7 @@ class Pool:
 
     def look(
         self,
-        copies: Copies = WHOLE,
+        copies: ReplicaSummary = WHOLE,
         *,
         off: Collection[NodeId] = (),
         suspect: Collection[NodeId] = (),
@@ -90,8 +90,8 @@ class Pool:
             liveness = Liveness.DEAD if node in off else Liveness.SUSPECT if node in suspect else Liveness.ALIVE
             info = NodeInfo(node, NAMES[node], 10**9, room_bytes=10**9, copy_bytes=10**6, report=REPORT)
             info = replace(info, **(records or {}).get(node, {}))  # type: ignore[arg-type]
-            nodes.append(NodeFacts(info, liveness, 30.0, repair_in if node in off else None))
-        made = Facts(
+            nodes.append(NodeInputs(info, liveness, 30.0, repair_in if node in off else None))
+        made = HealthInputs(
             me=ME, group="home", version="1", now=Instant(0, 0), nodes=nodes, unlisted=frozenset(), holders=list(holders), digest=b"plan", copies=copies, usage=Usage(10**9, 0),
             events=(), node_text=lambda node: NAMES[node], root_text=lambda root: root.decode(),
             machines=Machines([node.info for node in nodes]), damaged=self.damaged(nodes, holders),
@@ -99,7 +99,7 @@ class Pool:
         return self.maker.make(replace(made, **facts))  # type: ignore[arg-type]
 
 
-MISSING = Copies(missing_bytes=3_000_000, missing_files=frozenset([b"film"]))
+MISSING = ReplicaSummary(missing_bytes=3_000_000, missing_files=frozenset([b"film"]))
 NOWHERE = replace(MISSING, nowhere_files=frozenset([b"film"]), is_nowhere=True)
 ASKING = {"copies": NOWHERE, "is_damage_exact": False}
 SEE = "See `ralnode ls --damaged`."
@@ -118,14 +118,14 @@ LACK = "There is no room for 5.0 MB of further copies"
         ({}, {"records": FULL}, Health.FULL, "Your file is stored on 2 machines. There is no room for more."),
         # A new file has lost nothing.
         ({}, {"copies": MISSING}, Health.UNCOPIED, "Copying film to a second machine: 3.0 MB to copy."),
-        ({}, {"copies": Copies((BOB,))}, Health.UNCOPIED, "Copying film to a second machine."),
+        ({}, {"copies": ReplicaSummary((BOB,))}, Health.UNCOPIED, "Copying film to a second machine."),
         # Nothing can be copied where no other machine is on.
         ({"kept": [(ME,)]}, {"holders": [ME], "off": [ANN, BOB]}, Health.TOO_FEW_MACHINES,
          "film has only one copy left. Switch on ann or bob, or add a machine."),
         ({"kept": [(ME,)]}, {"holders": [ME]}, Health.TOO_FEW_MACHINES, "Add a second machine to protect your files."),
         ({"kept": [(ME,)]}, {"holders": [ME], "known": [ME], "unlisted": {"film"}}, Health.UNCOPIED,
          "Counting the copies of film."),
-        ({"kept": [(ME,)]}, {"holders": [ME], "off": [ANN, BOB], "copies": Copies(unplaced_bytes=1)}, Health.UNCOPIED,
+        ({"kept": [(ME,)]}, {"holders": [ME], "off": [ANN, BOB], "copies": ReplicaSummary(unplaced_bytes=1)}, Health.UNCOPIED,
          "Counting the copies of film."),
         ({"source": replace(FILM, copies=9), "kept": [(ME, ANN, BOB)]}, {}, Health.TOO_FEW_MACHINES,
          "Only 3 machines are online: film has 3 copies for now, not 9."),
@@ -154,9 +154,9 @@ LACK = "There is no room for 5.0 MB of further copies"
         ({}, {**ASKING, "off": [BOB], "holders": [ME, ANN]}, Health.UNAVAILABLE,
          f"At least 1 file cannot be opened. Switch on bob: it may have the missing parts. {SEE}"),
         # There is no place for all copies.
-        ({}, {"copies": Copies(unplaced_bytes=5_000_000)}, Health.NO_ROOM,
+        ({}, {"copies": ReplicaSummary(unplaced_bytes=5_000_000)}, Health.NO_ROOM,
          f"{LACK}. Add a machine, raise a capacity (`ralnode capacity`) or remove files (`ralnode rm`)."),
-        ({}, {"copies": Copies(unplaced_bytes=5_000_000), "records": DISK_FULL}, Health.NO_ROOM,
+        ({}, {"copies": ReplicaSummary(unplaced_bytes=5_000_000), "records": DISK_FULL}, Health.NO_ROOM,
          f"{LACK}: bob's disk is full of other data. Make room there, or add a machine."),
         # Not everything is known yet.
         ({}, CHECKING, Health.CHECKING, "Checking this node's files: 3,200 of 11,000."),
@@ -194,7 +194,7 @@ def test_a_file_that_has_its_copies_is_well_whatever_the_others_lack() -> None:
 def test_a_file_that_was_whole_on_one_machine_is_not_on_two_because_others_have_come() -> None:
     pool = Pool()
     assert pool.look(holders=[ME]).health is Health.TOO_FEW_MACHINES
-    assert pool.look(Copies((ANN, BOB))).health is Health.UNCOPIED
+    assert pool.look(ReplicaSummary((ANN, BOB))).health is Health.UNCOPIED
 
 
 def test_folders_are_called_folders() -> None:
@@ -209,7 +209,7 @@ def test_who_is_waited_for_is_named_for_programs_too() -> None:
     pool = Pool()
     assert pool.look().awaited == ()
     assert pool.look(suspect=[BOB]).awaited == ("bob",)
-    made = pool.look(Copies((BOB,)), records=SILENT)
+    made = pool.look(ReplicaSummary((BOB,)), records=SILENT)
     assert (made.awaited, made.sentence) == (("bob",), "Waiting to hear from bob which files it has.")
 
 
@@ -236,7 +236,7 @@ def test_of_many_files_and_machines_a_few_are_named() -> None:
 
 def test_what_can_be_stored_reckons_with_copies_on_different_nodes_and_with_those_still_to_be_made() -> None:
     assert Pool().look().storable_bytes == 1_500_000_000  # three free disks of 1 GB, two copies of each block
-    assert Pool().look(Copies(unplaced_bytes=3_000_000)).storable_bytes == 1_497_000_000
+    assert Pool().look(ReplicaSummary(unplaced_bytes=3_000_000)).storable_bytes == 1_497_000_000
     assert Pool().look(off=[ANN]).storable_bytes == 10**9
     assert Pool().look(off=[ANN, BOB]).storable_bytes == 0
     small = {ANN: {"room_bytes": 10**8}, BOB: {"draining": True}}
@@ -255,7 +255,7 @@ def test_the_time_left_is_told_once_copying_has_begun_and_not_before() -> None:
 def test_copies_of_a_machine_that_was_forgotten_are_missed_at_once() -> None:
     pool = Pool()
     assert pool.look().health is Health.HEALTHY
-    assert pool.look(Copies((ANN,)), known=[ME, ANN], holders=[ME, ANN]).health is Health.REPAIRING
+    assert pool.look(ReplicaSummary((ANN,)), known=[ME, ANN], holders=[ME, ANN]).health is Health.REPAIRING
 
 
 def test_files_that_were_whole_stay_so_while_a_new_plan_moves_them() -> None:
@@ -278,8 +278,8 @@ def test_a_file_whose_blocks_are_not_known_yet_is_not_called_safe() -> None:
 def test_a_machine_that_has_long_had_another_plan_is_no_evidence() -> None:
     pool = Pool()
     pool.look()
-    assert pool.look(Copies((BOB,)), disagreeing_seconds=2.0).health is Health.HEALTHY
-    made = pool.look(Copies((BOB,)), disagreeing_seconds=12.0)
+    assert pool.look(ReplicaSummary((BOB,)), disagreeing_seconds=2.0).health is Health.HEALTHY
+    made = pool.look(ReplicaSummary((BOB,)), disagreeing_seconds=12.0)
     assert made.health is Health.CHECKING and "bob" in made.sentence
 
 

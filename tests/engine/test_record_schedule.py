@@ -3,12 +3,12 @@
 import pytest
 
 from ralnode.api import Instant, NodeInfo, Usage
-from ralnode.engine.cluster.record_schedule import Announcing
+from ralnode.engine.cluster.record_schedule import RecordSchedule
 
 
 @pytest.mark.parametrize(("node_count", "factor"), [(1, 1.0), (50, 1.0), (200, 4.0), (1000, 20.0)])
 def test_in_a_large_cluster_news_are_rarer(node_count: int, factor: float) -> None:
-    announcing = Announcing(5.0, 1.0, lambda: node_count)
+    announcing = RecordSchedule(5.0, 1.0, lambda: node_count)
     announcing.record_soon(Instant(100.0, 0))
     announcing.announce_soon(Instant(100.0, 0))
     assert announcing.record_at == 100.0 + 5.0 * factor
@@ -16,7 +16,7 @@ def test_in_a_large_cluster_news_are_rarer(node_count: int, factor: float) -> No
 
 
 def test_what_a_user_did_is_told_at_once_however_large_the_cluster_is() -> None:
-    announcing = Announcing(5.0, 1.0, lambda: 1000)
+    announcing = RecordSchedule(5.0, 1.0, lambda: 1000)
     announcing.announce_soon(Instant(100.0, 0))
     announcing.announce_soon(Instant(100.0, 0), 0.0)
     assert announcing.is_due(1, Instant(100.0, 0))
@@ -25,5 +25,5 @@ def test_what_a_user_did_is_told_at_once_however_large_the_cluster_is() -> None:
 
 @pytest.mark.parametrize(("used_bytes", "is_told"), [(2_200_000, False), (48_000_000, True)])
 def test_the_bytes_used_are_told_when_they_are_many_more_than_was_said(used_bytes: int, is_told: bool) -> None:
-    announcing, told = Announcing(5.0, 1.0, lambda: 4), NodeInfo(b"n" * 32, "nas", 10**11, 2_100_000)
+    announcing, told = RecordSchedule(5.0, 1.0, lambda: 4), NodeInfo(b"n" * 32, "nas", 10**11, 2_100_000)
     assert announcing.is_worth_telling(told, Usage(10**11, used_bytes)) is is_told

@@ -13,10 +13,10 @@ from ralnode.api import NodeId, Peer, Plan, Source
 from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.events import LetGo
+from ralnode.engine.events import ReleaseBlocks
 from ralnode.engine.replication.fetch_scheduler import PEERS_ASKED_MAX
-from ralnode.engine.replication.have import Answer, Question
-from ralnode.engine.replication.release import BATCH_KEYS, LettingGo
+from ralnode.engine.replication.have import HaveRequest, HaveResponse
+from ralnode.engine.replication.release import BATCH_KEYS, ReplicaReleaser
 
 ANN, BOB, ME, ZOE = (name * 32 for name in (b"a", b"b", b"m", b"z"))
 SEEN = {ANN: 7}
@@ -37,23 +37,23 @@ class Setting:
         places = [place for place, node in enumerate(self.nodes) if node != ME]
         rows = [[places[(at + rank) % len(places)] for at in range(count)] for rank in range(copies)]
         take_plan(self.table, Plan(np.zeros(count, np.uint8), np.array(rows, np.int16) if owners else None))
-        self.letting_go = LettingGo(ME, self.table, Random(1))
+        self.letting_go = ReplicaReleaser(ME, self.table, Random(1))
 
-    def begin(self, now: float = 0.0) -> list[tuple[Peer, Question]]:
+    def begin(self, now: float = 0.0) -> list[tuple[Peer, HaveRequest]]:
         return self.letting_go.begin(self.peers, self.nodes, SEEN, now)
 
-    def answer(self, asked: list[tuple[Peer, Question]], *have: Collection[int]) -> None:
+    def answer(self, asked: list[tuple[Peer, HaveRequest]], *have: Collection[int]) -> None:
         """In the order in which they were asked."""
         for (peer, question), keys in zip(asked, have, strict=False):
             has = np.isin(question.keys, list(keys))
-            self.letting_go.answered(peer.id or b"", question, Answer(has, has))
+            self.letting_go.answered(peer.id or b"", question, HaveResponse(has, has))
 
     def commit(self, now: float = 0.0) -> list[int]:
         """The blocks that become cache."""
         return [key for effect in self.letting_go.commit(now) for key in effect.keys.tolist()]
 
     def vouches(self, asker: NodeId, seen: dict[NodeId, int] | None = None, *, is_behind: bool = False) -> list[bool]:
-        question = Question(np.arange(4, dtype=np.uint64), seen)
+        question = HaveRequest(np.arange(4, dtype=np.uint64), seen)
         return self.letting_go.answer(question, asker, is_behind=is_behind).copies.tolist()
 
 
@@ -97,7 +97,7 @@ def test_the_next_batch_follows_when_one_has_gone() -> None:
     assert len(asked[0][1].keys) == BATCH_KEYS
     s.answer(asked, everything, everything, everything)
     (effect,) = s.letting_go.commit(0)
-    assert isinstance(effect, LetGo)
+    assert isinstance(effect, ReleaseBlocks)
     s.table.set_held(effect.keys, 1)
     s.letting_go.ended(effect.number, len(effect.keys), 0)
     assert len(s.begin(2)[0][1].keys) == 5

@@ -1,4 +1,4 @@
-"""Letting go of copies, searched through: every order of events for one block, with the decisions of the real `LettingGo`.
+"""Letting go of copies, searched through: every order of events for one block, with the decisions of the real `ReplicaReleaser`.
 
 At any moment a node may withdraw its copy, ask, hear answers late or never, crash, fetch, evict, keep what was cache, or lose its
 disk. In no state that can be reached may fewer copies be left than were asked for. Each search is repeated with one rule broken on
@@ -22,8 +22,8 @@ from ralnode.api import Peer, Plan, Source
 from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.replication.have import Answer, Question
-from ralnode.engine.replication.release import LettingGo
+from ralnode.engine.replication.have import HaveRequest, HaveResponse
+from ralnode.engine.replication.release import ReplicaReleaser
 
 S = TypeVar("S", bound=Hashable)
 Steps: TypeAlias = Iterator[tuple[str, S]]
@@ -62,7 +62,7 @@ KEY = np.array([7], np.uint64)
 
 
 class Batch(NamedTuple):
-    """What a `LettingGo` remembers of the one block. Who has said "no copy" counts as silent: it might as well have been slow."""
+    """What a `ReplicaReleaser` remembers of the one block. Who has said "no copy" counts as silent: it might as well have been slow."""
 
     vouchers: frozenset[int] = frozenset()
     is_marked: bool = True
@@ -124,7 +124,7 @@ class Cluster:
     def _answer(self, me: int, node: Node, asker: int) -> tuple[bool, Node]:
         """Whether it vouches for its copy to one that wants to let go, and what it is then."""
         letting_go = self._load(me, node)
-        has_copy = bool(letting_go.answer(Question(KEY, {}), self.ids[asker], is_behind=False).copies[0])
+        has_copy = bool(letting_go.answer(HaveRequest(KEY, {}), self.ids[asker], is_behind=False).copies[0])
         has_copy |= self.broken == "a cached block vouches" and node.held == CACHED
         has_copy |= self.broken == "a withdrawn copy vouches" and node.held == COPY
         return has_copy, self._save(me, letting_go, node.held)
@@ -136,7 +136,7 @@ class Cluster:
         asked = letting_go._batch.question
         if is_late and self.broken != "older answers count":
             asked = replace(asked)
-        letting_go.answered(self.ids[peer], asked, Answer(np.ones(1, bool), np.ones(1, bool)))
+        letting_go.answered(self.ids[peer], asked, HaveResponse(np.ones(1, bool), np.ones(1, bool)))
         return self._save(me, letting_go, node.held)
 
     def _decide(self, me: int, node: Node) -> Node:
@@ -144,12 +144,12 @@ class Cluster:
         letting_go.commit(1000.0)
         return self._save(me, letting_go, node.held)
 
-    def _load(self, me: int, node: Node) -> LettingGo:
+    def _load(self, me: int, node: Node) -> ReplicaReleaser:
         """A real one in this state, whose block the plan gives to others."""
         table, film = BlockTable(), Source(b"film", "film", 1, 1, 1, 1, 1, copies=self.copies)
         table.put(film, Leaves.of(KEY, np.ones(1, np.uint32)), np.array([node.held], np.uint8))
         take_plan(table, Plan(np.zeros(1, np.uint8)))
-        letting_go = LettingGo(self.ids[me], table, Random(1))
+        letting_go = ReplicaReleaser(self.ids[me], table, Random(1))
         if node.batch is not None:
             letting_go.begin([Peer(other, ()) for other in self.ids if other != self.ids[me]], self.ids, {}, 0.0)
             batch = letting_go._batch
@@ -159,7 +159,7 @@ class Cluster:
             batch.waiting -= {self.ids[voucher] for voucher in node.batch.vouchers}
         return letting_go
 
-    def _save(self, me: int, letting_go: LettingGo, held: int) -> Node:
+    def _save(self, me: int, letting_go: ReplicaReleaser, held: int) -> Node:
         """Once enough others have copies, or the mark is gone, it does not matter who has answered."""
         batch = letting_go._batch
         if batch is None:

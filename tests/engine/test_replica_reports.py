@@ -15,7 +15,7 @@ from ralnode.api import NodeId, NodeInfo, Plan, Report, Source
 from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.health.replica_reports import DISK_FULL, FILES_MAX, FULL, Copies, Reports
+from ralnode.engine.health.replica_reports import DISK_FULL, FILES_MAX, FULL, ReplicaReports, ReplicaSummary
 from ralnode.engine.placement.plan_totals import totals_of
 
 ANN, BOB, EVE = NODES = [name * 32 for name in (b"a", b"b", b"e")]
@@ -47,13 +47,13 @@ def read(
     activity: str = "online",
     ranks: bool = True,
     places: int = 2,
-) -> Copies:
+) -> ReplicaSummary:
     """As ann reads it. `reports`: what is otherwise in them."""
     infos = {}
     for me, node in enumerate(NODES):
-        report = Reports(table(me, held, ranks=ranks, places=places)).mine(DIGEST)
+        report = ReplicaReports(table(me, held, ranks=ranks, places=places)).mine(DIGEST)
         infos[node] = NodeInfo(node, "n", 1, activity=activity, report=replace(report, **(reports or {}).get(node, {})))  # type: ignore[arg-type]
-    return Reports(table(0, held, ranks=ranks, places=places)).read(NODES, infos, DIGEST)
+    return ReplicaReports(table(0, held, ranks=ranks, places=places)).read(NODES, infos, DIGEST)
 
 
 @given(st.dictionaries(st.sampled_from(NODES), st.sets(st.integers(0, 5))))
@@ -74,7 +74,7 @@ def test_a_node_with_another_plan_or_none_disagrees(digest: bytes) -> None:
 
 
 def test_a_planned_node_of_which_nothing_is_known_disagrees() -> None:
-    found = Reports(table(0, PLANNED)).read([ANN], {}, DIGEST)
+    found = ReplicaReports(table(0, PLANNED)).read([ANN], {}, DIGEST)
     assert found.disagreeing == (ANN,)
 
 
@@ -86,7 +86,7 @@ def test_copies_without_a_place_are_found_by_the_sums() -> None:
 
 def test_two_nodes_that_keep_the_same_do_not_stand_for_each_other() -> None:
     """As many bytes as it takes, but block 0 twice and another not at all."""
-    sums = Reports(table(0, PLANNED)).mine(DIGEST).sums
+    sums = ReplicaReports(table(0, PLANNED)).mine(DIGEST).sums
     copies = read(reports={BOB: {"sums": sums}})
     assert copies.unplaced_bytes > 0
 
@@ -112,7 +112,7 @@ def test_blocks_that_nobody_has_are_told_with_their_files_first() -> None:
         np.zeros(1, np.uint8),
     )
     take_plan(made, Plan(np.ones(7, np.uint8)))
-    report = Reports(made).mine(DIGEST, keys(9))
+    report = ReplicaReports(made).mine(DIGEST, keys(9))
     assert (report.nowhere_count, report.nowhere_files, report.missing_files) == (1, 1, (b"book", b"film"))
     copies = read(reports={BOB: {"nowhere_count": 1, "nowhere_files": 1, "missing_files": (b"book", b"film")}})
     assert (copies.is_nowhere, copies.nowhere_files, copies.is_whole) == (True, {b"book"}, False)
@@ -120,7 +120,7 @@ def test_blocks_that_nobody_has_are_told_with_their_files_first() -> None:
 
 def test_files_whose_metadata_nobody_has_come_first_of_all() -> None:
     made = table(0, {ANN: set()})
-    report = Reports(made).mine(DIGEST, keys(0), np.array([made.roots.add(b"lost")], np.uint32))
+    report = ReplicaReports(made).mine(DIGEST, keys(0), np.array([made.roots.add(b"lost")], np.uint32))
     assert (report.nowhere_count, report.nowhere_files, report.missing_files) == (2, 2, (b"lost", b"film"))
 
 
@@ -136,10 +136,12 @@ def test_a_report_names_a_few_files() -> None:
         leaves = Leaves.of(np.array([number], np.uint64), np.ones(1, np.uint32))
         made.put(Source(b"%d" % number, "f", 1, 1, 1, 1, 1), leaves, np.zeros(1, np.uint8))
     take_plan(made, Plan(np.ones(len(made), np.uint8)))
-    report = Reports(made).mine(DIGEST, made.all_rows().blocks.keys)
+    report = ReplicaReports(made).mine(DIGEST, made.all_rows().blocks.keys)
     assert len(report.missing_files) == report.nowhere_files == FILES_MAX
     assert report.nowhere_count == FILES_MAX + 9
 
 
 def test_an_empty_pool_is_whole() -> None:
-    assert Reports(BlockTable()).read([ANN], {ANN: NodeInfo(ANN, "ann", 1, report=Report(DIGEST))}, DIGEST).is_whole
+    assert (
+        ReplicaReports(BlockTable()).read([ANN], {ANN: NodeInfo(ANN, "ann", 1, report=Report(DIGEST))}, DIGEST).is_whole
+    )

@@ -13,13 +13,13 @@ from ralnode.engine.blockmap.block_lists import Leaves
 from ralnode.engine.blockmap.block_rows import ABSENT, CACHED
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.columns import coded_if_few, plain, sparse_if_smaller
-from ralnode.engine.blockmap.content_set import Files
-from ralnode.engine.blockmap.dag_indexer import Listing
-from ralnode.engine.blockmap.interior_nodes import Interiors
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.blockmap.dag_indexer import DagIndexer
+from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
 from ralnode.engine.events import NamesChanged
-from ralnode.engine.health.block_census import Survey
-from ralnode.engine.replication.eviction_poll import Evictions
-from ralnode.engine.replication.have import Answer
+from ralnode.engine.health.block_census import BlockCensus
+from ralnode.engine.replication.eviction_poll import EvictionPoll
+from ralnode.engine.replication.have import HaveResponse
 
 KEYS = np.sort(np.random.default_rng(1).integers(0, 2**64, 400, np.uint64))
 PART_KEYS_MAX = 40
@@ -61,13 +61,13 @@ def test_the_usual_size_of_a_block_takes_no_memory(table):
 
 def test_a_survey_asks_each_peer_about_bounded_parts_and_finds_what_none_has(table):
     has = {b"a": KEYS[::4], b"b": KEYS[::6]}
-    survey, live, now, asked = Survey(), [Peer(name, ()) for name in (*has, b"silent")], 0.0, []
+    survey, live, now, asked = BlockCensus(), [Peer(name, ()) for name in (*has, b"silent")], 0.0, []
     survey.again(now, may_be_worse=True)
     while not survey.is_exact:
         questions = survey.schedule(lambda: table.keys_where(lambda rows: rows.held == ABSENT), live, now)
         for peer, question in questions:
             there = np.isin(question.keys, has.get(peer.id, []))
-            survey.answered(question, Answer(there, there, is_behind=False) if peer.id in has else None, now)
+            survey.answered(question, HaveResponse(there, there, is_behind=False) if peer.id in has else None, now)
             asked.append((peer.id, len(question.keys)))
         if not questions and not survey.is_exact:
             now = survey.wake_at(now)
@@ -78,7 +78,7 @@ def test_a_survey_asks_each_peer_about_bounded_parts_and_finds_what_none_has(tab
 
 
 def test_evicted_blocks_are_looked_for_in_bounded_parts(table):
-    evictions, evicted, asked = Evictions(table), KEYS[1::4], []
+    evictions, evicted, asked = EvictionPoll(table), KEYS[1::4], []
     questions = evictions.measured(Usage(100, 50, cache_bytes=10), 0.0)
     while questions:
         asked.append(len(questions[0].keys))
@@ -100,9 +100,9 @@ def test_files_that_have_gone_give_up_their_numbers_a_few_at_a_time(table):
 
 def test_files_wait_to_be_listed_while_they_would_rewrite_what_the_planner_has(monkeypatch):
     shrink_limits(monkeypatch, 32)
-    files = Files()
+    files = ContentSet()
     table = BlockTable(files.roots)
-    listing = Listing(files, table, Interiors(files.roots, Random(1)))
+    listing = DagIndexer(files, table, InteriorScheduler(files.roots, Random(1)))
     table.is_lent = True
     table.put(
         Source(b"first", "first", 1, 14, 1, 1, 1), Leaves(KEYS[:14], np.ones(14, np.uint32)), np.zeros(14, np.uint8)

@@ -4,10 +4,12 @@ import pytest
 
 from ralnode.api import Instant, Usage
 from ralnode.api.limits import GIB, MIB
-from ralnode.engine.placement.space_offer import Intake, Room, lacking_bytes, quantised
+from ralnode.engine.placement.space_offer import Intake, SpaceOffer, lacking_bytes, quantised
 
 
-def measured(room: Room, seconds: float = 0.0, room_mib: int = 1000, disk_free_mib: int = 0, used_mib: int = 0) -> int:
+def measured(
+    room: SpaceOffer, seconds: float = 0.0, room_mib: int = 1000, disk_free_mib: int = 0, used_mib: int = 0
+) -> int:
     """In MiB."""
     usage = Usage(
         1000 * MIB,
@@ -23,15 +25,15 @@ def measured(room: Room, seconds: float = 0.0, room_mib: int = 1000, disk_free_m
     ("room_mib", "offered_mib"), [(0, 0), (4, 0), (100, 96), (200, 196), (1000, 992), (100_000, 98_816)]
 )
 def test_room_for_a_few_blocks_is_kept_for_swaps(room_mib: int, offered_mib: int) -> None:
-    assert measured(Room(), room_mib=room_mib) == offered_mib
+    assert measured(SpaceOffer(), room_mib=room_mib) == offered_mib
 
 
 def test_interior_nodes_are_taken_off() -> None:
-    assert Room().measured(Usage(GIB, 0, room_bytes=100 * MIB), 50 * MIB, Instant(0, 0)) == 46 * MIB
+    assert SpaceOffer().measured(Usage(GIB, 0, room_bytes=100 * MIB), 50 * MIB, Instant(0, 0)) == 46 * MIB
 
 
 def test_small_changes_do_not_show_and_large_ones_do() -> None:
-    room = Room()
+    room = SpaceOffer()
     before = measured(room)
     for room_mib in (1002, 1005, 1001):
         assert measured(room, room_mib=room_mib) == before
@@ -40,7 +42,7 @@ def test_small_changes_do_not_show_and_large_ones_do() -> None:
 
 
 def test_other_programs_take_room_only_when_their_use_lasts() -> None:
-    room = Room()
+    room = SpaceOffer()
     before = measured(room, disk_free_mib=1000)
     assert measured(room, 1, disk_free_mib=300) == before
     assert measured(room, 300, disk_free_mib=1000) == before
@@ -51,7 +53,7 @@ def test_other_programs_take_room_only_when_their_use_lasts() -> None:
 
 
 def test_what_this_node_itself_stores_takes_nothing_off() -> None:
-    room = Room()
+    room = SpaceOffer()
     before = measured(room, disk_free_mib=1000)
     assert measured(room, 2000, disk_free_mib=400, used_mib=600) == before
 
@@ -67,7 +69,7 @@ def test_copies_that_find_no_place_are_counted_with_no_node_keeping_a_block_twic
 
 
 def test_the_pause_after_a_refusal_doubles_and_is_short_again_after_a_good_hour() -> None:
-    room, usage = Room(), Usage(1000 * MIB, 0, room_bytes=1000 * MIB)
+    room, usage = SpaceOffer(), Usage(1000 * MIB, 0, room_bytes=1000 * MIB)
 
     def pause_seconds(start: int) -> int:
         offers = [

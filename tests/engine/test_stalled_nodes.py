@@ -6,8 +6,8 @@ import pytest
 
 from ralnode.api import Address, Instant, Liveness, Member, NodeInfo, Report
 from ralnode.engine.cluster.membership import Membership
-from ralnode.engine.cluster.node_records import Catalogue
-from ralnode.engine.placement.stalled_nodes import Idlers
+from ralnode.engine.cluster.node_records import NodeRecords
+from ralnode.engine.placement.stalled_nodes import StallDetector
 from ralnode.testing.fake_identity import FakeIdentity
 
 ME, ANN, BOB = (FakeIdentity(name).id for name in ("me", "ann", "bob"))
@@ -17,8 +17,8 @@ class Setting:
     """Ann and bob are there; a dead node would be waited for 5 s."""
 
     def __init__(self) -> None:
-        self.membership = Membership(ME, Catalogue(ME, FakeIdentity("me")))
-        self.idlers = Idlers(self.membership, 5.0)
+        self.membership = Membership(ME, NodeRecords(ME, FakeIdentity("me")))
+        self.idlers = StallDetector(self.membership, 5.0)
         for node in (ANN, BOB):
             self.hear(node, Liveness.ALIVE)
 

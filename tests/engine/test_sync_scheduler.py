@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from random import Random
 
 from ralnode.api import Address, NodeId, Peer
-from ralnode.engine.cluster.sync_scheduler import RoundOptions, Rounds
+from ralnode.engine.cluster.sync_scheduler import RoundOptions, SyncScheduler
 
 ME, ANN = b"m" * 32, b"a" * 32
 THERE = Address("10.0.0.2", 10090)
@@ -35,8 +35,8 @@ class People:
         return self.lost
 
 
-def rounds(live: Sequence[Peer] = (), lost: Sequence[Peer] = ()) -> Rounds:
-    made = Rounds(ME, People(list(live), list(lost)), RoundOptions(10, 30), Random(7))
+def rounds(live: Sequence[Peer] = (), lost: Sequence[Peer] = ()) -> SyncScheduler:
+    made = SyncScheduler(ME, People(list(live), list(lost)), RoundOptions(10, 30), Random(7))
     made.start(0)
     return made
 
@@ -45,7 +45,7 @@ def others(count: int) -> list[Peer]:
     return [Peer(bytes([number + 1]) * 32, (Address("h", number + 1),)) for number in range(count)]
 
 
-def asked_at(r: Rounds, now: float, has_news: Callable[[NodeId], bool] = lambda _node: True) -> list[Peer]:
+def asked_at(r: SyncScheduler, now: float, has_news: Callable[[NodeId], bool] = lambda _node: True) -> list[Peer]:
     return r.due(now, has_news)
 
 

@@ -162,7 +162,7 @@ class Silent(SimulatedNode):
     """Never answers a question about blocks."""
 
     def tell(self, event: ev.Event) -> None:
-        if not isinstance(event, ev.SyncRequested) or not have.is_question(event.body):
+        if not isinstance(event, ev.SyncRequested) or not have.is_request(event.body):
             super().tell(event)
 
 
@@ -201,7 +201,7 @@ def test_one_that_asks_without_end_is_answered_and_stops_nobody(parts: Parts) ->
     shrinks.resize(60 * MIB)
     keys = shrinks.engine.table.all_rows().keys
     for number in range(2000):
-        body = have.encode_question(have.Question(keys, dict(hostile.engine.seen())))
+        body = have.encode_request(have.HaveRequest(keys, dict(hostile.engine.seen())))
         shrinks.exchanges.requested((1 << 50) + number, hostile, body)
         c.run(0.05)
     held = shrinks.engine.table.all_rows().held

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.files.write.destination import Destination
 from ralnode.files.write.transaction import WritePath
 
@@ -28,7 +28,7 @@ def lone_writes(storage, index, names=None):
         seen=dict,
         made=None,
         table=BlockTable(),
-        files=Files(),
+        files=ContentSet(),
         is_listed=lambda: False,
         left_out=lambda _now: [],
         nodes=list,

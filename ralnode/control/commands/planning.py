@@ -3,22 +3,24 @@ the plan's inputs.
 """
 
 from __future__ import annotations
-
-import asyncio
 from dataclasses import replace
-
-import numpy as np
-
-from ralnode.api import Entry, ExplainingPlanner, UnavailableError, UsageError
+from ralnode.api import Entry
+from ralnode.api import ExplainingPlanner
+from ralnode.api import UnavailableError
+from ralnode.api import UsageError
 from ralnode.api.measures import host_rooms
 from ralnode.control.protocol import answers
-from ralnode.control.protocol.params import Nothing, WhyParams
+from ralnode.control.protocol.params import Nothing
+from ralnode.control.protocol.params import WhyParams
 from ralnode.dag import cid
-from ralnode.engine.blockmap.block_rows import COPY, Rows
+from ralnode.engine.blockmap.block_rows import COPY
+from ralnode.engine.blockmap.block_rows import Rows
 from ralnode.engine.blockmap.key_sets import distinct
-from ralnode.engine.placement.plan_scheduler import Made
+from ralnode.engine.placement.plan_scheduler import ActivePlan
 from ralnode.engine.pool_view import PoolView
 from ralnode.node.node import Node
+import asyncio
+import numpy as np
 
 
 async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:
@@ -76,7 +78,7 @@ async def plan_view(node: Node, _params: Nothing) -> answers.ViewAnswer:
     return answers.ViewAnswer(engine.me.planner, made.view.nodes, held_by, tuple(engine.files.all()))
 
 
-def _plan_in_force(engine: PoolView) -> Made:
+def _plan_in_force(engine: PoolView) -> ActivePlan:
     if engine.made is None:
         raise UnavailableError(
             "there is no plan yet: the node has just started, or its planner failed (ralnode status)"
@@ -130,14 +132,14 @@ def _machines(count: int) -> str:
     return "1 machine" if count == 1 else f"{count:,} machines"
 
 
-def _share(made: Made) -> float:
+def _share(made: ActivePlan) -> float:
     """Return this node's fraction of all space that the plan uses."""
     total = sum(node.room_bytes for node in made.view.nodes)
     mine = sum(node.room_bytes for node in made.view.nodes if node.id == made.view.me)
     return mine / total if total else 0.0
 
 
-async def _explain(node: Node, made: Made, rows: Rows) -> tuple[str, ...]:
+async def _explain(node: Node, made: ActivePlan, rows: Rows) -> tuple[str, ...]:
     """Ask the planner why a block is placed where it is. Call this in a thread: it can take as long as planning."""
     planner, view = made.rule.planner if made.rule else node.planner, made.view
     if not isinstance(planner, ExplainingPlanner) or not len(rows):

@@ -1,4 +1,4 @@
-"""`Pairs`: which files have which blocks, where one block may be in many. Pure."""
+"""`BlockFileMap`: which files have which blocks, where one block may be in many. Pure."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Uses(NamedTuple):
 NO_USES: Final = Uses(NO_KEYS, NO_NUMBERS)
 
 
-class Pairs:
+class BlockFileMap:
     """A multimap in two sorted runs, so that adding a pair copies only the small one. A pair may be there twice."""
 
     def __init__(self) -> None:

@@ -17,7 +17,7 @@ import numpy as np
 
 from ralnode.api import Demand, Keys, Root, Source
 from ralnode.engine.blockmap.block_lists import BlockLists, Leaves
-from ralnode.engine.blockmap.block_owners import Pairs, Uses
+from ralnode.engine.blockmap.block_owners import BlockFileMap, Uses
 from ralnode.engine.blockmap.block_rows import (
     ABSENT,
     CACHED,
@@ -75,7 +75,7 @@ class BlockTable:
         self.is_lent = False
         """A planner has a snapshot, so every shard that is written anew meanwhile is in memory twice."""
         self._shards = Shards()
-        self._shared, self._interior = Pairs(), Pairs()
+        self._shared, self._interior = BlockFileMap(), BlockFileMap()
         self._copies, self._priority = np.zeros(1, np.uint8), np.zeros(1, np.int8)
         self._is_erased = np.zeros(1, bool)
         """These three by the number of a file."""

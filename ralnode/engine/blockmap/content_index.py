@@ -14,19 +14,19 @@ from ralnode.api import (
 )
 from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_table import UNUSED_KEYS_MAX, BlockTable
-from ralnode.engine.blockmap.content_set import Files
-from ralnode.engine.blockmap.dag_indexer import ASKED_FILES_MAX, Listing
-from ralnode.engine.blockmap.interior_nodes import Interiors
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.blockmap.dag_indexer import ASKED_FILES_MAX, DagIndexer
+from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.cluster.membership import Membership
-from ralnode.engine.cluster.record_schedule import Announcing
+from ralnode.engine.cluster.record_schedule import RecordSchedule
 from ralnode.engine.cluster.roster import Roster
 from ralnode.engine.event_log import EventLog
 from ralnode.engine.events import Effect
 from ralnode.engine.health.pool_status import has_left
 from ralnode.engine.options import EngineOptions
-from ralnode.engine.placement.plan_scheduler import Planning
-from ralnode.engine.replication.release import LettingGo
+from ralnode.engine.placement.plan_scheduler import PlanScheduler
+from ralnode.engine.replication.release import ReplicaReleaser
 from ralnode.engine.replication.replicator import Replicator
 
 _SAID_MAX: Final = 5
@@ -48,14 +48,14 @@ class ContentIndex:
     def __init__(
         self,
         options: EngineOptions,
-        files: Files,
+        files: ContentSet,
         table: BlockTable,
         membership: Membership,
-        planning: Planning,
-        letting_go: LettingGo,
-        interiors: Interiors,
-        listing: Listing,
-        announcing: Announcing,
+        planning: PlanScheduler,
+        letting_go: ReplicaReleaser,
+        interiors: InteriorScheduler,
+        listing: DagIndexer,
+        announcing: RecordSchedule,
         marks: dict[NodeId, bytes],
         log: EventLog,
         roster: Roster,

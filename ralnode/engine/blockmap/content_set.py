@@ -27,7 +27,7 @@ _UNPACKED_MAX: Final = 2048
 """Sources that are also kept as objects: those that were used last."""
 
 
-class Taken(NamedTuple):
+class ContentChanges(NamedTuple):
     """What a change of the table means for the blocks. Use the numbers before any other root gets one."""
 
     new: Numbers
@@ -39,7 +39,7 @@ class Taken(NamedTuple):
     """Likewise, since a user has deleted it for good."""
 
 
-class Files:
+class ContentSet:
     def __init__(self) -> None:
         self.roots = Roots()
         """Gives the numbers by which all parts of the engine know contents."""
@@ -81,7 +81,7 @@ class Files:
         """Whether the table of names has contents that have not been told yet."""
         return self.is_loading or self._is_changing
 
-    def take(self, changed: NamesChanged | ContentsChanged) -> Taken:
+    def take(self, changed: NamesChanged | ContentsChanged) -> ContentChanges:
         self.turn += 1
         new, altered, expired, erased = list[int](), list[int](), list[int](), list[int]()
         sources = {source.root: source for source in changed.sources}
@@ -99,7 +99,7 @@ class Files:
             if (gone := self._packed.get(number := self.roots.number_of(root), root)) is not None:
                 self._remove(number, gone)
                 (erased if root in changed.erased else expired).append(number)
-        taken = Taken(*(np.array(each, np.uint32) for each in (new, altered, expired, erased)))
+        taken = ContentChanges(*(np.array(each, np.uint32) for each in (new, altered, expired, erased)))
         self.known.add(taken.new)
         self.known.discard(np.concatenate((taken.expired, taken.erased)))
         self._is_changing = isinstance(changed, ContentsChanged)

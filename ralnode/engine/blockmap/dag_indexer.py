@@ -11,8 +11,8 @@ import numpy as np
 from ralnode.engine.blockmap.block_lists import BlockLists
 from ralnode.engine.blockmap.block_rows import States
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.content_set import Files, Taken
-from ralnode.engine.blockmap.interior_nodes import Interiors
+from ralnode.engine.blockmap.content_set import ContentChanges, ContentSet
+from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
 from ralnode.engine.blockmap.key_sets import within
 from ralnode.engine.blockmap.root_numbers import Numbers, RootSet
 from ralnode.engine.events import HeldListed, ListBlocks, Listed
@@ -21,10 +21,10 @@ ASKED_FILES_MAX: Final = 1000
 """In one request; the next is made while fewer are unanswered."""
 
 
-class Listing:
+class DagIndexer:
     """A file is *waiting* from when it comes, or may have changed here, until the store has answered for it."""
 
-    def __init__(self, files: Files, table: BlockTable, interiors: Interiors) -> None:
+    def __init__(self, files: ContentSet, table: BlockTable, interiors: InteriorScheduler) -> None:
         self.waiting = RootSet(files.roots)
         self.unchecked = RootSet(files.roots)
         """Of these, files that were known before the last start. While there are any, no leaves are fetched or let go of."""
@@ -45,7 +45,7 @@ class Listing:
         """Whether the table has yet to follow the names, apart from files whose interior nodes are missing."""
         return self._files.is_partial or bool(self.waiting) or not self._table.is_swept
 
-    def follow(self, taken: Taken, known: Sequence[Listed]) -> None:
+    def follow(self, taken: ContentChanges, known: Sequence[Listed]) -> None:
         """Take in a change of names. `known`: the blocks of what was added here."""
         self.ask(taken.new)
         self.take(known, is_certain=True)

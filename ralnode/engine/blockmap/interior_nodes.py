@@ -44,7 +44,7 @@ class _Wanted:
     """They came, and the store did not take them."""
 
 
-class Interiors:
+class InteriorScheduler:
     """Which files still lack their interior nodes here."""
 
     def __init__(self, roots: Roots, rng: Random) -> None:

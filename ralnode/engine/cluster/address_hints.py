@@ -15,7 +15,7 @@ the next report of it. Then it is forgotten until it is reported again."""
 _NEVER: Final = float("inf")
 
 
-class Hints:
+class AddressHints:
     """`next_at` is exact after each call; addresses that are being tried do not count for it."""
 
     def __init__(self, in_flight: Container[object]) -> None:

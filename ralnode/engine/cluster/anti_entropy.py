@@ -12,10 +12,10 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ralnode.api import Address, Gossip, GossipOutput, Instant, NodeId, Peer, PeerError, limits
-from ralnode.engine.blockmap.content_set import Files
-from ralnode.engine.cluster.node_records import Catalogue, Merged
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.cluster.node_records import MergeResult, NodeRecords
 from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync, encode_sync
-from ralnode.engine.cluster.sync_scheduler import Rounds
+from ralnode.engine.cluster.sync_scheduler import SyncScheduler
 from ralnode.engine.events import SyncWith
 
 _DELTA_BYTES: Final = 64 * limits.KIB
@@ -25,18 +25,18 @@ _RECORDS_MAX: Final = _DELTA_BYTES // 150 + 1
 
 
 @dataclass(frozen=True, slots=True)
-class News:
+class SyncResult:
     """What one message from a peer brought."""
 
     gossip: Sequence[GossipOutput]
-    merged: Merged
+    merged: MergeResult
     body: SyncBody
 
 
-class Exchange:
+class AntiEntropy:
     """Builds and takes sync bodies; knows who has news, and with whom a second message is under way."""
 
-    def __init__(self, gossip: Gossip, catalogue: Catalogue, files: Files, rounds: Rounds) -> None:
+    def __init__(self, gossip: Gossip, catalogue: NodeRecords, files: ContentSet, rounds: SyncScheduler) -> None:
         self.run = 0
         self._started_at = 0.0
         self._gossip = gossip
@@ -126,7 +126,7 @@ class Exchange:
 
     # --- messages in ------------------------------------------------------------------------------------------------
 
-    def take(self, data: bytes, peer: NodeId, seen_at: Address, now: Instant) -> News:
+    def take(self, data: bytes, peer: NodeId, seen_at: Address, now: Instant) -> SyncResult:
         """Merges everything a message brought. Raises PeerError if it is malformed; then nothing was changed."""
         try:
             body = decode_sync(data, self._catalogue.digest)
@@ -138,4 +138,4 @@ class Exchange:
         merged = self._catalogue.merge(body.records, now)
         if merged.nodes and any(number > self._catalogue.version(node) for node, number in body.digest.items()):
             self.has_more(peer, now, at_once=True)
-        return News(outputs, merged, body)
+        return SyncResult(outputs, merged, body)

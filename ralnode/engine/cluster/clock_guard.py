@@ -17,9 +17,9 @@ from ralnode.api import Instant, NodeId, NodeInfo
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
 from ralnode.api.problems import CLOCK_WRONG, Problem
 from ralnode.api.quantities import format_duration
-from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.membership import Membership
-from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.cluster.node_records import NodeRecords
 from ralnode.engine.cluster.peer_clocks import EARLIEST_MS, STEP_MS, WRONG_MS, ClockFault, PeerClocks, origin_ms
 from ralnode.engine.cluster.sync_messages import SyncBody
 from ralnode.engine.cluster.trusted_time import GAPS_MAX, Ages, Gap, Skew, TrustedTime
@@ -60,7 +60,12 @@ class ClockGuard:
     """The engine calls `start` once, `follow` in every turn and `heard` for every exchange."""
 
     def __init__(
-        self, me: NodeInfo, membership: Membership, catalogue: Catalogue, files: Files, name: Callable[[NodeId], str]
+        self,
+        me: NodeInfo,
+        membership: Membership,
+        catalogue: NodeRecords,
+        files: ContentSet,
+        name: Callable[[NodeId], str],
     ) -> None:
         self._me = me
         self._membership = membership

@@ -25,7 +25,7 @@ class _Runs(NamedTuple):
     since: float
 
 
-class Runs:
+class CloneDetector:
     """Of all nodes that exchange with this one."""
 
     def __init__(self) -> None:

@@ -23,33 +23,33 @@ from ralnode.api import (
     VersionHeard,
 )
 from ralnode.engine import events as ev
-from ralnode.engine.blockmap.content_set import Files
-from ralnode.engine.blockmap.dag_indexer import Listing
-from ralnode.engine.blockmap.interior_nodes import Interiors
-from ralnode.engine.cluster.anti_entropy import Exchange, News
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.blockmap.dag_indexer import DagIndexer
+from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
+from ralnode.engine.cluster.anti_entropy import AntiEntropy, SyncResult
 from ralnode.engine.cluster.clock_guard import DOCUMENT as CLOCK_DOCUMENT
 from ralnode.engine.cluster.clock_guard import ClockGuard
-from ralnode.engine.cluster.clone_detector import Runs
-from ralnode.engine.cluster.exchange_failures import RETRY_SECONDS, Failures
-from ralnode.engine.cluster.fault_boundary import Border
+from ralnode.engine.cluster.clone_detector import CloneDetector
+from ralnode.engine.cluster.exchange_failures import RETRY_SECONDS, FailureStreaks
+from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 from ralnode.engine.cluster.features import TURNED_AWAY
 from ralnode.engine.cluster.local_record import LOOKING_FOR_PEERS, LocalRecord
 from ralnode.engine.cluster.membership import LIVE, Membership
-from ralnode.engine.cluster.node_records import TOO_FAR_AHEAD, Catalogue, Merged
+from ralnode.engine.cluster.node_records import TOO_FAR_AHEAD, MergeResult, NodeRecords
 from ralnode.engine.cluster.reachability import cut_off_nodes
-from ralnode.engine.cluster.record_schedule import Announcing
+from ralnode.engine.cluster.record_schedule import RecordSchedule
 from ralnode.engine.cluster.roster import Roster
 from ralnode.engine.cluster.sync_messages import SyncBody, decode_sync
-from ralnode.engine.cluster.sync_scheduler import Rounds
+from ralnode.engine.cluster.sync_scheduler import SyncScheduler
 from ralnode.engine.event_log import EventLog
 from ralnode.engine.events import Effect
-from ralnode.engine.health.loss_detector import Losses
-from ralnode.engine.placement.eligibility import Placement
-from ralnode.engine.placement.plan_scheduler import Planning
+from ralnode.engine.health.loss_detector import LossDetector
+from ralnode.engine.placement.eligibility import Eligibility
+from ralnode.engine.placement.plan_scheduler import PlanScheduler
 from ralnode.engine.placement.space_offer import has_failed
 from ralnode.engine.replication import have
-from ralnode.engine.replication.fetch_scheduler import Fetcher
-from ralnode.engine.replication.release import LettingGo
+from ralnode.engine.replication.fetch_scheduler import FetchScheduler
+from ralnode.engine.replication.release import ReplicaReleaser
 from ralnode.engine.replication.replicator import Replicator
 
 _MAINTAIN_SECONDS: Final = 3600.0
@@ -63,26 +63,26 @@ CUT_OFF_WARNING: Final = "no other machine can reach it, so the others store its
 class Cluster:
     def __init__(
         self,
-        border: Border,
+        border: PeerFaultBoundary,
         gossip: Gossip,
         rng: Random,
-        catalogue: Catalogue,
-        files: Files,
+        catalogue: NodeRecords,
+        files: ContentSet,
         membership: Membership,
-        placement: Placement,
-        planning: Planning,
-        fetcher: Fetcher,
-        letting_go: LettingGo,
-        interiors: Interiors,
-        listing: Listing,
-        losses: Losses,
-        failed_syncs: Failures,
-        failed_pulls: Failures,
-        rounds: Rounds,
-        exchange: Exchange,
-        announcing: Announcing,
+        placement: Eligibility,
+        planning: PlanScheduler,
+        fetcher: FetchScheduler,
+        letting_go: ReplicaReleaser,
+        interiors: InteriorScheduler,
+        listing: DagIndexer,
+        losses: LossDetector,
+        failed_syncs: FailureStreaks,
+        failed_pulls: FailureStreaks,
+        rounds: SyncScheduler,
+        exchange: AntiEntropy,
+        announcing: RecordSchedule,
         clocks: ClockGuard,
-        runs: Runs,
+        runs: CloneDetector,
         marks: dict[NodeId, bytes],
         documents: dict[bytes, bytes | None],
         log: EventLog,
@@ -241,7 +241,7 @@ class Cluster:
         effects: list[Effect] = []
         try:
             with self._border.around():
-                if have.is_question(event.body):
+                if have.is_request(event.body):
                     return self._answer_have_request(event, now)
                 news = self._exchange.take(event.body, event.peer, event.seen_at, now)
                 effects += self.apply_gossip(news.gossip, now) + self._apply_sync_result(news, event.peer, now)
@@ -284,7 +284,7 @@ class Cluster:
         if self._catalogue.is_outdated(event.peer):
             raise PeerError(TURNED_AWAY)
         try:
-            question = have.decode_question(event.body)
+            question = have.decode_request(event.body)
         except ValueError as error:
             raise PeerError(f"the question about blocks is malformed: {error}") from error
         seen = question.seen or {}
@@ -299,7 +299,7 @@ class Cluster:
             )
         if self._listing.is_checking and question.seen is None:  # it may have more than it knows yet
             answer = replace(answer, is_behind=True)
-        reply = ev.ReplySync(event.request, have.encode_answer(answer))
+        reply = ev.ReplySync(event.request, have.encode_response(answer))
         return [reply, *self._hurry(event.peer, now, is_behind=is_behind)] if question.is_urgent else [reply]
 
     def _hurry(self, peer: NodeId, now: Instant, *, is_behind: bool) -> list[Effect]:
@@ -345,7 +345,7 @@ class Cluster:
         for address in sorted(set(addresses) - set(self._roster.me.addresses)):
             self._rounds.hinted(address, now.seconds)
 
-    def _apply_sync_result(self, news: News, peer: NodeId, now: Instant) -> list[Effect]:
+    def _apply_sync_result(self, news: SyncResult, peer: NodeId, now: Instant) -> list[Effect]:
         self._runs.heard(peer, news.body.run, now.seconds)
         effects = self._records_changed(news.merged, now)
         self._marks[peer] = news.body.names
@@ -402,7 +402,7 @@ class Cluster:
         self.maintain_at = now.seconds + _MAINTAIN_SECONDS
         return self._records_changed(self._catalogue.maintain(now), now)
 
-    def _records_changed(self, merged: Merged, now: Instant) -> list[Effect]:
+    def _records_changed(self, merged: MergeResult, now: Instant) -> list[Effect]:
         self._documents.update(merged.documents)
         self._replicator.is_due |= bool(merged.nodes)
         if merged.own_came_back and now.seconds >= self._stale_record_logged_at + _COPY_SILENT_SECONDS:
@@ -459,7 +459,7 @@ class Cluster:
         self._log.add(
             now, "info", f"the pool now uses the feature {event.feature!r}: older releases can no longer join"
         )
-        return self._records_changed(Merged(self._catalogue.activate(event.feature, now), own_changed=True), now)
+        return self._records_changed(MergeResult(self._catalogue.activate(event.feature, now), own_changed=True), now)
 
     def stopping(self, event: ev.Stopping, now: Instant) -> list[Effect]:
         self._documents[CLOCK_DOCUMENT] = self._clocks.document(now)

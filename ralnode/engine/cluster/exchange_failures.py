@@ -18,7 +18,7 @@ class _Streak(NamedTuple):
     reason: str
 
 
-class Failures:
+class FailureStreaks:
     def __init__(self) -> None:
         self._streaks: dict[NodeId, _Streak] = {}
 

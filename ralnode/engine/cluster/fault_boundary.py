@@ -18,7 +18,7 @@ UNFORESEEN: Final = "unforeseen"
 """Something of ours failed over it. The peer is refused all the same; the check asks for none of these."""
 
 
-class Border:
+class PeerFaultBoundary:
     """One for a whole node. `counts` goes to /metrics."""
 
     def __init__(self) -> None:

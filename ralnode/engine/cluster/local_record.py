@@ -16,24 +16,24 @@ from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_index import ContentIndex
-from ralnode.engine.blockmap.dag_indexer import Listing
-from ralnode.engine.blockmap.interior_nodes import Interiors
-from ralnode.engine.cluster.exchange_failures import Failures
+from ralnode.engine.blockmap.dag_indexer import DagIndexer
+from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
+from ralnode.engine.cluster.exchange_failures import FailureStreaks
 from ralnode.engine.cluster.membership import LIVE, Membership
-from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.cluster.node_records import NodeRecords
 from ralnode.engine.cluster.problem_records import bounded, merge
-from ralnode.engine.cluster.record_schedule import Announcing, told_free_bytes
+from ralnode.engine.cluster.record_schedule import RecordSchedule, published_free_bytes
 from ralnode.engine.cluster.roster import Roster
 from ralnode.engine.cluster.signed_records import UNREACHABLE_MAX
 from ralnode.engine.events import Effect
 from ralnode.engine.health.headline import listed
-from ralnode.engine.health.loss_detector import Losses
+from ralnode.engine.health.loss_detector import LossDetector
 from ralnode.engine.health.pool_status import CHECKING_FILES, DRAINED
-from ralnode.engine.health.replica_reports import DISK_FULL, FULL, Copies, Reports
-from ralnode.engine.placement.plan_scheduler import Planning
-from ralnode.engine.placement.space_offer import Room
-from ralnode.engine.replication.fetch_scheduler import Fetcher
-from ralnode.engine.replication.release import LettingGo
+from ralnode.engine.health.replica_reports import DISK_FULL, FULL, ReplicaReports, ReplicaSummary
+from ralnode.engine.placement.plan_scheduler import PlanScheduler
+from ralnode.engine.placement.space_offer import SpaceOffer
+from ralnode.engine.replication.fetch_scheduler import FetchScheduler
+from ralnode.engine.replication.release import ReplicaReleaser
 from ralnode.engine.replication.replicator import Replicator
 
 LOOKING_FOR_PEERS: Final = "looking for others"
@@ -42,20 +42,20 @@ LOOKING_FOR_PEERS: Final = "looking for others"
 class LocalRecord:
     def __init__(
         self,
-        catalogue: Catalogue,
+        catalogue: NodeRecords,
         table: BlockTable,
         membership: Membership,
-        planning: Planning,
-        fetcher: Fetcher,
-        letting_go: LettingGo,
-        reports: Reports,
-        room: Room,
-        interiors: Interiors,
-        listing: Listing,
-        losses: Losses,
-        failed_syncs: Failures,
-        failed_pulls: Failures,
-        announcing: Announcing,
+        planning: PlanScheduler,
+        fetcher: FetchScheduler,
+        letting_go: ReplicaReleaser,
+        reports: ReplicaReports,
+        room: SpaceOffer,
+        interiors: InteriorScheduler,
+        listing: DagIndexer,
+        losses: LossDetector,
+        failed_syncs: FailureStreaks,
+        failed_pulls: FailureStreaks,
+        announcing: RecordSchedule,
         documents: dict[bytes, bytes | None],
         roster: Roster,
         replicator: Replicator,
@@ -101,7 +101,7 @@ class LocalRecord:
             activity=self._activity(),
             unreachable=self.unreachable(),
             disk_total_bytes=self._replicator.usage.disk_total_bytes,
-            disk_free_bytes=told_free_bytes(self._roster.me, self._replicator.usage),
+            disk_free_bytes=published_free_bytes(self._roster.me, self._replicator.usage),
         )
 
     def _activity(self) -> str:
@@ -141,7 +141,7 @@ class LocalRecord:
         if stuck := [each for each in self._failed_pulls.lasting().items() if each[0] not in unreachable]:
             yield Problem(NAMES_STUCK, len(stuck), f"{self._roster.name(stuck[0][0])}: {stuck[0][1]}")
 
-    def copies(self) -> Copies:
+    def copies(self) -> ReplicaSummary:
         """Whether every block has its copies, as far as the nodes have told."""
         infos = {info.id: info for info in (*self._roster.nodes(), self._describe())}
         return self._reports.read(self._planning.holders, infos, self._planning.digest)

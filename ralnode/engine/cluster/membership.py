@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ralnode.api import Address, Instant, Liveness, Member, NodeId, NodeInfo, Peer
-from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.cluster.node_records import NodeRecords
 
 LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 
@@ -14,7 +14,7 @@ LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 class Membership:
     """Follows `MemberChanged`; nodes known only from the catalogue count as dead until heard of."""
 
-    def __init__(self, me: NodeId, catalogue: Catalogue) -> None:
+    def __init__(self, me: NodeId, catalogue: NodeRecords) -> None:
         self.me = me
         self._catalogue = catalogue
         self._members: dict[NodeId, Member] = {}

@@ -45,7 +45,7 @@ class Refusal(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Merged:
+class MergeResult:
     """What has changed."""
 
     documents: Documents
@@ -60,7 +60,7 @@ class Merged:
     """Where such a record says that this node listens."""
 
 
-class Catalogue:
+class NodeRecords:
     """One node's copy of all records, and the writer of its own."""
 
     def __init__(self, me: NodeId, identity: Identity, supported: frozenset[str] = SUPPORTED) -> None:
@@ -141,21 +141,21 @@ class Catalogue:
         said = (signed.record.sharing for node in nodes if (signed := self._records[node]).record is not None)
         return max((sharing for sharing in said if sharing.clock <= self._clock.last), default=NOTHING_SAID)
 
-    def maintain(self, now: Instant) -> Merged:
+    def maintain(self, now: Instant) -> MergeResult:
         """To be called now and then, only while this machine's clock is known to be right: dates the own record again that a wrong
         clock had put into the future, where no peer takes it."""
         own = self._own
         if self.is_ahead(now):
             self._clock.last = clock_at(now.unix_ms)
         if own is None or not is_too_far_ahead(own.clock, now.unix_ms):
-            return Merged({})
+            return MergeResult({})
         clock = self._clock.tick(now.unix_ms)
         forgotten = tuple((node, min(clock, when)) for node, when in own.forgotten)
         self._forgotten.clear()
         documents = self._write(replace(own, clock=clock, forgotten=forgotten), now)
         for signed in self._records.values():
             self._note_forgotten(signed)
-        return Merged(documents, own_changed=True)
+        return MergeResult(documents, own_changed=True)
 
     @property
     def _own(self) -> Record | None:
@@ -195,7 +195,7 @@ class Catalogue:
             byte_limit -= len(signed.envelope)
         return tuple(envelopes)
 
-    def merge(self, envelopes: Sequence[bytes], now: Instant) -> Merged:
+    def merge(self, envelopes: Sequence[bytes], now: Instant) -> MergeResult:
         """Takes in a peer's records, in any order and any number of times. What is refused is named; it stops nothing else."""
         documents: Documents = {}
         nodes, refused, own = set[NodeId](), list[Refusal](), None
@@ -214,14 +214,14 @@ class Catalogue:
             documents[RECORD + signed.author] = signed.envelope
             nodes.add(signed.author)
             refused += [Refusal(signed.author, signed.flaw)] if signed.flaw else []
-        merged = Merged(documents, frozenset(nodes), tuple(refused))
+        merged = MergeResult(documents, frozenset(nodes), tuple(refused))
         said = self._own
         is_news = said is not None and (self._latest_sharing(nodes) > said.sharing or said.features != self.features)
         if own is None and not is_news and not (nodes and self.is_forgotten(self._me)):
             return merged
         return self._speak_again(own, merged, now)
 
-    def _speak_again(self, former: Signed | None, merged: Merged, now: Instant) -> Merged:
+    def _speak_again(self, former: Signed | None, merged: MergeResult, now: Instant) -> MergeResult:
         """Others know a later record of this node, or have forgotten it: the next one is later than that. Or they know a later
         `Sharing` or an active feature: it is passed on, so that it outlives the node where it was said."""
         before = former.record if former else None

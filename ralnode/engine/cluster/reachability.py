@@ -11,10 +11,10 @@ from collections.abc import Collection
 
 from ralnode.api import NodeId, NodeInfo
 from ralnode.engine.cluster.features import CUT_OFF_NODES
-from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.cluster.node_records import NodeRecords
 
 
-def cut_off_nodes(me: NodeInfo, live: Collection[NodeId], catalogue: Catalogue) -> frozenset[NodeId]:
+def cut_off_nodes(me: NodeInfo, live: Collection[NodeId], catalogue: NodeRecords) -> frozenset[NodeId]:
     """Return the live nodes, this one included, that all other live members report as unreachable.
 
     The answer is empty while a live member does not support the rule, because that member would make another plan.

@@ -20,7 +20,7 @@ _PATIENT_FROM_NODES: Final = 50
 """All nodes ask for each news: with more nodes than this, each announces news less often."""
 
 
-class Announcing:
+class RecordSchedule:
     """Two timers: the record at most every few seconds, news of versions at most every second, more rarely in a large
     cluster. A delay that is asked for is kept."""
 
@@ -66,10 +66,10 @@ class Announcing:
         moved = abs(usage.used_bytes - told.used_bytes)
         fine = max(_USED_STEP_BYTES_MIN, told.used_bytes // 8)
         step = min(_USED_HYSTERESIS_BYTES, usage.capacity_bytes // 64, fine)
-        return moved > step or told_free_bytes(told, usage) != told.disk_free_bytes
+        return moved > step or published_free_bytes(told, usage) != told.disk_free_bytes
 
 
-def told_free_bytes(told: NodeInfo, usage: Usage) -> int:
+def published_free_bytes(told: NodeInfo, usage: Usage) -> int:
     """What the record says of the disk's free bytes: as before until they have moved by a step."""
     moved = abs(usage.disk_free_bytes - told.disk_free_bytes)
     fine = max(_USED_HYSTERESIS_BYTES, usage.disk_free_bytes // _FREE_STEPS)

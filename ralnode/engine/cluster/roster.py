@@ -10,13 +10,13 @@ from ralnode.api import (
 )
 from ralnode.engine.cluster.hosts import Machines
 from ralnode.engine.cluster.membership import Membership
-from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.cluster.node_records import NodeRecords
 from ralnode.engine.health.pool_status import has_left
 from ralnode.engine.options import EngineOptions
 
 
 class Roster:
-    def __init__(self, me: NodeInfo, options: EngineOptions, catalogue: Catalogue, membership: Membership) -> None:
+    def __init__(self, me: NodeInfo, options: EngineOptions, catalogue: NodeRecords, membership: Membership) -> None:
         self._options = options
         self._catalogue = catalogue
         self._membership = membership

@@ -14,7 +14,7 @@ from random import Random
 from typing import Final, Protocol, TypeAlias, TypeVar
 
 from ralnode.api import Address, NodeId, Peer
-from ralnode.engine.cluster.address_hints import Hints
+from ralnode.engine.cluster.address_hints import AddressHints
 
 Key: TypeAlias = NodeId | Address
 T = TypeVar("T")
@@ -33,7 +33,7 @@ _REJOIN_AT_ONCE: Final = (2, 6)
 _NEVER: Final = float("inf")
 
 
-class Roster(Protocol):
+class PeerDirectory(Protocol):
     """Who is there."""
 
     def live_others(self) -> Sequence[NodeId]: ...
@@ -55,10 +55,10 @@ class RoundOptions:
     rejoin_interval_seconds: float = 30.0
 
 
-class Rounds:
+class SyncScheduler:
     """`due` says with whom to begin an exchange now; report `answered` or `failed` for each."""
 
-    def __init__(self, me: NodeId, roster: Roster, options: RoundOptions, rng: Random) -> None:
+    def __init__(self, me: NodeId, roster: PeerDirectory, options: RoundOptions, rng: Random) -> None:
         self.me = me
         self._roster = roster
         self._options = options
@@ -68,7 +68,7 @@ class Rounds:
         self._queue: list[tuple[float, NodeId]] = []
         """The same as a heap; entries that are not in `_soon` any more are skipped, those under way come back later."""
         self._in_flight: set[Key] = set()
-        self._hints = Hints(self._in_flight)
+        self._hints = AddressHints(self._in_flight)
         self._last: dict[NodeId, float] = {}
         self._records_at = 0.0
         self._round_at = _NEVER

@@ -13,7 +13,7 @@ import numpy as np
 
 from ralnode.api import Keys, NodeId, Peer, limits
 from ralnode.engine.blockmap.key_sets import NO_KEYS
-from ralnode.engine.replication.have import Answer, Question
+from ralnode.engine.replication.have import HaveRequest, HaveResponse
 
 _NEVER: Final = float("inf")
 _GAP_SECONDS: Final = 0.5
@@ -41,10 +41,10 @@ class _Run:
     """What that peer is still to be asked about, ascending. None between two parts."""
     lacking: list[Keys] = field(default_factory=list)
     """What it has said that it lacks."""
-    question: Question | None = None
+    question: HaveRequest | None = None
 
 
-class Survey:
+class BlockCensus:
     def __init__(self) -> None:
         self.lost: Keys = NO_KEYS
         """Ascending; replaced, never changed."""
@@ -72,7 +72,7 @@ class Survey:
             self.lost, self._run, self._rested_at = NO_KEYS, None, 0.0
             self.again(now_seconds, may_be_worse=True)
 
-    def answered(self, question: Question, answer: Answer | None, now_seconds: float) -> None:
+    def answered(self, question: HaveRequest, answer: HaveResponse | None, now_seconds: float) -> None:
         """Take a peer's answer. One that gives none can send nothing either; one that is still starting is waited for."""
         run = self._run
         if run is None or run.open is None or question is not run.question:
@@ -89,7 +89,7 @@ class Survey:
 
     def schedule(
         self, suspects: Callable[[], Iterator[tuple[Keys, bool]]], live: Sequence[Peer], now_seconds: float
-    ) -> list[tuple[Peer, Question]]:
+    ) -> list[tuple[Peer, HaveRequest]]:
         """Return the next question. `suspects` gives the blocks to look for, as `BlockTable.keys_where` does."""
         if self._run is None and now_seconds >= self._due_at:
             self._run, self._due_at = _Run(now_seconds, suspects()), _NEVER
@@ -102,7 +102,7 @@ class Survey:
             run.open, run.is_last = next(run.parts)
         while run.peers and (len(run.open) or run.lacking):
             if len(run.open) and any(peer.id == run.peers[-1].id for peer in live):
-                run.question, run.open = Question(run.open[: limits.KEYS_MAX]), run.open[limits.KEYS_MAX :]
+                run.question, run.open = HaveRequest(run.open[: limits.KEYS_MAX]), run.open[limits.KEYS_MAX :]
                 return [(run.peers[-1], run.question)]
             run.open, run.lacking = np.concatenate([*run.lacking, run.open]), []
             run.peers.pop()

@@ -12,7 +12,7 @@ from ralnode.engine.health.unreadable_contents import Damage
 
 
 @dataclass(frozen=True, slots=True)
-class Outlook:
+class HeadlineInputs:
     """What the sentence is made from. Machines are given by name."""
 
     health: Health
@@ -47,7 +47,7 @@ class Outlook:
     has_trash: bool = False
 
 
-def sentence(outlook: Outlook, awaited: Sequence[str] = (), unanswered: Sequence[str] = ()) -> str:
+def sentence(outlook: HeadlineInputs, awaited: Sequence[str] = (), unanswered: Sequence[str] = ()) -> str:
     """`awaited`: it is not known yet what these machines have; `unanswered`: they have copies, and do not answer at the moment."""
     entries, health = outlook.entries, outlook.health
     if not entries and outlook.has_trash:
@@ -84,7 +84,7 @@ def _where(kinds: Set[int], *, is_one_host: bool) -> str:
     return f"on {_machines(max(kinds))}" if len(kinds) == 1 else "on as many machines as you chose"
 
 
-def _unreadable(outlook: Outlook) -> str:
+def _unreadable(outlook: HeadlineInputs) -> str:
     damage, count = outlook.damage, outlook.unreadable_count
     what = (
         f"{'' if outlook.is_count_exact else 'At least '}{count:,} {'file' if count == 1 else 'files'} cannot be opened"
@@ -100,7 +100,7 @@ def _unreadable(outlook: Outlook) -> str:
     return f"{told} See `ralnode ls --damaged`."
 
 
-def _no_room(outlook: Outlook) -> str:
+def _no_room(outlook: HeadlineInputs) -> str:
     if outlook.is_crowded:
         return "The planner puts copies of some blocks on disks of one machine. Use one that reads `PlanNode.host`."
     lack = f"There is no room for {format_size(outlook.unplaced_bytes)} of further copies"
@@ -111,7 +111,7 @@ def _no_room(outlook: Outlook) -> str:
     return f"{lack}. Add a machine, raise a capacity (`ralnode capacity`) or remove files (`ralnode rm`)."
 
 
-def _too_few(outlook: Outlook, concerned: Sequence[EntryStatus]) -> str:
+def _too_few(outlook: HeadlineInputs, concerned: Sequence[EntryStatus]) -> str:
     """Nothing can be copied until another machine is on."""
     count, copies = outlook.machine_count, max(entry.most_copies for entry in concerned)
     switch_on = f"Switch on {listed(outlook.offline, 'or')}, or add a machine." if outlook.offline else ""
@@ -136,7 +136,7 @@ def _checking(checking: Activity | None, awaited: Sequence[str], unanswered: Seq
     return f"Waiting to hear from {listed(awaited, 'and')} which files {have}."
 
 
-def _copying(outlook: Outlook, what: str, copies: int) -> str:
+def _copying(outlook: HeadlineInputs, what: str, copies: int) -> str:
     amount = _amount(outlook)
     if outlook.away:
         away = f"{listed(outlook.away, 'and')} went offline"
@@ -159,12 +159,12 @@ def _copying(outlook: Outlook, what: str, copies: int) -> str:
     return f"Copying {what} to {f'a second {kind}' if copies == 2 else f'other {kind}s'}{amount}"
 
 
-def _amount(outlook: Outlook) -> str:
+def _amount(outlook: HeadlineInputs) -> str:
     left = f", about {format_duration(max(1, outlook.seconds_left))} left" if outlook.seconds_left is not None else ""
     return f": {format_size(outlook.missing_bytes)} to copy{left}." if outlook.missing_bytes else "."
 
 
-def _way(outlook: Outlook) -> str:
+def _way(outlook: HeadlineInputs) -> str:
     start = f" from {listed(outlook.leaving, 'and')}" if outlook.leaving else ""
     return start + (f" to {listed(outlook.taking, 'and')}" if outlook.taking else " to other machines")
 

@@ -8,14 +8,16 @@ from typing import Final
 from ralnode.api import Health, NodeInfo
 from ralnode.engine.cluster.hosts import Machines
 from ralnode.engine.health.headline import listed
-from ralnode.engine.health.replica_reports import Copies
+from ralnode.engine.health.replica_reports import ReplicaSummary
 
 DISAGREEING_SECONDS: Final = 10.0
 """Plans differ for a second or two after every change."""
 _GREEN: Final = (Health.HEALTHY, Health.FULL, Health.MOVING)
 
 
-def doubt(health: Health, me: NodeInfo, planned: Sequence[NodeInfo], copies: Copies, disagreeing_seconds: float) -> str:
+def find_caveat(
+    health: Health, me: NodeInfo, planned: Sequence[NodeInfo], copies: ReplicaSummary, disagreeing_seconds: float
+) -> str:
     """Return why `health` cannot be trusted, or "". `planned`: the live nodes of the plan."""
     if health not in (*_GREEN, Health.UNCOPIED, Health.CHECKING):
         return ""

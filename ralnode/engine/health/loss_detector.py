@@ -9,30 +9,30 @@ import numpy as np
 from ralnode.api import Instant, Keys, NodeId, NodeInfo, Peer
 from ralnode.engine.blockmap.block_rows import ABSENT, COPY, Rows
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.content_set import Files
-from ralnode.engine.blockmap.interior_nodes import Interiors
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
 from ralnode.engine.blockmap.key_sets import NO_KEYS, Flags, extended, within
 from ralnode.engine.cluster.membership import Membership
-from ralnode.engine.cluster.node_records import Catalogue
-from ralnode.engine.health.block_census import Survey
+from ralnode.engine.cluster.node_records import NodeRecords
+from ralnode.engine.health.block_census import BlockCensus
 from ralnode.engine.health.unreadable_contents import Damaged, LastShares
-from ralnode.engine.placement.plan_scheduler import Planning
-from ralnode.engine.replication.have import Question
+from ralnode.engine.placement.plan_scheduler import PlanScheduler
+from ralnode.engine.replication.have import HaveRequest
 
 
-class Losses:
+class LossDetector:
     """Asks nobody while the plan names a live node for every block and no node searches in vain."""
 
     def __init__(
         self,
         table: BlockTable,
-        files: Files,
-        planning: Planning,
+        files: ContentSet,
+        planning: PlanScheduler,
         membership: Membership,
-        catalogue: Catalogue,
-        interiors: Interiors,
+        catalogue: NodeRecords,
+        interiors: InteriorScheduler,
     ) -> None:
-        self.survey = Survey()
+        self.survey = BlockCensus()
         self._table = table
         self._files = files
         self._planning = planning
@@ -83,7 +83,7 @@ class Losses:
         elif self.survey.is_exact:
             self._shares.keep_only(())
 
-    def schedule(self, now: Instant) -> list[tuple[Peer, Question]]:
+    def schedule(self, now: Instant) -> list[tuple[Peer, HaveRequest]]:
         return self.survey.schedule(self._suspects, self._membership.live_peers(), now.seconds)
 
     def damaged(self, is_member: Callable[[NodeInfo], bool]) -> Damaged:

@@ -1,6 +1,6 @@
 """From the engine's facts to the status that people read: nodes, files, and how safe they are; its sentence is in headline.py.
 
-The engine hands in `Facts`; nothing here decides anything. What is known of copies comes from the nodes' reports (replica_reports.py) and
+The engine hands in `HealthInputs`; nothing here decides anything. What is known of copies comes from the nodes' reports (replica_reports.py) and
 from the plan, which says who has what.
 """
 
@@ -29,13 +29,13 @@ from ralnode.api import (
 )
 from ralnode.api.problems import RUNNING_KINDS, Problem
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.blockmap.root_numbers import Numbers
 from ralnode.engine.cluster.hosts import Machines
 from ralnode.engine.cluster.membership import LIVE
-from ralnode.engine.health.headline import Outlook, listed, sentence
-from ralnode.engine.health.health_caveats import doubt
-from ralnode.engine.health.replica_reports import DISK_FULL, Copies
+from ralnode.engine.health.headline import HeadlineInputs, listed, sentence
+from ralnode.engine.health.health_caveats import find_caveat
+from ralnode.engine.health.replica_reports import DISK_FULL, ReplicaSummary
 from ralnode.engine.health.unreadable_contents import TRACED_BLOCKS_MAX, Damaged
 from ralnode.engine.placement.space_offer import storable_bytes
 
@@ -49,7 +49,7 @@ DRAINED: Final = "drained"
 
 
 @dataclass(frozen=True, slots=True)
-class NodeFacts:
+class NodeInputs:
     info: NodeInfo
     liveness: Liveness
     last_seen_seconds: float
@@ -59,20 +59,20 @@ class NodeFacts:
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
+class HealthInputs:
     """What a status is made from, at one instant."""
 
     me: NodeId
     group: str
     version: str
     now: Instant
-    nodes: Sequence[NodeFacts]
+    nodes: Sequence[NodeInputs]
     unlisted: Set[str]
     """Files and folders of which it is not known yet of which blocks they are made."""
     holders: Sequence[NodeId]
     """The nodes of the plan in force; empty while there is none."""
     digest: bytes
-    copies: Copies
+    copies: ReplicaSummary
     usage: Usage
     events: Sequence[EventLine]
     node_text: Callable[[NodeId], str]
@@ -98,7 +98,7 @@ class Facts:
 
 
 @dataclass(frozen=True, slots=True)
-class _Away:
+class _OfflineImpact:
     """What planned machines that are off mean for the files."""
 
     nodes: tuple[NodeInfo, ...] = ()
@@ -113,7 +113,7 @@ class _Unreadable:
 
 
 @dataclass(frozen=True, slots=True)
-class _Lacking:
+class _Shortfall:
     """What the nodes report to lack, and how certain that is."""
 
     missing: Set[str]
@@ -127,10 +127,10 @@ class _Lacking:
     """A node that lacks blocks has restarted since all was well."""
 
 
-class StatusMaker:
+class HealthAssessor:
     """Makes a ClusterStatus. Remembers which files have had all their copies: what lacks some now has lost them."""
 
-    def __init__(self, table: BlockTable, files: Files) -> None:
+    def __init__(self, table: BlockTable, files: ContentSet) -> None:
         self._table = table
         self._files = files
         self._whole_turn = 0
@@ -143,11 +143,11 @@ class StatusMaker:
         """On how many machines they were."""
         self._whole_starts: Mapping[NodeId, int] = {}
         """When they had started. One that has restarted since may have come back without its copies."""
-        self._away: tuple[object, _Away] = (None, _Away())
+        self._away: tuple[object, _OfflineImpact] = (None, _OfflineImpact())
         self._damaged: tuple[Damaged, _Unreadable] | None = None
         self._lacks_room_since: float | None = None
 
-    def make(self, facts: Facts) -> ClusterStatus:
+    def make(self, facts: HealthInputs) -> ClusterStatus:
         planned = [node.info for node in facts.nodes if node.info.id in facts.holders and node.liveness in LIVE]
         if facts.machines.count(self._whole_holders) < self._whole_machine_count:  # what was whole counted disks
             self._whole_holders, self._whole_machine_count = (), 0
@@ -171,7 +171,7 @@ class StatusMaker:
             info.report.missing_count and self._whole_starts.get(info.id, info.started_unix_ms) != info.started_unix_ms
             for info in planned
         )
-        lacking = _Lacking(missing, unreadable.entries, is_unsure, is_lossy, is_after_restart)
+        lacking = _Shortfall(missing, unreadable.entries, is_unsure, is_lossy, is_after_restart)
         entries = tuple(
             self._entry(facts, entry, self._health(facts, away, entry, lacking))
             for _, entry in sorted(self._files.entries.items())
@@ -189,7 +189,7 @@ class StatusMaker:
         outlook = replace(outlook, unreadable_count=unreadable.file_count, has_trash=self._files.trash_bytes > 0)
         told = sentence(outlook, awaited=awaited, unanswered=unanswered)
         me = next(node.info for node in facts.nodes if node.info.id == facts.me)
-        if not facts.checking and (why := doubt(health, me, planned, facts.copies, facts.disagreeing_seconds)):
+        if not facts.checking and (why := find_caveat(health, me, planned, facts.copies, facts.disagreeing_seconds)):
             health, told = Health.CHECKING, why
             entries = tuple(replace(entry, health=health) for entry in entries)
         if facts.names_from:
@@ -222,7 +222,7 @@ class StatusMaker:
             is_unreadable_count_exact=facts.is_damage_exact and not (facts.is_settling and unreadable.file_count),
         )
 
-    def _entry(self, facts: Facts, entry: Entry, health: Health) -> EntryStatus:
+    def _entry(self, facts: HealthInputs, entry: Entry, health: Health) -> EntryStatus:
         return EntryStatus(
             name=entry.name,
             size_bytes=entry.size_bytes,
@@ -235,7 +235,7 @@ class StatusMaker:
             other_copies=entry.other_copies,
         )
 
-    def _health(self, facts: Facts, away: _Away, entry: Entry, lacking: _Lacking) -> Health:
+    def _health(self, facts: HealthInputs, away: _OfflineImpact, entry: Entry, lacking: _Shortfall) -> Health:
         name, copies, wanted = entry.name, facts.copies, max((entry.copies, *entry.other_copies))
         was_whole = self._files.changed_at(name) <= self._whole_turn and wanted <= self._whole_machine_count
         if name in lacking.nowhere:
@@ -263,7 +263,7 @@ class StatusMaker:
             return Health.REPAIRING if lacking.is_lossy else Health.MOVING
         return Health.TOO_FEW_MACHINES if wanted > facts.machines.count(facts.holders) else Health.HEALTHY
 
-    def _has_lost_nodes(self, facts: Facts) -> bool:
+    def _has_lost_nodes(self, facts: HealthInputs) -> bool:
         """Whether nodes that had copies when all was well are dead now, or were forgotten."""
         if facts.copies.is_whole:
             return False
@@ -272,24 +272,24 @@ class StatusMaker:
 
     # --- machines that are off --------------------------------------------------------------------------------------
 
-    def _look_at_absent(self, facts: Facts) -> _Away:
+    def _look_at_absent(self, facts: HealthInputs) -> _OfflineImpact:
         """Worked out again when another machine is off, or another plan in force."""
         infos = {node.info.id: node for node in facts.nodes}
         off = tuple(infos[node].info for node in facts.holders if node in infos and infos[node].liveness not in LIVE)
         stamp = (tuple(info.id for info in off), facts.digest, len(self._table))
         if self._away[0] != stamp:
-            self._away = (stamp, self._away_of(facts, off) if off else _Away())
+            self._away = (stamp, self._away_of(facts, off) if off else _OfflineImpact())
         return self._away[1]
 
-    def _away_of(self, facts: Facts, off: tuple[NodeInfo, ...]) -> _Away:
+    def _away_of(self, facts: HealthInputs, off: tuple[NodeInfo, ...]) -> _OfflineImpact:
         places = [facts.holders.index(info.id) for info in off]
         parts = self._table.parts()
         if not parts[0].owners or len(self._table) > TRACED_BLOCKS_MAX:  # it is not known who has what
-            return _Away(off, self._files.entries.keys())
+            return _OfflineImpact(off, self._files.entries.keys())
         thinned = self._table.files_with(rows[rows.count_owners(places) > 0] for rows in parts)
-        return _Away(off, self._files.entries_at(thinned))
+        return _OfflineImpact(off, self._files.entries_at(thinned))
 
-    def _unreadable(self, facts: Facts) -> _Unreadable:
+    def _unreadable(self, facts: HealthInputs) -> _Unreadable:
         """Until the survey has ended, the few files that reports name count too."""
         if self._damaged is None or self._damaged[0] is not facts.damaged:
             self._damaged = (facts.damaged, self._count(facts.damaged.numbers))
@@ -305,13 +305,18 @@ class StatusMaker:
         return _Unreadable(self._files.entries_at(numbers), self._files.file_count_at(numbers))
 
     def _outlook(
-        self, facts: Facts, away: _Away, health: Health, entries: Sequence[EntryStatus], seconds_left: float | None
-    ) -> Outlook:
+        self,
+        facts: HealthInputs,
+        away: _OfflineImpact,
+        health: Health,
+        entries: Sequence[EntryStatus],
+        seconds_left: float | None,
+    ) -> HeadlineInputs:
         staying = [node for node in facts.nodes if node.liveness in LIVE and node.info.id in facts.holders]
         gone = [node.info for node in facts.nodes if node.liveness is Liveness.DEAD]
         repairs = [node.repair_in_seconds or 0.0 for node in facts.nodes if node.info in away.nodes]
         leaving = [node.info for node in facts.nodes if node.info.draining and node.liveness in LIVE]
-        return Outlook(
+        return HeadlineInputs(
             health=health,
             entries=entries,
             missing_bytes=facts.copies.missing_bytes,
@@ -332,7 +337,7 @@ class StatusMaker:
             is_crowded=facts.copies.is_crowded,
         )
 
-    def _node(self, facts: Facts, node: NodeFacts, address: str) -> NodeStatus:
+    def _node(self, facts: HealthInputs, node: NodeInputs, address: str) -> NodeStatus:
         info, is_me, report = node.info, node.info.id == facts.me, node.info.report
         rates = facts.rates.get(info.id, (0.0, 0.0))
         return NodeStatus(
@@ -375,7 +380,7 @@ def has_left(info: NodeInfo, liveness: Liveness) -> bool:
     return liveness is Liveness.LEFT or (liveness is Liveness.DEAD and info.activity == DRAINED)
 
 
-def _problems(node: NodeFacts) -> tuple[Problem, ...]:
+def _problems(node: NodeInputs) -> tuple[Problem, ...]:
     if has_left(node.info, node.liveness):
         return ()
     return tuple(each for each in node.info.problems if node.liveness in LIVE or each.kind not in RUNNING_KINDS)
@@ -390,14 +395,14 @@ def shown_addresses(infos: Sequence[NodeInfo]) -> dict[NodeId, str]:
     }
 
 
-def _awaited(facts: Facts) -> list[str]:
+def _awaited(facts: HealthInputs) -> list[str]:
     """Planned machines that are there, and have not said yet what they lack."""
     infos = {node.info.id: node for node in facts.nodes}
     silent = [infos[node] for node in facts.copies.disagreeing if node in infos]
     return [node.info.name for node in silent if node.liveness in LIVE and not node.info.report.digest]
 
 
-def _overall(entries: Sequence[EntryStatus], facts: Facts) -> Health:
+def _overall(entries: Sequence[EntryStatus], facts: HealthInputs) -> Health:
     worst = max((entry.health for entry in entries), key=list(Health).index, default=Health.HEALTHY)
     if worst is not Health.HEALTHY:
         return worst
@@ -406,7 +411,7 @@ def _overall(entries: Sequence[EntryStatus], facts: Facts) -> Health:
     return Health.FULL if is_full else Health.HEALTHY
 
 
-def _storable(facts: Facts, nodes: Sequence[NodeStatus]) -> int:
+def _storable(facts: HealthInputs, nodes: Sequence[NodeStatus]) -> int:
     """Return how much more content fits. Copies without a place have the first claim on the free room."""
     free = {
         node.info.id: max(0, min(shown.free_bytes, node.info.room_bytes - node.info.report.planned_bytes))

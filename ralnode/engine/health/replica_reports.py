@@ -28,7 +28,7 @@ FILES_MAX: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
-class Copies:
+class ReplicaSummary:
     """What the reports come to, as this node reckons it."""
 
     disagreeing: tuple[NodeId, ...] = ()
@@ -60,7 +60,7 @@ def _none(numbers: Numbers) -> Flags:
     return np.zeros(len(numbers), bool)
 
 
-class Reports:
+class ReplicaReports:
     """Makes this node's report, and reads everybody's."""
 
     def __init__(self, table: BlockTable, are_trash: Callable[[Numbers], Flags] = _none) -> None:
@@ -95,7 +95,7 @@ class Reports:
             nowhere_files=nowhere_files,
         )
 
-    def read(self, planned: Iterable[NodeId], infos: Mapping[NodeId, NodeInfo], digest: bytes) -> Copies:
+    def read(self, planned: Iterable[NodeId], infos: Mapping[NodeId, NodeInfo], digest: bytes) -> ReplicaSummary:
         """`planned`: the nodes of the plan in force here, and `digest` what it was made from."""
         planned = list(planned)
         reports = {node: infos[node].report for node in planned if node in infos}
@@ -118,7 +118,7 @@ class Reports:
         for report in reports.values():
             nowhere.update(report.missing_files[: report.nowhere_files])
         missing_bytes = sum(report.missing_bytes for report in waiting)
-        return Copies(
+        return ReplicaSummary(
             disagreeing=disagreeing,
             missing_bytes=missing_bytes,
             unplaced_bytes=unplaced_bytes + sum(report.missing_bytes for report in reports.values()) - missing_bytes,

@@ -15,25 +15,25 @@ from ralnode.api import (
 from ralnode.api.problems import Problem
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.content_index import ContentIndex
-from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.clock_guard import ClockGuard
-from ralnode.engine.cluster.clone_detector import Runs
+from ralnode.engine.cluster.clone_detector import CloneDetector
 from ralnode.engine.cluster.cluster import CUT_OFF_WARNING, Cluster
 from ralnode.engine.cluster.features import TURNED_AWAY
 from ralnode.engine.cluster.hosts import same_kernel
 from ralnode.engine.cluster.local_record import LocalRecord
 from ralnode.engine.cluster.membership import LIVE, Membership
-from ralnode.engine.cluster.node_records import Catalogue
+from ralnode.engine.cluster.node_records import NodeRecords
 from ralnode.engine.cluster.roster import Roster
 from ralnode.engine.event_log import EventLog
 from ralnode.engine.health.headline import listed
-from ralnode.engine.health.loss_detector import Losses
-from ralnode.engine.health.pool_status import Facts, NodeFacts, StatusMaker
+from ralnode.engine.health.loss_detector import LossDetector
+from ralnode.engine.health.pool_status import HealthAssessor, HealthInputs, NodeInputs
 from ralnode.engine.health.problem_status import with_problems
 from ralnode.engine.options import EngineOptions
-from ralnode.engine.placement.eligibility import Placement
+from ralnode.engine.placement.eligibility import Eligibility
 from ralnode.engine.placement.plan_changes import PlanChanges
-from ralnode.engine.placement.plan_scheduler import Planning
+from ralnode.engine.placement.plan_scheduler import PlanScheduler
 from ralnode.engine.replication.replicator import Replicator
 
 _COPY_TOLD_MS: Final = 86_400_000
@@ -46,16 +46,16 @@ class StatusBuilder:
     def __init__(
         self,
         options: EngineOptions,
-        catalogue: Catalogue,
-        files: Files,
+        catalogue: NodeRecords,
+        files: ContentSet,
         table: BlockTable,
         membership: Membership,
-        placement: Placement,
+        placement: Eligibility,
         plan_changes: PlanChanges,
-        planning: Planning,
-        losses: Losses,
+        planning: PlanScheduler,
+        losses: LossDetector,
         clocks: ClockGuard,
-        runs: Runs,
+        runs: CloneDetector,
         marks: dict[NodeId, bytes],
         log: EventLog,
         roster: Roster,
@@ -82,7 +82,7 @@ class StatusBuilder:
         self._contents = contents
         self._record = record
         self._cluster = cluster
-        self._maker = StatusMaker(self._table, self._files)
+        self._maker = HealthAssessor(self._table, self._files)
 
     def status(
         self,
@@ -97,7 +97,7 @@ class StatusBuilder:
         ]
         infos = [self._clocks.with_problem(info, now) for info in infos]
         is_urgent, twins = self._planning.is_urgent(), self._on_one_kernel()
-        facts = Facts(
+        facts = HealthInputs(
             me=self._roster.me.id,
             group=self._options.group,
             version=self._options.version,
@@ -155,7 +155,7 @@ class StatusBuilder:
             return f"it runs ralnode {info.version}: upgrade it to use everything in {self._options.version}"
         return ""
 
-    def _node_facts(self, info: NodeInfo, now: Instant, twins: Sequence[NodeInfo], *, is_urgent: bool) -> NodeFacts:
+    def _node_facts(self, info: NodeInfo, now: Instant, twins: Sequence[NodeInfo], *, is_urgent: bool) -> NodeInputs:
         twin = _SAME_KERNEL if any(each.id == info.id for each in twins) else ""
         is_cut_off = info.id in self._roster.cut_off
         warnings = (
@@ -166,7 +166,7 @@ class StatusBuilder:
             self._upgrade_advice(info),
         )
         repair_at = self._placement.repair_at(info, now, is_urgent=is_urgent)
-        return NodeFacts(
+        return NodeInputs(
             info,
             self._membership.liveness(info.id),
             self._membership.silent_seconds(info.id, now),

@@ -25,7 +25,7 @@ class _Absence:
     """The node has left the plan, and stays out until it is back: once its copies are made elsewhere the grace is long again."""
 
 
-class Placement:
+class Eligibility:
     """Knows since when each node is dead and decides who is in."""
 
     def __init__(self, me: NodeId, grace_seconds: float, grace_last_copy_seconds: float) -> None:

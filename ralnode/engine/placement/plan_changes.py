@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from ralnode.api import Entry, Instant, Liveness, NodeId, PlanChange
 from ralnode.engine.blockmap.block_table import Figures
-from ralnode.engine.placement.plan_scheduler import Made
+from ralnode.engine.placement.plan_scheduler import ActivePlan
 
 KEPT_MAX: Final = 20
 REASONS_MAX: Final = 6
@@ -32,7 +32,7 @@ class PlanChanges:
         self._planner = planner
         self._node_name = node_name
         self._liveness = liveness
-        self._before: tuple[Made, Mapping[str, Entry], Figures] | None = None
+        self._before: tuple[ActivePlan, Mapping[str, Entry], Figures] | None = None
         self._kept: deque[PlanChange] = deque(maxlen=KEPT_MAX)
         self.moves: deque[Moves] = deque(maxlen=KEPT_MAX)
         """One for each of `all`."""
@@ -42,7 +42,12 @@ class PlanChanges:
         return tuple(self._kept)
 
     def taken_over(
-        self, made: Made, files: Mapping[str, Entry], figures: Figures, now: Instant, gained: tuple[int, int] = (0, 0)
+        self,
+        made: ActivePlan,
+        files: Mapping[str, Entry],
+        figures: Figures,
+        now: Instant,
+        gained: tuple[int, int] = (0, 0),
     ) -> None:
         """`files`: what is at the top of the pool now; `figures`: with the new plan; `gained`: (blocks, bytes)."""
         before = self._before
@@ -66,13 +71,13 @@ class PlanChanges:
         )
 
     def _reasons(
-        self, before: Made, old_files: Mapping[str, Entry], after: Made, new_files: Mapping[str, Entry]
+        self, before: ActivePlan, old_files: Mapping[str, Entry], after: ActivePlan, new_files: Mapping[str, Entry]
     ) -> tuple[str, ...]:
         found = [*self._node_reasons(before, after), *_file_reasons(old_files, new_files)]
         left_out = len(found) - REASONS_MAX
         return (*found[:REASONS_MAX], f"and {left_out:,} more") if left_out > 0 else tuple(found)
 
-    def _node_reasons(self, before: Made, after: Made) -> Iterator[str]:
+    def _node_reasons(self, before: ActivePlan, after: ActivePlan) -> Iterator[str]:
         old = dict(zip(before.holders, before.view.nodes, strict=True))
         new = dict(zip(after.holders, after.view.nodes, strict=True))
         for node in _only_in(new, old):

@@ -10,12 +10,12 @@ from typing import Final
 from ralnode.api import Demand, Instant, Keys, Liveness, NodeId, NodeInfo, PlanNode, Source, View
 from ralnode.engine.blockmap.block_rows import NO_ROWS
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.membership import Membership
 from ralnode.engine.events import ComputePlan, PlanComputed
-from ralnode.engine.placement.eligibility import Placement
+from ralnode.engine.placement.eligibility import Eligibility
 from ralnode.engine.placement.plan_computation import Rule, Task
-from ralnode.engine.placement.stalled_nodes import Idlers
+from ralnode.engine.placement.stalled_nodes import StallDetector
 
 SMALL_POOL_BLOCKS_MAX: Final = 50_000
 """Planning all of so many blocks takes about as long as adding one file."""
@@ -41,7 +41,7 @@ class PlanOptions:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Made:
+class ActivePlan:
     """A plan as this node has taken it over, or is making it."""
 
     view: View
@@ -56,7 +56,7 @@ class Made:
     rule: Rule | None = None
 
 
-class Planning:
+class PlanScheduler:
     """Plans again when the view has changed, once things are quiet for `debounce_seconds`."""
 
     def __init__(
@@ -64,12 +64,12 @@ class Planning:
         options: PlanOptions,
         planner: str,
         table: BlockTable,
-        placement: Placement,
+        placement: Eligibility,
         membership: Membership,
-        idlers: Idlers,
-        files: Files,
+        idlers: StallDetector,
+        files: ContentSet,
     ) -> None:
-        self.made: Made | None = None
+        self.made: ActivePlan | None = None
         """In force."""
         self.epoch = 0
         self.is_busy = False
@@ -80,7 +80,7 @@ class Planning:
         self._membership = membership
         self._idlers = idlers
         self._files = files
-        self._making: Made | None = None
+        self._making: ActivePlan | None = None
         self._given: frozenset[NodeId] = frozenset()
         """To whom the plan in force gives blocks."""
         self._due_at = _NEVER
@@ -185,7 +185,7 @@ class Planning:
         view = View(
             planned_as.get(me, _NOT_PLANNED), nodes, NO_ROWS.blocks if self.is_large else snapshot.blocks(), files
         )
-        self._making = Made(view, holders, digest, snapshot.demand, snapshot.version)
+        self._making = ActivePlan(view, holders, digest, snapshot.demand, snapshot.version)
         return [ComputePlan(self.epoch, view, Task(snapshot, may_use_rule, made.rule if made else None))]
 
     def computed(self, event: PlanComputed, now: Instant) -> bool:

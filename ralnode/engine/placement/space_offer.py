@@ -39,7 +39,7 @@ def quantised(room_bytes: int) -> int:
     return room_bytes >> shift << shift
 
 
-class Room:
+class SpaceOffer:
     """What is offered; it follows the store in steps, and other programs' use of the disk with patience."""
 
     def __init__(self) -> None:

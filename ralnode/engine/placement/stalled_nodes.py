@@ -18,7 +18,7 @@ _REST_PARTS: Final = 8
 """So many times the patience it is left out, until it is given something again."""
 
 
-class Idlers:
+class StallDetector:
     def __init__(self, membership: Membership, patience_seconds: float) -> None:
         self._membership = membership
         self._patience_seconds = patience_seconds

@@ -19,7 +19,7 @@ _REST_FACTOR: Final = 20
 """With a large cache the next look waits so many times as long as the last one took."""
 
 
-class Evictions:
+class EvictionPoll:
     """One look at a time, and none while the store is at rest, so that its disk can sleep."""
 
     def __init__(self, table: BlockTable) -> None:

@@ -21,7 +21,7 @@ from ralnode.engine.blockmap.block_rows import CACHED, LINKED, Rows
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.key_sets import NO_KEYS, extended, union, within
 from ralnode.engine.events import CopyLinked, Effect, FetchBlocks, FetchEnded, KeepBlocks
-from ralnode.engine.replication.have import Answer, Flags, Question
+from ralnode.engine.replication.have import Flags, HaveRequest, HaveResponse
 
 WINDOW_KEYS: Final = 16_384
 """Asked about at once: 16 GiB of the usual blocks."""
@@ -58,7 +58,7 @@ class _Task:
 class _Window:
     """Blocks that peers were asked about."""
 
-    question: Question
+    question: HaveRequest
     sizes: npt.NDArray[np.uint32]
     open: Flags
     """Nobody was asked to send them yet."""
@@ -74,12 +74,12 @@ class _Window:
 
 
 @dataclass(slots=True)
-class _Trouble:
+class _Backoff:
     failures: int
     until: float
 
 
-class Fetcher:
+class FetchScheduler:
     """Tasks under way, trouble with holders, room left."""
 
     def __init__(self, table: BlockTable, rng: Random) -> None:
@@ -100,7 +100,7 @@ class Fetcher:
         self._is_keeping = False
         self._nowhere_looks = 0
         self._look_again_at = float("inf")
-        self._trouble: dict[NodeId, _Trouble] = {}
+        self._trouble: dict[NodeId, _Backoff] = {}
         self._usage = Usage(0, 0)
         self._stored_since_usage_bytes = 0
         self._refusal = ""
@@ -131,7 +131,7 @@ class Fetcher:
             self._refusal = ""
             self._is_new = True
 
-    def answered(self, peer: NodeId, question: Question, answer: Answer) -> None:
+    def answered(self, peer: NodeId, question: HaveRequest, answer: HaveResponse) -> None:
         """What that peer has. Answers to earlier questions say nothing of the blocks asked about now."""
         window = self._window
         if window is not None and question is window.question and peer in window.waiting:
@@ -139,7 +139,7 @@ class Fetcher:
             window.there[peer] = answer.there
             window.copies += answer.copies
 
-    def unanswered(self, peer: NodeId, question: Question) -> None:
+    def unanswered(self, peer: NodeId, question: HaveRequest) -> None:
         if self._window is not None and question is self._window.question:
             self._window.waiting.discard(peer)
 
@@ -188,7 +188,7 @@ class Fetcher:
     def peer_failed(self, peer: NodeId, now_seconds: float, *, peer_fault: bool = False) -> None:
         failures = self._trouble[peer].failures + 1 if peer in self._trouble else 1
         delay = _BACKOFF_SECONDS[min(failures, len(_BACKOFF_SECONDS)) - 1]
-        self._trouble[peer] = _Trouble(failures, now_seconds + (_BAD_BYTES_BACKOFF_SECONDS if peer_fault else delay))
+        self._trouble[peer] = _Backoff(failures, now_seconds + (_BAD_BYTES_BACKOFF_SECONDS if peer_fault else delay))
 
     # --- questions --------------------------------------------------------------------------------------------------
 
@@ -248,7 +248,7 @@ class Fetcher:
 
     def schedule(
         self, live: Sequence[Peer], nodes: Sequence[NodeId], likely: Collection[NodeId], now_seconds: float
-    ) -> tuple[list[Effect], list[tuple[Peer, Question]]]:
+    ) -> tuple[list[Effect], list[tuple[Peer, HaveRequest]]]:
         """(new tasks, whom to ask what). `nodes`: those that owners in the table refer to. `likely`: who added something lately, and
         has it for certain."""
         if now_seconds >= self._look_again_at:
@@ -259,7 +259,7 @@ class Fetcher:
         if self._refusal or self._usage.read_only_reason:
             return [], []
         effects: list[Effect] = []
-        questions: list[tuple[Peer, Question]] = []
+        questions: list[tuple[Peer, HaveRequest]] = []
         if self._window is None and self._is_new:
             effects, questions = self._begin_window(live, nodes, likely, now_seconds)
         window = self._window
@@ -280,7 +280,7 @@ class Fetcher:
 
     def _begin_window(
         self, live: Sequence[Peer], nodes: Sequence[NodeId], likely: Collection[NodeId], now_seconds: float
-    ) -> tuple[list[Effect], list[tuple[Peer, Question]]]:
+    ) -> tuple[list[Effect], list[tuple[Peer, HaveRequest]]]:
         self._is_new = False
         self.full_reason = self._shortage = ""
         figures = self._table.figures()
@@ -302,7 +302,7 @@ class Fetcher:
             return effects, []
         rows = self._next(missing, len(live) > len(peers), [_place(nodes, peer) for peer in peers])
         is_open, copies = np.ones(len(rows), bool), np.zeros(len(rows), np.int64)
-        self._window = _Window(Question(rows.keys), rows.sizes, is_open, copies, now_seconds)
+        self._window = _Window(HaveRequest(rows.keys), rows.sizes, is_open, copies, now_seconds)
         return effects, self._ask(self._window, peers, now_seconds)
 
     def _from_here(self) -> list[Effect]:
@@ -344,9 +344,9 @@ class Fetcher:
             ]
         return missing
 
-    def _ask(self, window: _Window, peers: Sequence[Peer], now_seconds: float) -> list[tuple[Peer, Question]]:
+    def _ask(self, window: _Window, peers: Sequence[Peer], now_seconds: float) -> list[tuple[Peer, HaveRequest]]:
         window.asked_at, window.waiting = now_seconds, {peer.id for peer in peers if peer.id is not None}
-        window.question = Question(window.keys)
+        window.question = HaveRequest(window.keys)
         window.copies[:] = 0
         return [(peer, window.question) for peer in peers]
 

@@ -26,7 +26,7 @@ Flags = npt.NDArray[np.bool_]
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class HaveRequest:
     """`keys` ascending. `seen`: for every writer of names how far the asker knows its changes; only when it wants to let go of its own
     copies."""
 
@@ -37,7 +37,7 @@ class Question:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class HaveResponse:
     """An element for each key, in the order of the question."""
 
     copies: Flags
@@ -49,18 +49,18 @@ class Answer:
     finding out what it has."""
 
 
-def is_question(body: bytes) -> bool:
+def is_request(body: bytes) -> bool:
     """Whether a message of the exchange is one of these rather than state."""
     return body[1:3] == bytes([VERSION, TYPE_HAVE])
 
 
-def encode_question(question: Question) -> bytes:
+def encode_request(question: HaveRequest) -> bytes:
     seen = None if question.seen is None else b"".join(_SEEN.pack(*each) for each in sorted(question.seen.items()))
     urgent = [True] if question.is_urgent else []
     return dagcbor.encode([VERSION, TYPE_HAVE, question.keys.astype(">u8").tobytes(), seen, *urgent])
 
 
-def decode_question(body: bytes) -> Question:
+def decode_request(body: bytes) -> HaveRequest:
     """Raises ValueError."""
     _, _, packed, seen, *more = fields.array(dagcbor.decode(body), "the question", 4)
     packed = fields.binary(packed, "the keys", 8 * limits.KEYS_MAX)
@@ -69,10 +69,10 @@ def decode_question(body: bytes) -> Question:
     keys = np.frombuffer(packed, ">u8").astype(np.uint64)
     if (keys[1:] <= keys[:-1]).any():
         raise ValueError("the keys are not in order")
-    return Question(keys, None if seen is None else _read_seen(seen), bool(more) and more[0] is True)
+    return HaveRequest(keys, None if seen is None else _read_seen(seen), bool(more) and more[0] is True)
 
 
-def encode_answer(answer: Answer) -> bytes:
+def encode_response(answer: HaveResponse) -> bytes:
     return dagcbor.encode(
         [
             VERSION,
@@ -84,12 +84,12 @@ def encode_answer(answer: Answer) -> bytes:
     )
 
 
-def decode_answer(body: bytes, count: int) -> Answer:
+def decode_response(body: bytes, count: int) -> HaveResponse:
     """`count` of the keys that were asked for. Raises ValueError."""
     version, kind, copies, there, is_behind = fields.array(dagcbor.decode(body), "the answer", 5)[:5]
     if (version, kind) != (VERSION, TYPE_HAVE):
         raise ValueError("that is no answer to a question about blocks")
-    return Answer(_flags(copies, count), _flags(there, count), fields.boolean(is_behind, "is_behind"))
+    return HaveResponse(_flags(copies, count), _flags(there, count), fields.boolean(is_behind, "is_behind"))
 
 
 def _read_seen(value: object) -> Mapping[bytes, int]:

@@ -24,9 +24,9 @@ from ralnode.engine.blockmap.block_rows import ABSENT, COPY, Rows
 from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.blockmap.key_sets import distinct, within
 from ralnode.engine.cluster.hosts import NO_SHARING, Machines
-from ralnode.engine.events import DeleteBlocks, LetGo
+from ralnode.engine.events import DeleteBlocks, ReleaseBlocks
 from ralnode.engine.replication.fetch_scheduler import PEERS_ASKED_MAX
-from ralnode.engine.replication.have import Answer, Flags, Question
+from ralnode.engine.replication.have import Flags, HaveRequest, HaveResponse
 
 BATCH_KEYS: Final = 4096
 _GOLDEN_TURN: Final = 0.618
@@ -39,7 +39,7 @@ _PAUSE_SECONDS: Final = (2.0, 5.0, 15.0, 30.0, 60.0)
 @dataclass(slots=True)
 class _Batch:
     number: int
-    question: Question
+    question: HaveRequest
     copies: npt.NDArray[np.int64]
     """How many were wanted when it began."""
     needed: npt.NDArray[np.int64]
@@ -57,7 +57,7 @@ class _Batch:
         return self.question.keys
 
 
-class LettingGo:
+class ReplicaReleaser:
     """One batch at a time."""
 
     def __init__(self, me: NodeId, table: BlockTable, rng: Random) -> None:
@@ -69,7 +69,7 @@ class LettingGo:
         self._batch: _Batch | None = None
         self._next_number = 1
         self._of_no_file: dict[int, Keys] = {}
-        """By the number of their `LetGo`, while it is under way."""
+        """By the number of their `ReleaseBlocks`, while it is under way."""
         self._failures = 0
         self._at = 0.0
 
@@ -84,13 +84,13 @@ class LettingGo:
         if self._at == float("inf"):
             self._at = now_seconds
 
-    def answered(self, peer: NodeId, question: Question, answer: Answer) -> None:
+    def answered(self, peer: NodeId, question: HaveRequest, answer: HaveResponse) -> None:
         batch = self._batch
         if batch is not None and question is batch.question and peer in batch.waiting:
             batch.waiting.discard(peer)
             batch.vouched[peer] = answer.copies
 
-    def unanswered(self, peer: NodeId, question: Question) -> None:
+    def unanswered(self, peer: NodeId, question: HaveRequest) -> None:
         if self._batch is not None and question is self._batch.question:
             self._batch.waiting.discard(peer)
 
@@ -100,17 +100,17 @@ class LettingGo:
             self._batch.marked &= ~within(self._batch.keys, keys)
 
     def ended(self, number: int, count: int, now_seconds: float) -> None:
-        """A `LetGo` is over, and so many have become cache."""
+        """A `ReleaseBlocks` is over, and so many have become cache."""
         self._of_no_file.pop(number, None)
         if self._batch is not None and self._batch.number == number:
             self._pause(now_seconds, has_failed=count == 0)
 
-    def of_no_file(self, keys: Keys) -> LetGo:
+    def of_no_file(self, keys: Keys) -> ReleaseBlocks:
         """For blocks that no file has: nobody has to vouch for them. Until they are cache this node does not vouch for them either, even
         if a new file has them."""
         number, self._next_number = self._next_number, self._next_number + 1
         self._of_no_file[number] = distinct(keys)
-        return LetGo(number, keys)
+        return ReleaseBlocks(number, keys)
 
     def erase(self, keys: Keys) -> DeleteBlocks:
         """As `of_no_file`, for what a user has deleted for good."""
@@ -128,12 +128,12 @@ class LettingGo:
 
     # --- questions --------------------------------------------------------------------------------------------------
 
-    def answer(self, question: Question, asker: NodeId, *, is_behind: bool) -> Answer:
+    def answer(self, question: HaveRequest, asker: NodeId, *, is_behind: bool) -> HaveResponse:
         """What this node has of these blocks. It may take marks back for an asker that wants to let go of its own copies.
         `is_behind`: it does not know all records that the asker knows."""
         held = self._table.held_of(question.keys)
         withdrawn = self._withdrawn(question.keys, is_yielding=question.seen is not None and self.me < asker)
-        return Answer((held == COPY) & ~withdrawn & (not is_behind), held != ABSENT, is_behind)
+        return HaveResponse((held == COPY) & ~withdrawn & (not is_behind), held != ABSENT, is_behind)
 
     def _withdrawn(self, keys: Keys, *, is_yielding: bool) -> Flags:
         batch, leaving = self._batch, np.zeros(len(keys), bool)
@@ -163,7 +163,7 @@ class LettingGo:
         seen: Mapping[bytes, int],
         now_seconds: float,
         machines: Machines = NO_SHARING,
-    ) -> list[tuple[Peer, Question]]:
+    ) -> list[tuple[Peer, HaveRequest]]:
         """Withdraws some copies and says whom to ask. `nodes`: those of the plan in force; `seen`: how far everybody's records are
         known at this moment."""
         if self._batch is not None or now_seconds < self._at or not self._table.is_planned:
@@ -181,13 +181,13 @@ class LettingGo:
         start = self._rng.randrange(max(0, len(rows) - BATCH_KEYS) + 1)
         rows = rows[start : start + BATCH_KEYS]
         needed, copies = self._needed(rows, others), rows.copies.astype(np.int64)
-        question, number = Question(rows.keys, dict(seen)), self._next_number
+        question, number = HaveRequest(rows.keys, dict(seen)), self._next_number
         self._next_number += 1
         self._batch = _Batch(number, question, copies, needed, np.ones(len(rows), bool), machines, now_seconds)
         self._batch.waiting = {peer.id for peer in peers if peer.id is not None}
         return [(peer, question) for peer in peers]
 
-    def commit(self, now_seconds: float, *, is_certain: bool = True) -> list[LetGo]:
+    def commit(self, now_seconds: float, *, is_certain: bool = True) -> list[ReleaseBlocks]:
         """When everybody has answered, or had the time to: what others have becomes cache, the other marks go. `is_certain`: of every
         known file it is known of which blocks it is made; a new one may want more copies."""
         batch = self._batch
@@ -200,7 +200,7 @@ class LettingGo:
             self._pause(now_seconds, has_failed=True)
             return []
         batch.is_committing = True
-        return [LetGo(batch.number, batch.keys[batch.marked])]
+        return [ReleaseBlocks(batch.number, batch.keys[batch.marked])]
 
     def _needed(self, rows: Rows, machine_count: int) -> npt.NDArray[np.int64]:
         """Return on how many of so many other machines each block must be; 0 where that many would not be enough."""

@@ -19,26 +19,26 @@ from ralnode.api import (
 from ralnode.engine import events as ev
 from ralnode.engine.blockmap.block_rows import ABSENT, CACHED, COPY
 from ralnode.engine.blockmap.block_table import BlockTable
-from ralnode.engine.blockmap.content_set import Files
-from ralnode.engine.blockmap.dag_indexer import Listing
-from ralnode.engine.blockmap.interior_nodes import Interiors
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.blockmap.dag_indexer import DagIndexer
+from ralnode.engine.blockmap.interior_nodes import InteriorScheduler
 from ralnode.engine.blockmap.key_sets import distinct
-from ralnode.engine.cluster.fault_boundary import Border
+from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 from ralnode.engine.cluster.membership import Membership
-from ralnode.engine.cluster.record_schedule import Announcing
+from ralnode.engine.cluster.record_schedule import RecordSchedule
 from ralnode.engine.cluster.roster import Roster
 from ralnode.engine.event_log import EventLog
 from ralnode.engine.events import Effect
 from ralnode.engine.health.headline import listed
-from ralnode.engine.health.loss_detector import Losses
+from ralnode.engine.health.loss_detector import LossDetector
 from ralnode.engine.health.pool_status import has_left
 from ralnode.engine.health.unreadable_contents import Damaged
-from ralnode.engine.placement.plan_scheduler import Planning
-from ralnode.engine.placement.space_offer import Intake, Room, lacking_bytes
+from ralnode.engine.placement.plan_scheduler import PlanScheduler
+from ralnode.engine.placement.space_offer import Intake, SpaceOffer, lacking_bytes
 from ralnode.engine.replication import have
-from ralnode.engine.replication.eviction_poll import Evictions
-from ralnode.engine.replication.fetch_scheduler import Fetcher
-from ralnode.engine.replication.release import LettingGo
+from ralnode.engine.replication.eviction_poll import EvictionPoll
+from ralnode.engine.replication.fetch_scheduler import FetchScheduler
+from ralnode.engine.replication.release import ReplicaReleaser
 
 _LATELY_MS: Final = 600_000
 """Nodes that added a file within this time are asked for blocks first: others may not have them yet."""
@@ -47,18 +47,18 @@ _LATELY_MS: Final = 600_000
 class Replicator:
     def __init__(
         self,
-        border: Border,
-        files: Files,
+        border: PeerFaultBoundary,
+        files: ContentSet,
         table: BlockTable,
         membership: Membership,
-        planning: Planning,
-        fetcher: Fetcher,
-        letting_go: LettingGo,
-        room: Room,
-        interiors: Interiors,
-        listing: Listing,
-        losses: Losses,
-        announcing: Announcing,
+        planning: PlanScheduler,
+        fetcher: FetchScheduler,
+        letting_go: ReplicaReleaser,
+        room: SpaceOffer,
+        interiors: InteriorScheduler,
+        listing: DagIndexer,
+        losses: LossDetector,
+        announcing: RecordSchedule,
         log: EventLog,
         roster: Roster,
     ) -> None:
@@ -80,13 +80,13 @@ class Replicator:
         self.is_due = False
         self.retry_at = float("inf")
         self.settled_at = float("-inf")
-        self._have_requests: dict[int, tuple[Peer, have.Question]] = {}
+        self._have_requests: dict[int, tuple[Peer, have.HaveRequest]] = {}
         """Questions about blocks that are under way."""
         self._next_request_number = 1
         self.recent_authors: dict[NodeId, int] = {}
         """Nodes that have added files in the last minutes, and when (wall clock)."""
         self._nowhere_count = 0
-        self._evictions = Evictions(self._table)
+        self._evictions = EvictionPoll(self._table)
 
     def holders_of(self, keys: Keys) -> list[list[Peer]]:
         """For each block, live nodes that should have it: those that the plan names, but for this one."""
@@ -178,12 +178,12 @@ class Replicator:
             now, "error", f"{what}{blocks} on no machine that is online. If you still have the file, add it again"
         )
 
-    def _send_have_requests(self, asked: Iterable[tuple[Peer, have.Question]]) -> list[Effect]:
+    def _send_have_requests(self, asked: Iterable[tuple[Peer, have.HaveRequest]]) -> list[Effect]:
         effects: list[Effect] = []
         for peer, question in asked:
             number, self._next_request_number = self._next_request_number, self._next_request_number + 1
             self._have_requests[number] = (peer, question)
-            effects.append(ev.SyncWith(peer, have.encode_question(question), number))
+            effects.append(ev.SyncWith(peer, have.encode_request(question), number))
         return effects
 
     def have_answered(self, event: ev.SyncAnswered, now: Instant) -> list[Effect]:
@@ -192,7 +192,7 @@ class Replicator:
             return []
         try:
             with self._border.around():
-                answer = have.decode_answer(event.body, len(question.keys))
+                answer = have.decode_response(event.body, len(question.keys))
         except (PeerError, ValueError) as error:
             self._log.warn_about_peer(now, f"{event.seen_at}: {error}")
         else:
@@ -279,7 +279,7 @@ class Replicator:
         self.is_due = True
         return []
 
-    def release_ended(self, event: ev.LetGoEnded, now: Instant) -> list[Effect]:
+    def release_ended(self, event: ev.BlocksReleased, now: Instant) -> list[Effect]:
         self._table.set_held(event.keys, CACHED)
         self._letting_go.ended(event.number, len(event.keys), now.seconds)
         self._fetcher.look_again(for_nowhere=False)

@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 
 from ralnode.api import Instant
 from ralnode.api.limits import CLOCK_AHEAD_MS_MAX
-from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.clock_guard import TrustedDates
 from ralnode.engine.cluster.peer_clocks import EARLIEST_MS
 from ralnode.engine.cluster.trusted_time import Gap
@@ -37,7 +37,7 @@ class TrashExpiry:
         self._waiting_since: float | None = None
         """Monotonic seconds since which the wait for a lost table has not been counted down."""
 
-    def due(self, files: Files, dates: TrustedDates, now: Instant) -> list[ExpiryTask]:
+    def due(self, files: ContentSet, dates: TrustedDates, now: Instant) -> list[ExpiryTask]:
         tasks: list[ExpiryTask] = []
         if dates.misdated != self._renewed:
             tasks.append(partial(NamespaceStore.renew_trash, now_ms=now.unix_ms))
@@ -68,7 +68,7 @@ class TrashExpiry:
             )
         return tasks
 
-    def done(self, files: Files, dates: TrustedDates) -> None:
+    def done(self, files: ContentSet, dates: TrustedDates) -> None:
         self._renewed = dates.misdated
         if self._is_redating:
             self._redated = (files.latest_ms, files.expired_ms)

@@ -26,7 +26,7 @@ from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.tree import TreeBuilder
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.engine.blockmap.key_sets import distinct, union, within
-from ralnode.engine.replication.have import decode_answer, decode_question, encode_answer
+from ralnode.engine.replication.have import decode_request, decode_response, encode_response
 from ralnode.namespace.integrity.checksums import INTACT
 from ralnode.namespace.model.rows import Kind, decode_facts, joined
 from ralnode.namespace.model.table import BELOW, EVERYWHERE
@@ -92,11 +92,11 @@ class FolderDags:
 
     def vouch(self, question: bytes, answer: bytes) -> bytes:
         """The engine's answer about blocks, with those that can be made again."""
-        keys = decode_question(question).keys
+        keys = decode_request(question).keys
         if not self.can_make(keys).any():
             return answer
-        found = decode_answer(answer, len(keys))
-        return encode_answer(replace(found, there=found.there | self.can_make(keys)))
+        found = decode_response(answer, len(keys))
+        return encode_response(replace(found, there=found.there | self.can_make(keys)))
 
     async def restore(self, keys: Keys) -> bool:
         """Makes those of these blocks again, in any order, that were evicted. False: none is of a folder that was made here."""

@@ -12,7 +12,7 @@ import pytest
 from ralnode.api import Facts, Instant, Keys
 from ralnode.dag import cid as cids
 from ralnode.dag import pb
-from ralnode.engine.replication.have import Answer, Question, decode_answer, encode_answer, encode_question
+from ralnode.engine.replication.have import HaveRequest, HaveResponse, decode_response, encode_request, encode_response
 from ralnode.namespace.model.rows import DAY_MS, KEEP_MS, Content, Kind, encode_facts
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.folder_dags import FolderDags
@@ -143,8 +143,8 @@ async def test_others_are_told_of_folders_that_can_be_made_again(pool) -> None:
     await pool.write(photos_a="1")
     root = await pool.folders.cid_of("photos")
     keys = np.sort(np.concatenate([key_of(root), np.array([1, 2], np.uint64)]))
-    nothing = encode_answer(Answer(np.zeros(3, bool), np.zeros(3, bool)))
-    answer = decode_answer(pool.folders.vouch(encode_question(Question(keys)), nothing), 3)
+    nothing = encode_response(HaveResponse(np.zeros(3, bool), np.zeros(3, bool)))
+    answer = decode_response(pool.folders.vouch(encode_request(HaveRequest(keys)), nothing), 3)
     assert keys[answer.there].tolist() == key_of(root).tolist()
     assert not answer.copies.any(), "nobody may let go of a copy for it"
 

@@ -1,23 +1,29 @@
 """Real nodes that start like those of a large pool: contents are loaded beside reads, and block lists come from a file."""
 
-import asyncio
-import random
-
-import pytest
-from home_nodes import Home, add, know_each_other, until, whole
-from tables import shrink_limits
-
-from ralnode.api import Health, RefusedError, limits
-from ralnode.blocks import dag_index, list_cache, list_file
+from home_nodes import Home
+from home_nodes import add
+from home_nodes import know_each_other
+from home_nodes import until
+from home_nodes import whole
+from ralnode.api import Health
+from ralnode.api import RefusedError
+from ralnode.api import limits
+from ralnode.blocks import dag_index
+from ralnode.blocks import list_cache
+from ralnode.blocks import list_file
 from ralnode.dag import cid
 from ralnode.dag.profile import Profile
 from ralnode.engine import engine
 from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.blockmap.content_set import Files
+from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.service import change_feed
 from ralnode.namespace.store import NamespaceStore
 from ralnode.node import node as node_module
+from tables import shrink_limits
+import asyncio
+import pytest
+import random
 
 pytestmark = pytest.mark.slow
 COUNT, BLOCKS = 40, 4
@@ -177,9 +183,9 @@ async def test_contents_that_cannot_be_read_at_first_keep_the_node_checking_unti
             raise DamagedError("a page cannot be read")
         return sources_after(self, *arguments)
 
-    known, end_loading = [], Files.end_loading
+    known, end_loading = [], ContentSet.end_loading
     monkeypatch.setattr(NamespaceStore, "sources_after", failing_once)
-    monkeypatch.setattr(Files, "end_loading", lambda self: known.append(len(self)) or end_loading(self))
+    monkeypatch.setattr(ContentSet, "end_loading", lambda self: known.append(len(self)) or end_loading(self))
     async with home.node("a") as a:
         await assert_whole(a, state)
     assert known == [COUNT]
