@@ -85,42 +85,42 @@ class Engine:
         self._gossip = gossip
         self._gossip_address = gossip_address
         self._rng = rng
-        self._catalogue = NodeRecords(me.id, identity, options.features)
+        self._node_records = NodeRecords(me.id, identity, options.features)
         self._files = ContentSet()
         self._table = BlockTable(self._files.roots)
-        self._membership = Membership(me.id, self._catalogue)
+        self._membership = Membership(me.id, self._node_records)
         self._roster = Roster(
-            replace(me, planner=options.planner, version=options.version), options, self._catalogue, self._membership
+            replace(me, planner=options.planner, version=options.version), options, self._node_records, self._membership
         )
-        self._placement = Eligibility(me.id, options.repair_grace_seconds, options.repair_grace_last_copy_seconds)
+        self._eligibility = Eligibility(me.id, options.repair_grace_seconds, options.repair_grace_last_copy_seconds)
         self._plan_changes = PlanChanges(options.planner, self._roster.name, self.liveness)
         self._planning = PlanScheduler(
             options.plan,
             options.planner,
             self._table,
-            self._placement,
+            self._eligibility,
             self._membership,
             StallDetector(self._membership, options.repair_grace_last_copy_seconds),
             self._files,
         )
         self._fetcher = FetchScheduler(self._table, rng)
-        self._letting_go = ReplicaReleaser(me.id, self._table, rng)
+        self._releaser = ReplicaReleaser(me.id, self._table, rng)
         self._reports = ReplicaReports(self._table, self._files.are_trash)
-        self._room = SpaceOffer()
+        self._space_offer = SpaceOffer()
         self._interiors = InteriorScheduler(self._files.roots, rng)
-        self._listing = DagIndexer(self._files, self._table, self._interiors)
+        self._indexer = DagIndexer(self._files, self._table, self._interiors)
         self._losses = LossDetector(
-            self._table, self._files, self._planning, self._membership, self._catalogue, self._interiors
+            self._table, self._files, self._planning, self._membership, self._node_records, self._interiors
         )
         self._failed_syncs, self._failed_pulls = FailureStreaks(), FailureStreaks()
-        self._rounds = SyncScheduler(me.id, self._membership, options.rounds, rng)
-        self._exchange = AntiEntropy(gossip, self._catalogue, self._files, self._rounds)
-        self._announcing = RecordSchedule(
+        self._sync_scheduler = SyncScheduler(me.id, self._membership, options.rounds, rng)
+        self._anti_entropy = AntiEntropy(gossip, self._node_records, self._files, self._sync_scheduler)
+        self._record_schedule = RecordSchedule(
             options.record_interval_seconds, options.announce_interval_seconds, lambda: len(self._membership.live())
         )
-        self.clocks = ClockGuard(self._roster.me, self._membership, self._catalogue, self._files, self._roster.name)
+        self.clocks = ClockGuard(self._roster.me, self._membership, self._node_records, self._files, self._roster.name)
         self._runs = CloneDetector()
-        self._marks: dict[NodeId, bytes] = {}
+        self._peer_digests: dict[NodeId, bytes] = {}
         """Of the tables of others, as they told last."""
         self._absences: Mapping[NodeId, int] = {}
         """As they were saved last."""
@@ -134,12 +134,12 @@ class Engine:
             self._membership,
             self._planning,
             self._fetcher,
-            self._letting_go,
-            self._room,
+            self._releaser,
+            self._space_offer,
             self._interiors,
-            self._listing,
+            self._indexer,
             self._losses,
-            self._announcing,
+            self._record_schedule,
             self._log,
             self._roster,
         )
@@ -149,30 +149,30 @@ class Engine:
             self._table,
             self._membership,
             self._planning,
-            self._letting_go,
+            self._releaser,
             self._interiors,
-            self._listing,
-            self._announcing,
-            self._marks,
+            self._indexer,
+            self._record_schedule,
+            self._peer_digests,
             self._log,
             self._roster,
             self._replicator,
         )
         self._record = LocalRecord(
-            self._catalogue,
+            self._node_records,
             self._table,
             self._membership,
             self._planning,
             self._fetcher,
-            self._letting_go,
+            self._releaser,
             self._reports,
-            self._room,
+            self._space_offer,
             self._interiors,
-            self._listing,
+            self._indexer,
             self._losses,
             self._failed_syncs,
             self._failed_pulls,
-            self._announcing,
+            self._record_schedule,
             self._documents,
             self._roster,
             self._replicator,
@@ -182,24 +182,24 @@ class Engine:
             self.border,
             self._gossip,
             self._rng,
-            self._catalogue,
+            self._node_records,
             self._files,
             self._membership,
-            self._placement,
+            self._eligibility,
             self._planning,
             self._fetcher,
-            self._letting_go,
+            self._releaser,
             self._interiors,
-            self._listing,
+            self._indexer,
             self._losses,
             self._failed_syncs,
             self._failed_pulls,
-            self._rounds,
-            self._exchange,
-            self._announcing,
+            self._sync_scheduler,
+            self._anti_entropy,
+            self._record_schedule,
             self.clocks,
             self._runs,
-            self._marks,
+            self._peer_digests,
             self._documents,
             self._log,
             self._roster,
@@ -208,17 +208,17 @@ class Engine:
         )
         self._status_builder = StatusBuilder(
             self.options,
-            self._catalogue,
+            self._node_records,
             self._files,
             self._table,
             self._membership,
-            self._placement,
+            self._eligibility,
             self._plan_changes,
             self._planning,
             self._losses,
             self.clocks,
             self._runs,
-            self._marks,
+            self._peer_digests,
             self._log,
             self._roster,
             self._replicator,
@@ -287,25 +287,25 @@ class Engine:
         """Once, before any event. `saved`: the state documents of an earlier run; `names`: all that is in the table, but
         for the contents if it `is_loading`: they come in events, up to `Loaded`."""
         self._roster.me = replace(self._roster.me, started_unix_ms=max(0, now.unix_ms))
-        self._exchange.start(self._rng.getrandbits(32), now)
+        self._anti_entropy.start(self._rng.getrandbits(32), now)
         records = {name: document for name, document in saved.items() if name != _ABSENCES}
-        for unread in self._catalogue.load(records)[:3]:
+        for unread in self._node_records.load(records)[:3]:
             self._log.add(now, "warning", f"ignored a stored record: {unread}")
         self._roster.cached_machines = None
         self._files.is_loading = is_loading
-        self._listing.ask(self._files.take(names).new, is_old=True)
+        self._indexer.ask(self._files.take(names).new, is_old=True)
         self.clocks.start(saved.get(CLOCK_DOCUMENT, b""), now)
         self._replicator.usage_measured(ev.UsageMeasured(usage), now)  # what their interior nodes take is not offered
         transport_port = self._roster.me.addresses[0].port if self._roster.me.addresses else 0
         member = Member(self._roster.me.id, self._roster.me.name, self._gossip_address, transport_port)
         effects = self._cluster.apply_gossip(self._gossip.start(member, now), now)
-        for info in self._catalogue.node_infos():
-            self._placement.observe(info.id, Liveness.DEAD, now)
+        for info in self._node_records.node_infos():
+            self._eligibility.observe(info.id, Liveness.DEAD, now)
         self._contents.orphan_scan_at = now.seconds
-        self._placement.resume(_decode_absences(saved.get(_ABSENCES, b"")), now)
+        self._eligibility.resume(_decode_absences(saved.get(_ABSENCES, b"")), now)
         self._replicator.settled_at = now.seconds + _SETTLING_SECONDS
-        self._rounds.start(now.seconds)
-        former = self._catalogue.node_info(self._roster.me.id)
+        self._sync_scheduler.start(now.seconds)
+        former = self._node_records.node_info(self._roster.me.id)
         self._record.former = former if is_loading else None
         self._roster.me = replace(
             self._roster.me, problems=former.problems if former else ()
@@ -330,7 +330,7 @@ class Engine:
     @property
     def wake_at(self) -> float:
         """Monotonic seconds at which a `Ticked` is due."""
-        parts = (self._gossip, self._rounds, self._planning, self._announcing)
+        parts = (self._gossip, self._sync_scheduler, self._planning, self._record_schedule)
         return min(self._replicator.retry_at, self._contents.sweep_at, *(part.wake_at for part in parts))
 
     def _advance(self, now: Instant) -> list[Effect]:
@@ -342,30 +342,30 @@ class Engine:
             self._documents[CLOCK_DOCUMENT] = self.clocks.document(now)
         if now.seconds >= self._gossip.wake_at:
             effects += self._cluster.apply_gossip(self._gossip.tick(now), now)
-        if now.seconds >= self._announcing.record_at:
+        if now.seconds >= self._record_schedule.record_at:
             self._record.publish(now)
         self._contents.maintain_table(now)
-        effects += self._listing.next()
+        effects += self._indexer.next()
         effects += self._plan_if_due(now)
-        if (absences := self._placement.waited(now)) != self._absences:
+        if (absences := self._eligibility.waited(now)) != self._absences:
             self._absences = absences
             self._documents[_ABSENCES] = dagcbor.encode([[node, seconds] for node, seconds in sorted(absences.items())])
         effects += self._replicator.schedule(now)
         effects += self._contents.free_unused_blocks(now)
-        if now.seconds >= self._contents.orphan_scan_at and not self._listing.is_checking and not self._interiors.count:
+        if now.seconds >= self._contents.orphan_scan_at and not self._indexer.is_checking and not self._interiors.count:
             self._contents.orphan_scan_at = now.seconds + _LOOK_SECONDS
             effects.append(ev.ListCopies())
-        if now.seconds >= self._rounds.wake_at:
-            effects += self._exchange.begin(now)
-        version = self._exchange.version(self._roster.me.id)
-        if self._announcing.is_due(version, now):
+        if now.seconds >= self._sync_scheduler.wake_at:
+            effects += self._anti_entropy.begin(now)
+        version = self._anti_entropy.version(self._roster.me.id)
+        if self._record_schedule.is_due(version, now):
             effects += self._cluster.apply_gossip(self._gossip.announce(self._roster.me.id, version, now), now)
         return self._saved() + effects + self._log.take_reports()
 
     def _loaded(self, _event: ev.Loaded, now: Instant) -> list[Effect]:
         self._files.end_loading()
         if self._record.former is not None:  # a step up or down in the room would move blocks
-            self._room.offered_bytes, self._record.former = self._record.former.room_bytes, None
+            self._space_offer.offered_bytes, self._record.former = self._record.former.room_bytes, None
         self._contents.note_checked(now, was_checking=True)
         self._contents.checked_version = self._table.version
         self._planning.soon(now)
@@ -376,7 +376,7 @@ class Engine:
         planning = self._planning
         if now.seconds < planning.wake_at:
             return []
-        is_partial = self._files.is_partial or self._listing.is_checking
+        is_partial = self._files.is_partial or self._indexer.is_checking
         if not self._table.is_swept or (is_partial and planning.is_large and planning.made is not None):
             planning.put_off(now)
             return []
@@ -384,7 +384,7 @@ class Engine:
         return planning.begin(self._roster.me.id, self._planned_infos(), now, may_use_rule=may_use_rule)
 
     def _planned_infos(self) -> Mapping[NodeId, NodeInfo]:
-        infos = (info for info in self._catalogue.node_infos() if not self._catalogue.is_outdated(info.id))
+        infos = (info for info in self._node_records.node_infos() if not self._node_records.is_outdated(info.id))
         return {info.id: info for info in infos} | {self._roster.me.id: self._roster.me}
 
     def _plan_computed(self, event: ev.PlanComputed, now: Instant) -> list[Effect]:
@@ -397,12 +397,12 @@ class Engine:
             counts, sizes = zip((0, 0), *(each.gained for each in event.outcome.placed), strict=True)
             entries, gained = dict(self._files.entries), (sum(counts), sum(sizes))
             self._plan_changes.taken_over(self._planning.made, entries, self._table.figures(), now, gained)
-            self._letting_go.soon(now.seconds)
+            self._releaser.soon(now.seconds)
             self._losses.planned(now)
             self._cluster.compare_plans(now)
         self._fetcher.look_again()
         self._replicator.is_due = True
-        self._announcing.record_soon(now, _REPORT_SECONDS)
+        self._record_schedule.record_soon(now, _REPORT_SECONDS)
         return []
 
     def _saved(self) -> list[Effect]:
@@ -473,7 +473,7 @@ class Engine:
 
     def left_out(self, now: Instant) -> list[NodeId]:
         others = [
-            info.id for info in self._catalogue.node_infos() if not info.draining and info.id != self._roster.me.id
+            info.id for info in self._node_records.node_infos() if not info.draining and info.id != self._roster.me.id
         ]
         return [
             node
@@ -491,21 +491,21 @@ class Engine:
 
     @property
     def least_copies(self) -> int:
-        return self._letting_go.least_copies
+        return self._releaser.least_copies
 
     @property
     def readers(self) -> Readers:
-        return "members" if self._catalogue.members_only else "lan"
+        return "members" if self._node_records.members_only else "lan"
 
     def unaware_of_sharing(self) -> list[NodeId]:
-        return self._catalogue.unaware_of_sharing()
+        return self._node_records.unaware_of_sharing()
 
     def ever_met(self) -> Sequence[NodeId]:
-        return self._catalogue.known()
+        return self._node_records.known()
 
     @property
     def active_features(self) -> frozenset[str]:
-        return self._catalogue.features.active
+        return self._node_records.features.active
 
     def clock_fault(self, now: Instant) -> str:
         return self.clocks.fault(now)

@@ -61,18 +61,18 @@ def test_the_usual_size_of_a_block_takes_no_memory(table):
 
 def test_a_survey_asks_each_peer_about_bounded_parts_and_finds_what_none_has(table):
     has = {b"a": KEYS[::4], b"b": KEYS[::6]}
-    survey, live, now, asked = BlockCensus(), [Peer(name, ()) for name in (*has, b"silent")], 0.0, []
-    survey.again(now, may_be_worse=True)
-    while not survey.is_exact:
-        questions = survey.schedule(lambda: table.keys_where(lambda rows: rows.held == ABSENT), live, now)
+    census, live, now, asked = BlockCensus(), [Peer(name, ()) for name in (*has, b"silent")], 0.0, []
+    census.again(now, may_be_worse=True)
+    while not census.is_exact:
+        questions = census.schedule(lambda: table.keys_where(lambda rows: rows.held == ABSENT), live, now)
         for peer, question in questions:
             there = np.isin(question.keys, has.get(peer.id, []))
-            survey.answered(question, HaveResponse(there, there, is_behind=False) if peer.id in has else None, now)
+            census.answered(question, HaveResponse(there, there, is_behind=False) if peer.id in has else None, now)
             asked.append((peer.id, len(question.keys)))
-        if not questions and not survey.is_exact:
-            now = survey.wake_at(now)
+        if not questions and not census.is_exact:
+            now = census.wake_at(now)
             assert now < 1
-    assert survey.lost.tolist() == [key for at, key in enumerate(KEYS.tolist()) if not at % 2 and at % 4 and at % 6]
+    assert census.lost.tolist() == [key for at, key in enumerate(KEYS.tolist()) if not at % 2 and at % 4 and at % 6]
     assert max(count for _, count in asked) <= PART_KEYS_MAX
     assert [peer for peer, _ in asked].count(b"silent") == 1
 

@@ -66,11 +66,11 @@ class ContentIndex:
         self._table = table
         self._membership = membership
         self._planning = planning
-        self._letting_go = letting_go
+        self._releaser = letting_go
         self._interiors = interiors
-        self._listing = listing
-        self._announcing = announcing
-        self._marks = marks
+        self._indexer = listing
+        self._record_schedule = announcing
+        self._peer_digests = marks
         self._log = log
         self._roster = roster
         self._replicator = replicator
@@ -88,13 +88,13 @@ class ContentIndex:
 
     def is_listed(self) -> bool:
         """Whether it is known of each file of which blocks it is made."""
-        return not (self._interiors.count or self._listing.is_busy)
+        return not (self._interiors.count or self._indexer.is_busy)
 
     @property
     def is_freeing(self) -> bool:
         """Whether blocks of files that have gone are still to be deleted, or to become cache."""
         is_due = self._has_dropped and not self._files.is_lost and not self.is_freeing_paused
-        return is_due or bool(self._letting_go.leaving_count)
+        return is_due or bool(self._releaser.leaving_count)
 
     @property
     def is_freeing_paused(self) -> bool:
@@ -107,21 +107,21 @@ class ContentIndex:
     @property
     def is_loading(self) -> bool:
         """Whether, after a start, the blocks of many files are not known yet."""
-        return self._files.is_loading or len(self._listing.unchecked) > ASKED_FILES_MAX
+        return self._files.is_loading or len(self._indexer.unchecked) > ASKED_FILES_MAX
 
     def check_progress(self) -> Activity | None:
         """Until this node knows what it has, and has a plan to compare that with."""
         made = self._planning.made
-        if not self._listing.is_checking and made is not None and made.version >= self.checked_version:
+        if not self._indexer.is_checking and made is not None and made.version >= self.checked_version:
             return None
-        done, left = self._listing.checked_count, len(self._listing.unchecked) + self._files.is_loading
+        done, left = self._indexer.checked_count, len(self._indexer.unchecked) + self._files.is_loading
         return Activity("Checking this node's files", max(done, int(not left)), max(done + left, 1))
 
     def unlisted_entries(self) -> Set[str]:
         """Return the top-level names with files whose blocks are not known yet."""
         if self._files.is_partial:
             return self._files.entries.keys()
-        return self._files.entries_at(np.append(self._listing.waiting.numbers(), self._interiors.wanted.numbers()))
+        return self._files.entries_at(np.append(self._indexer.waiting.numbers(), self._interiors.wanted.numbers()))
 
     def names_changed(self, event: ev.NamesChanged, now: Instant) -> list[Effect]:
         number, entries = self._files.number_of(self._roster.me.id), self._files.entries
@@ -131,51 +131,51 @@ class ContentIndex:
         for note in event.notes[:_SAID_MAX]:
             self._log.add(now, "warning", note)
         if self._files.number_of(self._roster.me.id) != number:
-            self._announcing.announce_soon(now, 0.0)
+            self._record_schedule.announce_soon(now, 0.0)
         return []
 
     def contents_changed(self, event: ev.NamesChanged | ev.ContentsChanged, now: Instant) -> list[Effect]:
-        was_checking, was_partial = self._listing.is_checking, self._files.is_partial
+        was_checking, was_partial = self._indexer.is_checking, self._files.is_partial
         taken = self._files.take(event)
-        self._listing.follow(taken, event.blocks)
+        self._indexer.follow(taken, event.blocks)
         self.note_checked(now, was_checking=was_checking)
         if event.blocks:
-            self._letting_go.keeps(distinct(np.concatenate([each.leaves.keys for each in event.blocks if each.leaves])))
-            self._letting_go.stored(now.seconds)
+            self._releaser.keeps(distinct(np.concatenate([each.leaves.keys for each in event.blocks if each.leaves])))
+            self._releaser.stored(now.seconds)
             self._replicator.is_due = True
         self._has_dropped |= bool(len(taken.expired) or len(taken.erased))
         if len(taken.new) and (isinstance(event, ev.NamesChanged) or not self._files.is_loading):
             self._replicator.recent_authors.update(dict.fromkeys(self._files.authors_at(taken.new), now.unix_ms))
         if any(map(len, taken)) or event.blocks or was_partial:
             self._replicator.is_due = True
-            self._letting_go.soon(now.seconds)
+            self._releaser.soon(now.seconds)
             self._planning.soon(now)
         elif self._options.plan.needs_files:
             self._planning.again(now)
         return []
 
     def lists_recalled(self, event: ev.ListsRecalled, _now: Instant) -> list[Effect]:
-        self._listing.recall(event.lists)
+        self._indexer.recall(event.lists)
         return []
 
     def held_listed(self, event: ev.HeldListed, now: Instant) -> list[Effect]:
-        self._listing.take_held(event)
+        self._indexer.take_held(event)
         self.orphan_scan_at = now.seconds + _FIRST_LOOK_SECONDS_PER_BLOCK * len(self._table)
         return []
 
     def blocks_listed(self, event: ev.BlocksListed, now: Instant) -> list[Effect]:
-        was_checking, version = self._listing.is_checking, self._table.version
-        self._listing.take(event.files)
+        was_checking, version = self._indexer.is_checking, self._table.version
+        self._indexer.take(event.files)
         self.note_checked(now, was_checking=was_checking)
         if self._table.version != version or any(each.leaves is not None for each in event.files):
             self._planning.soon(now)
-        self._replicator.is_due |= not self._listing.is_checking
+        self._replicator.is_due |= not self._indexer.is_checking
         return []
 
     def interior_stored(self, event: ev.InteriorStored, now: Instant) -> list[Effect]:
         numbers = self._files.roots.numbers_of(event.roots)
         self._interiors.stored(numbers)
-        self._listing.ask(numbers[self._files.known.flags[numbers]])
+        self._indexer.ask(numbers[self._files.known.flags[numbers]])
         return []
 
     def copies_listed(self, event: ev.CopiesListed, now: Instant) -> list[Effect]:
@@ -186,18 +186,18 @@ class ContentIndex:
         is_whole = (
             len(self._files)
             and not self._files.is_lost
-            and (not others or any(self._marks.get(node) == self._files.mark for node in others))
+            and (not others or any(self._peer_digests.get(node) == self._files.mark for node in others))
         )
-        if self._listing.is_busy or self._interiors.count or not is_whole:
+        if self._indexer.is_busy or self._interiors.count or not is_whole:
             self.orphan_scan_at = now.seconds + _RETRY_SECONDS
             return []
         unused = self._table.of_no_file(event.keys)
-        return [self._letting_go.of_no_file(unused)] if len(unused) else []
+        return [self._releaser.of_no_file(unused)] if len(unused) else []
 
     def note_checked(self, now: Instant, *, was_checking: bool) -> None:
-        if was_checking and not self._listing.is_checking:
+        if was_checking and not self._indexer.is_checking:
             self.checked_version = self._table.version if self._planning.is_large else 0
-            self._announcing.record_soon(now, 0.0)
+            self._record_schedule.record_soon(now, 0.0)
             self._replicator.is_due = True
 
     def free_unused_blocks(self, now: Instant) -> list[Effect]:
@@ -211,8 +211,8 @@ class ContentIndex:
                 self._log.add(now, "warning", _FREEING_PAUSED)
             return []
         effects: list[Effect] = []
-        for is_erased, let_go in ((True, self._letting_go.erase), (False, self._letting_go.of_no_file)):
-            if self._table.has_unused(is_erased=is_erased) and self._letting_go.leaving_count < UNUSED_KEYS_MAX:
+        for is_erased, let_go in ((True, self._releaser.erase), (False, self._releaser.of_no_file)):
+            if self._table.has_unused(is_erased=is_erased) and self._releaser.leaving_count < UNUSED_KEYS_MAX:
                 effects += [let_go(keys)] if len(keys := self._table.take_unused(is_erased=is_erased)) else []
             if self._table.has_unused(is_erased=is_erased):  # the rest follows in later turns
                 return effects
@@ -221,7 +221,7 @@ class ContentIndex:
 
     def _knows_blocks_in_use(self) -> bool:
         """Tell whether every file is listed, apart from trash whose interior nodes no machine that is online has."""
-        return not self._listing.is_busy and (not self._interiors.count or self._lacks_only_unreachable_trash())
+        return not self._indexer.is_busy and (not self._interiors.count or self._lacks_only_unreachable_trash())
 
     def _lacks_only_unreachable_trash(self) -> bool:
         """Tell whether interior nodes are missing, all of them of trash, and no machine that is online has them."""

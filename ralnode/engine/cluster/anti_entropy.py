@@ -40,9 +40,9 @@ class AntiEntropy:
         self.run = 0
         self._started_at = 0.0
         self._gossip = gossip
-        self._catalogue = catalogue
+        self._node_records = catalogue
         self._files = files
-        self._rounds = rounds
+        self._sync_scheduler = rounds
         self._pushing: set[NodeId] = set()
         self._heard: dict[NodeId, int] = {}
         """How far others say that each node's records have got."""
@@ -61,18 +61,18 @@ class AntiEntropy:
 
     def version(self, node: NodeId) -> int:
         """Grows with whatever that node says, of itself and of files."""
-        return self._catalogue.version(node) + self._files.number_of(node)
+        return self._node_records.version(node) + self._files.number_of(node)
 
     def heard(self, node: NodeId, version: int, now: Instant) -> None:
         """Somebody says that this node has got so far."""
-        if self._catalogue.version(node):  # others are asked for everything anyway, and anybody can invent some
+        if self._node_records.version(node):  # others are asked for everything anyway, and anybody can invent some
             self._heard[node] = max(version, self._heard.get(node, 0))
-        self._rounds.news_at(node, now.seconds)
+        self._sync_scheduler.news_at(node, now.seconds)
 
     def has_more(self, node: NodeId, now: Instant, *, at_once: bool = False) -> None:
         """An exchange with this node is worth it. `at_once`: this is only the continuation of one."""
         self._has_more.add(node)
-        self._rounds.news_at(node, now.seconds, at_once=at_once)
+        self._sync_scheduler.news_at(node, now.seconds, at_once=at_once)
 
     def has_news(self, node: NodeId) -> bool:
         return node in self._has_more or self._heard.get(node, 1) > self.version(node)
@@ -81,7 +81,7 @@ class AntiEntropy:
 
     def begin(self, now: Instant) -> list[SyncWith]:
         """Requests to those whose turn it is."""
-        return [self._request(now, peer) for peer in self._rounds.due(now.seconds, self.has_news)]
+        return [self._request(now, peer) for peer in self._sync_scheduler.due(now.seconds, self.has_news)]
 
     def _request(self, now: Instant, peer: Peer, push: Sequence[bytes] = ()) -> SyncWith:
         if peer.id is not None:
@@ -89,7 +89,7 @@ class AntiEntropy:
         return SyncWith(peer, encode_sync(self._body(push, now)))
 
     def answer(self, body: SyncBody, now: Instant) -> bytes:
-        return encode_sync(self._body(self._catalogue.delta(body.digest, _DELTA_BYTES), now))
+        return encode_sync(self._body(self._node_records.delta(body.digest, _DELTA_BYTES), now))
 
     def introduction(self, now: Instant) -> bytes:
         """For somebody who uses this node's own key: which process this is, and nothing else."""
@@ -100,22 +100,22 @@ class AntiEntropy:
         if peer in self._pushing:
             self._pushing.discard(peer)
             return []
-        lacking = self._catalogue.delta(body.digest, _DELTA_BYTES)
+        lacking = self._node_records.delta(body.digest, _DELTA_BYTES)
         if not lacking:
             return []
         self._pushing.add(peer)
         again = replace(asked, id=peer)
-        self._rounds.repeat(again)
+        self._sync_scheduler.repeat(again)
         return [self._request(now, again, push=lacking)]
 
     def failed(self, asked: Peer, now: Instant) -> None:
-        self._rounds.failed(asked, now.seconds)
+        self._sync_scheduler.failed(asked, now.seconds)
         if asked.id is not None:
             self._pushing.discard(asked.id)
 
     def _body(self, records: Sequence[bytes], now: Instant) -> SyncBody:
         return SyncBody(
-            digest=self._catalogue.digest(),
+            digest=self._node_records.digest(),
             records=tuple(records),
             gossip=self._gossip.exchange(),
             unix_ms=max(0, now.unix_ms),
@@ -129,13 +129,13 @@ class AntiEntropy:
     def take(self, data: bytes, peer: NodeId, seen_at: Address, now: Instant) -> SyncResult:
         """Merges everything a message brought. Raises PeerError if it is malformed; then nothing was changed."""
         try:
-            body = decode_sync(data, self._catalogue.digest)
+            body = decode_sync(data, self._node_records.digest)
             if len(body.records) > _RECORDS_MAX:
                 raise ValueError(f"more than {_RECORDS_MAX} records in one message")
         except ValueError as error:
             raise PeerError(f"the exchange is malformed: {error}") from error
         outputs = self._gossip.exchange_received(body.gossip, peer, seen_at, now)
-        merged = self._catalogue.merge(body.records, now)
-        if merged.nodes and any(number > self._catalogue.version(node) for node, number in body.digest.items()):
+        merged = self._node_records.merge(body.records, now)
+        if merged.nodes and any(number > self._node_records.version(node) for node, number in body.digest.items()):
             self.has_more(peer, now, at_once=True)
         return SyncResult(outputs, merged, body)

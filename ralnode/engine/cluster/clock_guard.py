@@ -69,7 +69,7 @@ class ClockGuard:
     ) -> None:
         self._me = me
         self._membership = membership
-        self._catalogue = catalogue
+        self._node_records = catalogue
         self._files = files
         self._name = name
         self._peers = PeerClocks()
@@ -98,7 +98,7 @@ class ClockGuard:
             expired_ms = self._files.expired_ms
             certain_date_ms = min(expired_ms, max(now.unix_ms, expired_ms - _TRASH_AHEAD_MS_MAX))
             self._time = TrustedTime.begin(now, certain_date_ms, self._files.latest_ms)
-            dates = [self._catalogue.dated_unix_ms(info.id) for info in self._other_machines()]
+            dates = [self._node_records.dated_unix_ms(info.id) for info in self._other_machines()]
             self._shared_until_ms = max(dates) + CLOCK_AHEAD_MS_MAX if dates else 0
         self.follow(now)
         if not self._unconfirmed_since_ms and any(self._other_machines()):
@@ -118,8 +118,8 @@ class ClockGuard:
     def heard(self, peer: NodeId, body: SyncBody, now: Instant) -> None:
         """Compare clocks with a peer. If it is another machine and agrees, it confirms the time."""
         self.follow(now)
-        self._peers.heard(peer, body.unix_ms, now, self._catalogue.dated_unix_ms(peer))
-        info = self._catalogue.node_info(peer)
+        self._peers.heard(peer, body.unix_ms, now, self._node_records.dated_unix_ms(peer))
+        info = self._node_records.node_info(peer)
         is_other = info is not None and not self._shares_clock(info)
         if is_other and body.unix_ms >= EARLIEST_MS:
             self._peer_origin_ms = origin_ms(now._replace(unix_ms=body.unix_ms))
@@ -174,7 +174,7 @@ class ClockGuard:
             return f"{objection} {_MEANWHILE}"
         behind_ms = self._time.behind_ms(now, self._files.latest_ms, has_written=self._has_written)
         others = self._membership.live_others()
-        if (behind_ms or self._catalogue.is_ahead(now)) and others and not self._peers.is_compared(others, now):
+        if (behind_ms or self._node_records.is_ahead(now)) and others and not self._peers.is_compared(others, now):
             return (
                 "This machine's clock is behind changes that it already has. It is being compared with the other "
                 "machines; try again in a few seconds."
@@ -272,7 +272,7 @@ class ClockGuard:
 
     def own_nodes(self) -> frozenset[NodeId]:
         """Return this node, and the others that read the same clock."""
-        return frozenset({self._me.id, *filter(self._is_sibling, self._catalogue.known())})
+        return frozenset({self._me.id, *filter(self._is_sibling, self._node_records.known())})
 
     @property
     def _has_written(self) -> bool:
@@ -290,7 +290,7 @@ class ClockGuard:
         hosts: dict[str | NodeId, list[NodeId]] = {_computer(self._me): [self._me.id]}
         for node in others:
             if self._peers.is_compared([node], now):
-                info = self._catalogue.node_info(node)
+                info = self._node_records.node_info(node)
                 hosts.setdefault(_computer(info) if info else node, []).append(node)
         voters: list[NodeId] = []
         for nodes in hosts.values():
@@ -303,10 +303,10 @@ class ClockGuard:
         return (is_here or _computer(info) == _computer(self._me)) and not self._peers.has_own_clock(info.id)
 
     def _is_sibling(self, node: NodeId) -> bool:
-        return (info := self._catalogue.node_info(node)) is not None and self._shares_clock(info)
+        return (info := self._node_records.node_info(node)) is not None and self._shares_clock(info)
 
     def _other_machines(self) -> Iterator[NodeInfo]:
-        for info in self._catalogue.node_infos():
+        for info in self._node_records.node_infos():
             is_here = info.id == self._me.id or self._shares_clock(info)
             if not is_here and not has_left(info, self._membership.liveness(info.id)):
                 yield info

@@ -43,5 +43,5 @@ class CloneDetector:
                 self._doubled_at.pop(gone, None)
             self._runs[node] = _Runs(known.later if known else None, run, now_seconds)
 
-    def are_two(self, node: NodeId, now_seconds: float) -> bool:
+    def is_cloned(self, node: NodeId, now_seconds: float) -> bool:
         return now_seconds < self._doubled_at.get(node, float("-inf")) + _TOLD_SECONDS

@@ -90,27 +90,27 @@ class Cluster:
         replicator: Replicator,
         record: LocalRecord,
     ) -> None:
-        self._border = border
+        self._boundary = border
         self._gossip = gossip
         self._rng = rng
-        self._catalogue = catalogue
+        self._node_records = catalogue
         self._files = files
         self._membership = membership
-        self._placement = placement
+        self._eligibility = placement
         self._planning = planning
         self._fetcher = fetcher
-        self._letting_go = letting_go
+        self._releaser = letting_go
         self._interiors = interiors
-        self._listing = listing
+        self._indexer = listing
         self._losses = losses
         self._failed_syncs = failed_syncs
         self._failed_pulls = failed_pulls
-        self._rounds = rounds
-        self._exchange = exchange
-        self._announcing = announcing
+        self._sync_scheduler = rounds
+        self._anti_entropy = exchange
+        self._record_schedule = announcing
         self._clocks = clocks
         self._runs = runs
-        self._marks = marks
+        self._peer_digests = marks
         self._documents = documents
         self._log = log
         self._roster = roster
@@ -130,7 +130,7 @@ class Cluster:
 
     def datagram_received(self, event: ev.DatagramReceived, now: Instant) -> list[Effect]:
         try:
-            with self._border.around():
+            with self._boundary.around():
                 return self.apply_gossip(self._gossip.datagram_received(event.data, event.sender, now), now)
         except PeerError as error:
             self._log.add(now, "error", f"{event.sender}: {error}")
@@ -150,7 +150,7 @@ class Cluster:
     def _admit(self, member: Member, now: Instant) -> list[Effect]:
         """Take in what gossip says of a member. An outdated one counts as dead, so nothing relies on its copies."""
         self.turned_away.pop(member.id, None)
-        if member.liveness in LIVE and self._catalogue.is_outdated(member.id):
+        if member.liveness in LIVE and self._node_records.is_outdated(member.id):
             self.turned_away[member.id] = member
             member = replace(member, liveness=Liveness.DEAD)
         self._member_changed(member, now)
@@ -158,9 +158,9 @@ class Cluster:
 
     def _review_admissions(self, now: Instant) -> list[Effect]:
         """Turn away the nodes that have become outdated, and admit those that were upgraded."""
-        if not self._catalogue.features.active:
+        if not self._node_records.features.active:
             return []
-        is_outdated = self._catalogue.is_outdated
+        is_outdated = self._node_records.is_outdated
         changed = [member for member in self.turned_away.values() if not is_outdated(member.id)]
         changed += [member for member in self._membership.all() if member.liveness in LIVE and is_outdated(member.id)]
         return [effect for member in changed for effect in self._admit(member, now)]
@@ -178,13 +178,13 @@ class Cluster:
         elif before not in LIVE:
             self._losses.came_online(member.id, now)
         if member.liveness is Liveness.ALIVE:
-            self._rounds.news_at(member.id, now.seconds)
+            self._sync_scheduler.news_at(member.id, now.seconds)
             if self._roster.me.activity == LOOKING_FOR_PEERS:
-                self._announcing.record_soon(now, 1.0)
+                self._record_schedule.record_soon(now, 1.0)
             if before is not Liveness.SUSPECT:
                 self._fetcher.look_again()
                 self._interiors.look_again()
-                self._letting_go.soon(now.seconds)
+                self._releaser.soon(now.seconds)
                 self._log.add(now, "info", f"{member.name} is online")
         elif member.liveness is not Liveness.SUSPECT:
             word = "left the pool" if member.liveness is Liveness.LEFT else "is offline"
@@ -196,7 +196,7 @@ class Cluster:
 
     def _observe_presence(self, node: NodeId, now: Instant) -> None:
         """Tell placement whether a node is there. A node that is cut off counts as dead."""
-        self._placement.observe(
+        self._eligibility.observe(
             node, Liveness.DEAD if node in self._roster.cut_off else self._membership.liveness(node), now
         )
 
@@ -206,23 +206,23 @@ class Cluster:
             self._record.publish(now)
         before, self._roster.cut_off = (
             self._roster.cut_off,
-            cut_off_nodes(self._roster.me, self._membership.live(), self._catalogue),
+            cut_off_nodes(self._roster.me, self._membership.live(), self._node_records),
         )
         for node in sorted(before ^ self._roster.cut_off):
             self._observe_presence(node, now)
             if node in self._roster.cut_off:
                 self._log.add(now, "warning", f"node {self._roster.name(node)}: {CUT_OFF_WARNING}")
             self._planning.again(now)
-            self._letting_go.soon(now.seconds)
+            self._releaser.soon(now.seconds)
             self._replicator.is_due = True
 
     def _version_heard(self, author: NodeId, version: int, now: Instant) -> None:
-        if author == self._roster.me.id or version <= self._exchange.version(author):
+        if author == self._roster.me.id or version <= self._anti_entropy.version(author):
             return
-        self._exchange.heard(author, version, now)
+        self._anti_entropy.heard(author, version, now)
         others = self._membership.live_others()
         if others and not self._membership.is_live(author):
-            self._exchange.has_more(self._rng.choice(others), now)
+            self._anti_entropy.has_more(self._rng.choice(others), now)
 
     def peer_hinted(self, event: ev.PeerHinted, now: Instant) -> list[Effect]:
         try:
@@ -231,21 +231,21 @@ class Cluster:
             self._log.add(now, "warning", f"ignored the address of a peer ({event.origin}): {error}")
             return []
         if event.address not in self._roster.me.addresses:
-            self._rounds.hinted(event.address, now.seconds)
+            self._sync_scheduler.hinted(event.address, now.seconds)
         return []
 
     def sync_requested(self, event: ev.SyncRequested, now: Instant) -> list[Effect]:
         if event.peer == self._roster.me.id:
-            reply = ev.ReplySync(event.request, self._exchange.introduction(now))
+            reply = ev.ReplySync(event.request, self._anti_entropy.introduction(now))
             return [reply, *self._check_for_clone(event.body, event.seen_at, now)]
         effects: list[Effect] = []
         try:
-            with self._border.around():
+            with self._boundary.around():
                 if have.is_request(event.body):
                     return self._answer_have_request(event, now)
-                news = self._exchange.take(event.body, event.peer, event.seen_at, now)
+                news = self._anti_entropy.take(event.body, event.peer, event.seen_at, now)
                 effects += self.apply_gossip(news.gossip, now) + self._apply_sync_result(news, event.peer, now)
-                answer = self._exchange.answer(news.body, now)
+                answer = self._anti_entropy.answer(news.body, now)
         except PeerError as error:
             return [*effects, ev.ReplySync(event.request, b"", refusal=str(error))]
         return [*effects, ev.ReplySync(event.request, answer)]
@@ -253,17 +253,17 @@ class Cluster:
     def sync_answered(self, event: ev.SyncAnswered, now: Instant) -> list[Effect]:
         if event.question:
             return self._replicator.have_answered(event, now)
-        self._rounds.answered(event.asked, event.peer, now.seconds)
+        self._sync_scheduler.answered(event.asked, event.peer, now.seconds)
         self._failed_syncs.clear(event.peer)
         self._review_reachability(now)
         if event.peer == self._roster.me.id:
             return self._check_for_clone(event.body, event.seen_at, now)
         effects: list[Effect] = []
         try:
-            with self._border.around():
-                news = self._exchange.take(event.body, event.peer, event.seen_at, now)
+            with self._boundary.around():
+                news = self._anti_entropy.take(event.body, event.peer, event.seen_at, now)
                 effects += self.apply_gossip(news.gossip, now) + self._apply_sync_result(news, event.peer, now)
-                effects += self._exchange.push(news.body, event.asked, event.peer, now)
+                effects += self._anti_entropy.push(news.body, event.asked, event.peer, now)
         except PeerError as error:
             self._log.add(now, "warning", f"{event.seen_at}: {error}")
         return effects
@@ -272,16 +272,16 @@ class Cluster:
         if event.question:
             self._replicator.have_ended(event.question, now)
             return []
-        self._exchange.failed(event.asked, now)
+        self._anti_entropy.failed(event.asked, now)
         if (peer := event.asked.id) is not None and self._membership.is_live(peer):
             self._failed_syncs.failed(peer, event.reason, now.seconds)
             self._review_reachability(now)
-            self._exchange.has_more(peer, now._replace(seconds=now.seconds + RETRY_SECONDS))
+            self._anti_entropy.has_more(peer, now._replace(seconds=now.seconds + RETRY_SECONDS))
         return []
 
     def _answer_have_request(self, event: ev.SyncRequested, now: Instant) -> list[Effect]:
         """Raises PeerError for a malformed question, or one of an outdated node."""
-        if self._catalogue.is_outdated(event.peer):
+        if self._node_records.is_outdated(event.peer):
             raise PeerError(TURNED_AWAY)
         try:
             question = have.decode_request(event.body)
@@ -290,14 +290,14 @@ class Cluster:
         seen = question.seen or {}
         is_behind = any(number > self._files.seen.get(writer, 0) for writer, number in seen.items())
         if is_behind:
-            self._exchange.has_more(event.peer, now)
-        answer = self._letting_go.answer(question, event.peer, is_behind=is_behind)
+            self._anti_entropy.has_more(event.peer, now)
+        answer = self._releaser.answer(question, event.peer, is_behind=is_behind)
         if has_failed(self._replicator.usage):
             nothing = np.zeros_like(answer.copies)
             answer = replace(
                 answer, copies=nothing, there=nothing if self._replicator.usage.unreadable_reason else answer.there
             )
-        if self._listing.is_checking and question.seen is None:  # it may have more than it knows yet
+        if self._indexer.is_checking and question.seen is None:  # it may have more than it knows yet
             answer = replace(answer, is_behind=True)
         reply = ev.ReplySync(event.request, have.encode_response(answer))
         return [reply, *self._hurry(event.peer, now, is_behind=is_behind)] if question.is_urgent else [reply]
@@ -307,7 +307,7 @@ class Cluster:
         self._planning.hurry(now)
         if not is_behind or peer in self._pulling or not self._membership.is_live(peer):
             return []
-        self._pulling[peer] = self._marks.get(peer, b"")
+        self._pulling[peer] = self._peer_digests.get(peer, b"")
         self._hurried.add(peer)
         return [ev.PullNames(self._membership.peer(peer))]
 
@@ -319,14 +319,14 @@ class Cluster:
             body = decode_sync(message)
         except ValueError:  # of another version of ralnode
             return []
-        if body.run == self._exchange.run:
+        if body.run == self._anti_entropy.run:
             return []
         what = f"({self._roster.me.name}): one of the two disks is a copy of the other"
         cure = (
             f"Start the machine that is not to be {self._roster.me.name} with a new folder of its own (ralnode run --data FOLDER "
             "--join CODE), and keep its old folder: it may have the only copy of a file"
         )
-        if body.run_seconds > self._exchange.run_seconds(now) + _TOGETHER_SECONDS:
+        if body.run_seconds > self._anti_entropy.run_seconds(now) + _TOGETHER_SECONDS:
             return [
                 ev.GiveUp(
                     f"the machine at {seen_at.host} already runs as this same node {what}. This one was started later and "
@@ -343,20 +343,20 @@ class Cluster:
     def probe_for_clones(self, addresses: Iterable[Address], now: Instant) -> None:
         """Records of this node name addresses that are not its own: formerly they were, or a copy of it runs there."""
         for address in sorted(set(addresses) - set(self._roster.me.addresses)):
-            self._rounds.hinted(address, now.seconds)
+            self._sync_scheduler.hinted(address, now.seconds)
 
     def _apply_sync_result(self, news: SyncResult, peer: NodeId, now: Instant) -> list[Effect]:
         self._runs.heard(peer, news.body.run, now.seconds)
         effects = self._records_changed(news.merged, now)
-        self._marks[peer] = news.body.names
+        self._peer_digests[peer] = news.body.names
         if news.body.names == self._files.mark:
             self._failed_pulls.clear(peer)
         return effects + self._pull(peer) + self._clock_compared(peer, news.body, now)
 
     def _pull(self, peer: NodeId) -> list[Effect]:
         """Both ask when their tables differ: nobody knows who lacks something."""
-        mark = self._marks.get(peer, b"")
-        if peer in self._pulling or not mark or mark == self._files.mark or self._catalogue.is_outdated(peer):
+        mark = self._peer_digests.get(peer, b"")
+        if peer in self._pulling or not mark or mark == self._files.mark or self._node_records.is_outdated(peer):
             return []
         self._pulling[peer] = mark
         return [ev.PullNames(self._membership.peer(peer))]
@@ -366,14 +366,14 @@ class Cluster:
         mark, was_hurried = self._pulling.pop(event.peer, b""), event.peer in self._hurried
         self._hurried.discard(event.peer)
         if event.reason and was_hurried:  # it may have overtaken a record; an ordinary pull reports what lasts
-            return self._pull(event.peer) if self._marks.get(event.peer, b"") != mark else []
+            return self._pull(event.peer) if self._peer_digests.get(event.peer, b"") != mark else []
         if event.reason:
             self._log.warn_about_peer(now, f"{self._roster.name(event.peer)}: {event.reason}")
             if self._membership.is_live(event.peer):
                 self._failed_pulls.failed(event.peer, event.reason, now.seconds)
             return []
         self._failed_pulls.clear(event.peer)
-        return self._pull(event.peer) if self._marks.get(event.peer) != mark else []
+        return self._pull(event.peer) if self._peer_digests.get(event.peer) != mark else []
 
     def _clock_compared(self, peer: NodeId, body: SyncBody, now: Instant) -> list[Effect]:
         """Says whose clock is wrong, once; the catalogue is tended only while this machine's own is known to be right."""
@@ -384,7 +384,7 @@ class Cluster:
             self._log.add(
                 now, "warning", f"node {self._roster.name(peer)}: {warning}, so nothing can be added or removed there"
             )
-        is_due = now.seconds >= self.maintain_at or self._catalogue.is_ahead(now)
+        is_due = now.seconds >= self.maintain_at or self._node_records.is_ahead(now)
         return self._maintain_records(now) if is_due and self._clocks.is_agreed(now) else []
 
     def report_clock(self, now: Instant) -> None:
@@ -400,7 +400,7 @@ class Cluster:
 
     def _maintain_records(self, now: Instant) -> list[Effect]:
         self.maintain_at = now.seconds + _MAINTAIN_SECONDS
-        return self._records_changed(self._catalogue.maintain(now), now)
+        return self._records_changed(self._node_records.maintain(now), now)
 
     def _records_changed(self, merged: MergeResult, now: Instant) -> list[Effect]:
         self._documents.update(merged.documents)
@@ -418,23 +418,25 @@ class Cluster:
                 self._log.warn_about_peer(now, f"refused a record: {refusal}")
         for node in merged.nodes:  # one that gossip has never met would otherwise be planned with for ever
             self._observe_presence(node, now)
-            info = self._catalogue.node_info(node)
+            info = self._node_records.node_info(node)
             if info is not None and self._membership.is_live(node):
                 self._losses.reported(node, info.report.nowhere_count, now)
         if merged.nodes:
             self._roster.cached_machines = None
             self.compare_plans(now)
-            self._letting_go.soon(now.seconds)
+            self._releaser.soon(now.seconds)
             self._membership.records_changed()
             self._review_reachability(now)
             self._planning.again(now)
         if merged.own_changed:
-            self._announcing.announce_soon(now, 0.0)
+            self._record_schedule.announce_soon(now, 0.0)
         return self._review_admissions(now) if merged.nodes or merged.own_changed else []
 
     def compare_plans(self, now: Instant) -> None:
         """Note since when some live node of the plan has had another one."""
-        infos = (self._catalogue.node_info(node) for node in self._planning.holders if self._membership.is_live(node))
+        infos = (
+            self._node_records.node_info(node) for node in self._planning.holders if self._membership.is_live(node)
+        )
         if all(info is None or info.report.digest == self._planning.digest for info in infos):
             self.disagreeing_since = None
         elif self.disagreeing_since is None:
@@ -444,22 +446,24 @@ class Cluster:
         if self._membership.is_live(event.node) or event.node == self._roster.me.id:
             return []
         self._log.add(now, "info", f"{self._roster.name(event.node)} was forgotten")
-        self._documents.update(self._catalogue.forget_node(event.node, now))
+        self._documents.update(self._node_records.forget_node(event.node, now))
         self._roster.cached_machines = None
-        self._announcing.announce_soon(now, 0.0)
+        self._record_schedule.announce_soon(now, 0.0)
         self._planning.again(now)
         return []
 
     def readers_chosen(self, event: ev.ReadersChosen, now: Instant) -> list[Effect]:
-        self._documents.update(self._catalogue.share(now, members_only=event.readers == "members"))
-        self._announcing.announce_soon(now, 0.0)
+        self._documents.update(self._node_records.share(now, members_only=event.readers == "members"))
+        self._record_schedule.announce_soon(now, 0.0)
         return []
 
     def feature_activated(self, event: ev.FeatureActivated, now: Instant) -> list[Effect]:
         self._log.add(
             now, "info", f"the pool now uses the feature {event.feature!r}: older releases can no longer join"
         )
-        return self._records_changed(MergeResult(self._catalogue.activate(event.feature, now), own_changed=True), now)
+        return self._records_changed(
+            MergeResult(self._node_records.activate(event.feature, now), own_changed=True), now
+        )
 
     def stopping(self, event: ev.Stopping, now: Instant) -> list[Effect]:
         self._documents[CLOCK_DOCUMENT] = self._clocks.document(now)

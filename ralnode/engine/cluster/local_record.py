@@ -61,20 +61,20 @@ class LocalRecord:
         replicator: Replicator,
         contents: ContentIndex,
     ) -> None:
-        self._catalogue = catalogue
+        self._node_records = catalogue
         self._table = table
         self._membership = membership
         self._planning = planning
         self._fetcher = fetcher
-        self._letting_go = letting_go
+        self._releaser = letting_go
         self._reports = reports
-        self._room = room
+        self._space_offer = room
         self._interiors = interiors
-        self._listing = listing
+        self._indexer = listing
         self._losses = losses
         self._failed_syncs = failed_syncs
         self._failed_pulls = failed_pulls
-        self._announcing = announcing
+        self._record_schedule = announcing
         self._documents = documents
         self._roster = roster
         self._replicator = replicator
@@ -84,17 +84,17 @@ class LocalRecord:
 
     def publish(self, now: Instant) -> None:
         self._roster.me = self._describe()
-        self._announcing.record_done()
-        if self._catalogue.node_info(self._roster.me.id) != self._roster.me:
-            self._documents.update(self._catalogue.put_node(self._roster.me, now))
-            self._announcing.announce_soon(now)
+        self._record_schedule.record_done()
+        if self._node_records.node_info(self._roster.me.id) != self._roster.me:
+            self._documents.update(self._node_records.put_node(self._roster.me, now))
+            self._record_schedule.announce_soon(now)
 
     def _describe(self) -> NodeInfo:
         """This node's record as it should read now."""
         return replace(
             self._roster.me,
             used_bytes=self._replicator.usage.used_bytes,
-            room_bytes=self.former.room_bytes if self.former else self._room.offered_bytes,
+            room_bytes=self.former.room_bytes if self.former else self._space_offer.offered_bytes,
             copy_bytes=max(self._table.figures().copy_bytes, self.former.copy_bytes if self.former else 0),
             cache_bytes=self._replicator.usage.cache_bytes,
             report=self._reports.mine(self._planning.digest, self._fetcher.nowhere, self._interiors.nowhere()),
@@ -107,11 +107,11 @@ class LocalRecord:
     def _activity(self) -> str:
         if self._roster.me.draining:
             return DRAINED if not self._contents.check_progress() and not self._table.count(COPY) else "draining"
-        if self._listing.is_checking:
+        if self._indexer.is_checking:
             return CHECKING_FILES
         if not self._membership.live_others():
             return LOOKING_FOR_PEERS
-        if self._fetcher.full_reason or self._interiors.is_refused or self._room.is_closed:
+        if self._fetcher.full_reason or self._interiors.is_refused or self._space_offer.is_closed:
             return DISK_FULL if self._fetcher.is_disk_short else FULL
         if self._interiors.count:
             return "fetching metadata"
@@ -132,7 +132,7 @@ class LocalRecord:
             yield Problem(READ_ONLY, text=self._replicator.usage.read_only_reason)
         elif self._replicator.usage.full_reason:
             yield Problem(DISK_FILLED, text=self._replicator.usage.full_reason)
-        elif self._room.is_closed and (self._fetcher.is_disk_short or self._fetcher.room_bytes > 0):
+        elif self._space_offer.is_closed and (self._fetcher.is_disk_short or self._fetcher.room_bytes > 0):
             yield Problem(DISK_FILLED)
         if lost_count := self._losses.lost_copy_count():
             yield Problem(COPIES_LOST, lost_count, is_transient=True)
@@ -166,7 +166,7 @@ class LocalRecord:
         members = (
             each for each in self.all_nodes() if each.activity != DRAINED or self._membership.liveness(each.id) in LIVE
         )
-        return [info.name for info in members if feature not in self._catalogue.features_of(info.id).supported]
+        return [info.name for info in members if feature not in self._node_records.features_of(info.id).supported]
 
     def node_changed(self, event: ev.NodeChanged, now: Instant) -> list[Effect]:
         names = (
@@ -174,8 +174,8 @@ class LocalRecord:
             "replaces", "upload_bytes",
         )  # fmt: skip
         if event.least_copies is not None:
-            self._letting_go.least_copies = event.least_copies
-            self._letting_go.soon(now.seconds)
+            self._releaser.least_copies = event.least_copies
+            self._releaser.soon(now.seconds)
             self._replicator.is_due = True
         changes: dict[str, Any] = {name: getattr(event, name) for name in names}
         self._roster.me = replace(

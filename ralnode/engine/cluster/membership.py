@@ -16,7 +16,7 @@ class Membership:
 
     def __init__(self, me: NodeId, catalogue: NodeRecords) -> None:
         self.me = me
-        self._catalogue = catalogue
+        self._node_records = catalogue
         self._members: dict[NodeId, Member] = {}
         self._heard_at: dict[NodeId, float] = {}
         self._live: list[NodeId] | None = None
@@ -85,13 +85,13 @@ class Membership:
     def lost_peers(self) -> list[Peer]:
         """Known, not alive, with an address to try. Those that left for good too: should one have been started again, it
         may know none that is still there. Forgotten ones likewise."""
-        known = {*self._catalogue.known(), *self._members}
+        known = {*self._node_records.known(), *self._members}
         lost = [node for node in sorted(known) if node != self.me and not self.is_live(node)]
         return [peer for peer in map(self.peer, lost) if peer.addresses]
 
     def peer(self, node: NodeId) -> Peer:
         """With every address known of that node, the one membership uses first."""
-        member, info = self._members.get(node), self._catalogue.node_info(node)
+        member, info = self._members.get(node), self._node_records.node_info(node)
         known = self._peers.get(node)
         if known is None or known[0] is not member or known[1] is not info:
             known = self._peers[node] = (member, info, _peer(node, member, info))

@@ -219,9 +219,9 @@ class NodeRecords:
         is_news = said is not None and (self._latest_sharing(nodes) > said.sharing or said.features != self.features)
         if own is None and not is_news and not (nodes and self.is_forgotten(self._me)):
             return merged
-        return self._speak_again(own, merged, now)
+        return self._republish(own, merged, now)
 
-    def _speak_again(self, former: Signed | None, merged: MergeResult, now: Instant) -> MergeResult:
+    def _republish(self, former: Signed | None, merged: MergeResult, now: Instant) -> MergeResult:
         """Others know a later record of this node, or have forgotten it: the next one is later than that. Or they know a later
         `Sharing` or an active feature: it is passed on, so that it outlives the node where it was said."""
         before = former.record if former else None

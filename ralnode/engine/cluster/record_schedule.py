@@ -62,7 +62,7 @@ class RecordSchedule:
         self._announced = version
         return news
 
-    def is_worth_telling(self, told: NodeInfo, usage: Usage) -> bool:
+    def is_worth_publishing(self, told: NodeInfo, usage: Usage) -> bool:
         moved = abs(usage.used_bytes - told.used_bytes)
         fine = max(_USED_STEP_BYTES_MIN, told.used_bytes // 8)
         step = min(_USED_HYSTERESIS_BYTES, usage.capacity_bytes // 64, fine)

@@ -18,7 +18,7 @@ from ralnode.engine.options import EngineOptions
 class Roster:
     def __init__(self, me: NodeInfo, options: EngineOptions, catalogue: NodeRecords, membership: Membership) -> None:
         self._options = options
-        self._catalogue = catalogue
+        self._node_records = catalogue
         self._membership = membership
         self.me = me
         self.cut_off: frozenset[NodeId] = frozenset()
@@ -27,11 +27,11 @@ class Roster:
 
     def nodes(self) -> Sequence[NodeInfo]:
         """All nodes with a record, this one included, sorted by name."""
-        infos = {info.id: info for info in self._catalogue.node_infos()} | {self.me.id: self.me}
+        infos = {info.id: info for info in self._node_records.node_infos()} | {self.me.id: self.me}
         return sorted(infos.values(), key=lambda info: (info.name, info.id))
 
     def node(self, node: NodeId) -> NodeInfo | None:
-        return self.me if node == self.me.id else self._catalogue.node_info(node)
+        return self.me if node == self.me.id else self._node_records.node_info(node)
 
     def machines(self) -> Machines:
         """Return the machines of all members, online or not."""

@@ -32,12 +32,12 @@ class LossDetector:
         catalogue: NodeRecords,
         interiors: InteriorScheduler,
     ) -> None:
-        self.survey = BlockCensus()
+        self.census = BlockCensus()
         self._table = table
         self._files = files
         self._planning = planning
         self._membership = membership
-        self._catalogue = catalogue
+        self._node_records = catalogue
         self._interiors = interiors
         self._shares = LastShares(table)
         self._lost_copies = NO_KEYS
@@ -48,12 +48,12 @@ class LossDetector:
     def went_offline(self, node: NodeId, now: Instant) -> None:
         self._nowhere.pop(node, None)
         self._note_shares()
-        self.survey.again(now.seconds, may_be_worse=True)
+        self.census.again(now.seconds, may_be_worse=True)
 
     def came_online(self, node: NodeId, now: Instant) -> None:
         self._shares.drop(node)
-        self.survey.restart(now.seconds)
-        if (info := self._catalogue.node_info(node)) is not None:
+        self.census.restart(now.seconds)
+        if (info := self._node_records.node_info(node)) is not None:
             self.reported(node, info.report.nowhere_count, now)
 
     def reported(self, node: NodeId, nowhere_count: int, now: Instant) -> None:
@@ -62,37 +62,37 @@ class LossDetector:
         if nowhere_count:
             self._nowhere[node] = nowhere_count
         if nowhere_count != before:
-            self.survey.again(now.seconds, may_be_worse=nowhere_count > before)
+            self.census.again(now.seconds, may_be_worse=nowhere_count > before)
 
     def lost_copy_count(self) -> int:
         """Count the copies that were lost here and are being fetched again. To others that looks like a harmless move."""
         if len(self._lost_copies):
             parts = self._table.lookup_in_parts(self._lost_copies)
             self._lost_copies = np.concatenate([rows.keys[rows.are_missing] for rows in parts])
-        return int((~within(self._lost_copies, self.survey.lost)).sum())
+        return int((~within(self._lost_copies, self.census.lost)).sum())
 
     def blocks_gone(self, keys: Keys, now: Instant) -> None:
         """Call it before the table is told."""
         self._lost_copies = extended(self._lost_copies, keys[self._table.held_of(keys) == COPY])
-        self.survey.again(now.seconds, may_be_worse=True)
+        self.census.again(now.seconds, may_be_worse=True)
 
     def planned(self, now: Instant) -> None:
         is_anybody_off = self._note_shares()
-        if is_anybody_off or self._nowhere or len(self.survey.lost) or not self._membership.live_others():
-            self.survey.again(now.seconds)
-        elif self.survey.is_exact:
+        if is_anybody_off or self._nowhere or len(self.census.lost) or not self._membership.live_others():
+            self.census.again(now.seconds)
+        elif self.census.is_exact:
             self._shares.keep_only(())
 
     def schedule(self, now: Instant) -> list[tuple[Peer, HaveRequest]]:
-        return self.survey.schedule(self._suspects, self._membership.live_peers(), now.seconds)
+        return self.census.schedule(self._suspects, self._membership.live_peers(), now.seconds)
 
     def damaged(self, is_member: Callable[[NodeInfo], bool]) -> Damaged:
         """Return the unreadable contents. `is_member` tells which offline nodes may come back."""
-        lost, is_alone = self.survey.lost, not self._membership.live_others()
+        lost, is_alone = self.census.lost, not self._membership.live_others()
         unlisted = self._interiors.wanted.numbers() if is_alone else self._interiors.nowhere()
         offline = [
             info
-            for info in self._catalogue.node_infos()
+            for info in self._node_records.node_infos()
             if info.id != self._membership.me and not self._membership.is_live(info.id) and is_member(info)
         ]
         stamp = (self._files.turn, self._table.figures(), unlisted.tobytes(), offline)
@@ -109,7 +109,7 @@ class LossDetector:
         """Return whether the plan counts on a node that is offline."""
         places = self._offline_places()
         for place in places:
-            if (info := self._catalogue.node_info(self._planning.holders[place])) is not None:
+            if (info := self._node_records.node_info(self._planning.holders[place])) is not None:
                 self._shares.note(info, place, self._planning.digest)
         return bool(places)
 
@@ -124,5 +124,5 @@ class LossDetector:
         are_suspect: Flags = rows.held == ABSENT
         if not self._nowhere and self._membership.live_others():
             has_no_owner = rows.count_owners([-1, *self._offline_places()]) == len(rows.owners)
-            are_suspect &= has_no_owner | within(rows.keys, self.survey.lost)
+            are_suspect &= has_no_owner | within(rows.keys, self.census.lost)
         return are_suspect

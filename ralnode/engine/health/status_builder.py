@@ -65,17 +65,17 @@ class StatusBuilder:
         cluster: Cluster,
     ) -> None:
         self._options = options
-        self._catalogue = catalogue
+        self._node_records = catalogue
         self._files = files
         self._table = table
         self._membership = membership
-        self._placement = placement
+        self._eligibility = placement
         self._plan_changes = plan_changes
         self._planning = planning
         self._losses = losses
         self._clocks = clocks
         self._runs = runs
-        self._marks = marks
+        self._peer_digests = marks
         self._log = log
         self._roster = roster
         self._replicator = replicator
@@ -113,7 +113,7 @@ class StatusBuilder:
             root_text=self._options.root_text,
             machines=self._roster.machines(),
             damaged=self._replicator.damage(now),
-            is_damage_exact=self._losses.survey.is_exact,
+            is_damage_exact=self._losses.census.is_exact,
             disagreeing_seconds=0.0
             if self._cluster.disagreeing_since is None
             else now.seconds - self._cluster.disagreeing_since,
@@ -144,14 +144,14 @@ class StatusBuilder:
     def _alarm(self, now: Instant) -> str:
         """Give every reason why this node cannot take changes or judge the pool, as sentences."""
         outdated = (
-            f"{TURNED_AWAY[0].upper()}{TURNED_AWAY[1:]}." if self._catalogue.is_outdated(self._roster.me.id) else ""
+            f"{TURNED_AWAY[0].upper()}{TURNED_AWAY[1:]}." if self._node_records.is_outdated(self._roster.me.id) else ""
         )
         return " ".join(filter(None, (outdated, self._clocks.fault(now), _LOST if self._files.is_all_lost else "")))
 
     def _upgrade_advice(self, info: NodeInfo) -> str:
-        if self._catalogue.is_outdated(info.id):
+        if self._node_records.is_outdated(info.id):
             return f"its ralnode {info.version} is too old for this pool: it counts for no copies until you upgrade it"
-        if info.version and self._options.features - self._catalogue.features_of(info.id).supported:
+        if info.version and self._options.features - self._node_records.features_of(info.id).supported:
             return f"it runs ralnode {info.version}: upgrade it to use everything in {self._options.version}"
         return ""
 
@@ -165,7 +165,7 @@ class StatusBuilder:
             twin,
             self._upgrade_advice(info),
         )
-        repair_at = self._placement.repair_at(info, now, is_urgent=is_urgent)
+        repair_at = self._eligibility.repair_at(info, now, is_urgent=is_urgent)
         return NodeInputs(
             info,
             self._membership.liveness(info.id),
@@ -180,13 +180,15 @@ class StatusBuilder:
             return []
         others = self._membership.live_others()
         return sorted(
-            self._roster.name(each) for each in others if self._marks.get(each) not in (None, b"", self._files.mark)
+            self._roster.name(each)
+            for each in others
+            if self._peer_digests.get(each) not in (None, b"", self._files.mark)
         )
 
     def _copied_disk_warning(self, info: NodeInfo, now: Instant) -> str:
         """Warn if a second machine runs, or has lately run, on a copy of this node's disk."""
         if info.copied_unix_ms and now.unix_ms - info.copied_unix_ms < _COPY_TOLD_MS:
             return "another machine was started with a copy of its disk. Start that one with a new data folder (--data)"
-        if self._runs.are_two(info.id, now.seconds):
+        if self._runs.is_cloned(info.id, now.seconds):
             return "two machines run as this node, one of them on a copy of its disk. Switch that one off"
         return ""

@@ -76,9 +76,9 @@ class PlanScheduler:
         self._options = options
         self._planner = planner
         self._table = table
-        self._placement = placement
+        self._eligibility = placement
         self._membership = membership
-        self._idlers = idlers
+        self._stalls = idlers
         self._files = files
         self._making: ActivePlan | None = None
         self._given: frozenset[NodeId] = frozenset()
@@ -137,14 +137,14 @@ class PlanScheduler:
     def is_urgent(self) -> bool:
         """Whether a block may have one copy left while those are away that are."""
         several = [copies for copies, _ in self._table.demand.size_bytes if copies > 1]
-        away_count = sum(self._placement.is_absent(node) for node in self.holders)
+        away_count = sum(self._eligibility.is_absent(node) for node in self.holders)
         return bool(several) and min(several) - away_count <= 1
 
     def nodes(self, infos: Mapping[NodeId, NodeInfo], now: Instant) -> tuple[tuple[PlanNode, ...], tuple[NodeId, ...]]:
         """The nodes to plan with now, and for each the id of the real node: one that replaces another is planned with its id."""
         given = self._given if len(self._table) else ()
-        idle, look_again_at = self._idlers.among(infos.values(), given, now)
-        nodes, holders, changes_at = self._placement.nodes(
+        idle, look_again_at = self._stalls.among(infos.values(), given, now)
+        nodes, holders, changes_at = self._eligibility.nodes(
             (info for info in infos.values() if info.id not in idle),
             lambda node: self._membership.liveness(node) is Liveness.LEFT,
             now,

@@ -100,7 +100,7 @@ class FetchScheduler:
         self._is_keeping = False
         self._nowhere_looks = 0
         self._look_again_at = float("inf")
-        self._trouble: dict[NodeId, _Backoff] = {}
+        self._backoffs: dict[NodeId, _Backoff] = {}
         self._usage = Usage(0, 0)
         self._stored_since_usage_bytes = 0
         self._refusal = ""
@@ -171,7 +171,7 @@ class FetchScheduler:
         elif event.reason:
             self.peer_failed(done.holder, now_seconds, peer_fault=event.peer_fault)
         else:
-            self._trouble.pop(done.holder, None)
+            self._backoffs.pop(done.holder, None)
 
     def _reopen(self, task: _Task, now_seconds: float, *, has_failed: bool) -> None:
         window, self._is_new = self._window, True
@@ -186,17 +186,17 @@ class FetchScheduler:
             window.there[task.holder][at] = False
 
     def peer_failed(self, peer: NodeId, now_seconds: float, *, peer_fault: bool = False) -> None:
-        failures = self._trouble[peer].failures + 1 if peer in self._trouble else 1
+        failures = self._backoffs[peer].failures + 1 if peer in self._backoffs else 1
         delay = _BACKOFF_SECONDS[min(failures, len(_BACKOFF_SECONDS)) - 1]
-        self._trouble[peer] = _Backoff(failures, now_seconds + (_BAD_BYTES_BACKOFF_SECONDS if peer_fault else delay))
+        self._backoffs[peer] = _Backoff(failures, now_seconds + (_BAD_BYTES_BACKOFF_SECONDS if peer_fault else delay))
 
     # --- questions --------------------------------------------------------------------------------------------------
 
     def tasks_from(self, holder: NodeId) -> list[int]:
         return [number for number, task in self._tasks.items() if task.holder == holder]
 
-    def is_troubled(self, peer: NodeId, now_seconds: float) -> bool:
-        return peer in self._trouble and now_seconds < self._trouble[peer].until
+    def is_backed_off(self, peer: NodeId, now_seconds: float) -> bool:
+        return peer in self._backoffs and now_seconds < self._backoffs[peer].until
 
     def holder_of(self, task: int) -> NodeId | None:
         return self._tasks[task].holder if task in self._tasks else None
@@ -204,7 +204,7 @@ class FetchScheduler:
     def wake_at(self, now_seconds: float) -> float:
         """When to call `schedule` again although nothing has happened."""
         window = self._window
-        times = [trouble.until for trouble in self._trouble.values()] if window is not None else []
+        times = [trouble.until for trouble in self._backoffs.values()] if window is not None else []
         if window is not None:
             times += [window.asked_at + (_ANSWER_SECONDS if window.waiting else _FRESH_SECONDS)]
         times += [self._look_again_at, self._refused_until]
@@ -370,7 +370,7 @@ class FetchScheduler:
         """Which open blocks some peer says it has. Given a time, peers that are in trouble then do not count."""
         claimed = np.zeros(len(window.keys), bool)
         for peer in live:
-            if peer.id in window.there and not self.is_troubled(peer.id, now_seconds):
+            if peer.id in window.there and not self.is_backed_off(peer.id, now_seconds):
                 claimed |= window.there[peer.id]
         return claimed & window.open
 
@@ -379,7 +379,7 @@ class FetchScheduler:
         self.nowhere = extended(self.nowhere, window.keys[window.open & ~claimed])
         self._postpone(window.keys[window.open], now_seconds)
         ends = (
-            [trouble.until for peer, trouble in self._trouble.items() if peer in window.there] if claimed.any() else []
+            [trouble.until for peer, trouble in self._backoffs.items() if peer in window.there] if claimed.any() else []
         )
         self._look_again_at = min([self._look_again_at, *(at for at in ends if at > now_seconds)])
         self._window, self._is_new = None, True
@@ -392,7 +392,7 @@ class FetchScheduler:
             self._look_again_at = min(self._look_again_at, now_seconds + delay * (0.8 + 0.4 * self._rng.random()))
 
     def _idle(self, live: Sequence[Peer], now_seconds: float) -> list[Peer]:
-        idle = [p for p in live if p.id and not self.is_occupied(p.id) and not self.is_troubled(p.id, now_seconds)]
+        idle = [p for p in live if p.id and not self.is_occupied(p.id) and not self.is_backed_off(p.id, now_seconds)]
         self._rng.shuffle(idle)
         idle.sort(key=lambda peer: sum(task.holder == peer.id for task in self._tasks.values()))
         return idle

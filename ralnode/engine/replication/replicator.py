@@ -62,18 +62,18 @@ class Replicator:
         log: EventLog,
         roster: Roster,
     ) -> None:
-        self._border = border
+        self._boundary = border
         self._files = files
         self._table = table
         self._membership = membership
         self._planning = planning
         self._fetcher = fetcher
-        self._letting_go = letting_go
-        self._room = room
+        self._releaser = letting_go
+        self._space_offer = room
         self._interiors = interiors
-        self._listing = listing
+        self._indexer = listing
         self._losses = losses
-        self._announcing = announcing
+        self._record_schedule = announcing
         self._log = log
         self._roster = roster
         self.usage = Usage(self._roster.me.capacity_bytes, 0)
@@ -133,7 +133,7 @@ class Replicator:
         live, holders = self._membership.live_peers(), self._planning.holders
         by_id = {peer.id: peer for peer in live if peer.id is not None}
         effects: list[Effect] = list(self._interiors.schedule(self._files.at, by_id, now.seconds))
-        if self._planning.made is not None and not self._listing.is_checking:
+        if self._planning.made is not None and not self._indexer.is_checking:
             since = now.unix_ms - _LATELY_MS
             self.recent_authors = {node: at for node, at in self.recent_authors.items() if at > since}
             was_full = bool(self._fetcher.full_reason)
@@ -142,25 +142,25 @@ class Replicator:
             if self._fetcher.full_reason and not was_full and self._fetcher.is_disk_short:
                 self._log.add(now, "warning", f"this node takes no more copies for now: {self._fetcher.full_reason}")
             self._log_unavailable_blocks(now)
-            is_certain = not self._listing.is_busy and self._interiors.count <= len(self._interiors.nowhere())
-            effects += self._letting_go.commit(now.seconds, is_certain=is_certain)
+            is_certain = not self._indexer.is_busy and self._interiors.count <= len(self._interiors.nowhere())
+            effects += self._releaser.commit(now.seconds, is_certain=is_certain)
             if (
                 now.seconds >= self.settled_at
                 and not self.usage.read_only_reason
                 and self._roster.me.id not in self._roster.cut_off
             ):
                 effects += self._send_have_requests(
-                    self._letting_go.begin(live, holders, self._files.seen, now.seconds, self._roster.machines())
+                    self._releaser.begin(live, holders, self._files.seen, now.seconds, self._roster.machines())
                 )
             effects += self._send_have_requests(self._losses.schedule(now))
         self.retry_at = min(
-            self._losses.survey.wake_at(now.seconds),
+            self._losses.census.wake_at(now.seconds),
             self._fetcher.wake_at(now.seconds),
             self._interiors.wake_at(now.seconds),
-            max(self._letting_go.wake_at(now.seconds), self.settled_at),
+            max(self._releaser.wake_at(now.seconds), self.settled_at),
         )
         if effects:
-            self._announcing.record_soon(now)
+            self._record_schedule.record_soon(now)
         return effects
 
     def _log_unavailable_blocks(self, now: Instant) -> None:
@@ -191,21 +191,21 @@ class Replicator:
         if question is None or peer.id is None:
             return []
         try:
-            with self._border.around():
+            with self._boundary.around():
                 answer = have.decode_response(event.body, len(question.keys))
         except (PeerError, ValueError) as error:
             self._log.warn_about_peer(now, f"{event.seen_at}: {error}")
         else:
-            (self._fetcher if question.seen is None else self._letting_go).answered(peer.id, question, answer)
-            self._losses.survey.answered(question, answer, now.seconds)
+            (self._fetcher if question.seen is None else self._releaser).answered(peer.id, question, answer)
+            self._losses.census.answered(question, answer, now.seconds)
         self.have_ended(event.question, now)
         return []
 
     def have_ended(self, number: int, now: Instant) -> None:
         peer, question = self._have_requests.pop(number, (None, None))
         if peer is not None and peer.id is not None and question is not None:
-            (self._fetcher if question.seen is None else self._letting_go).unanswered(peer.id, question)
-            self._losses.survey.answered(question, None, now.seconds)
+            (self._fetcher if question.seen is None else self._releaser).unanswered(peer.id, question)
+            self._losses.census.answered(question, None, now.seconds)
         self.is_due = True
 
     def cancel_requests(self, peer: NodeId, now: Instant) -> list[Effect]:
@@ -234,15 +234,15 @@ class Replicator:
         holder = self._fetcher.holder_of(event.task)
         self.is_due |= holder is not None and not self._fetcher.is_occupied(holder)
         unused = self._table.of_no_file(event.keys)
-        return [self._letting_go.of_no_file(unused)] if len(unused) else []
+        return [self._releaser.of_no_file(unused)] if len(unused) else []
 
     def blocks_kept(self, event: ev.BlocksKept, now: Instant) -> list[Effect]:
         self._table.set_held(event.keys, COPY)
         self._table.set_held(event.gone, ABSENT)
         self._fetcher.kept()
-        self._letting_go.stored(now.seconds)
+        self._releaser.stored(now.seconds)
         self.is_due = True
-        self._announcing.record_soon(now, self._record_delay_seconds)
+        self._record_schedule.record_soon(now, self._record_delay_seconds)
         return []
 
     def blocks_gone(self, event: ev.BlocksGone, now: Instant) -> list[Effect]:
@@ -251,19 +251,19 @@ class Replicator:
         self._table.set_held(event.keys, ABSENT)
         self._fetcher.look_again()
         self.is_due = True
-        self._listing.ask(self._table.files_with_interior(event.keys))
+        self._indexer.ask(self._table.files_with_interior(event.keys))
         return []
 
     def blocks_recovered(self, event: ev.BlocksRecovered, now: Instant) -> list[Effect]:
         """Mark these blocks as held, and list again the files that lack an interior node, which may be among them."""
         self._table.fill_held(event.keys, event.held)
         self._table.set_held(event.keys[event.held == COPY], COPY)
-        self._listing.ask(self._interiors.wanted.numbers())
-        self._losses.survey.again(now.seconds)
-        self._letting_go.stored(now.seconds)
+        self._indexer.ask(self._interiors.wanted.numbers())
+        self._losses.census.again(now.seconds)
+        self._releaser.stored(now.seconds)
         self._fetcher.look_again()
         self.is_due = True
-        self._announcing.record_soon(now, self._record_delay_seconds)
+        self._record_schedule.record_soon(now, self._record_delay_seconds)
         return []
 
     def evicted_found(self, event: ev.EvictedFound, now: Instant) -> list[Effect]:
@@ -274,27 +274,27 @@ class Replicator:
 
     def blocks_deleted(self, event: ev.BlocksDeleted, now: Instant) -> list[Effect]:
         self._table.set_held(event.keys, ABSENT)
-        self._letting_go.erased(event.number)
+        self._releaser.erased(event.number)
         self._fetcher.look_again()
         self.is_due = True
         return []
 
     def release_ended(self, event: ev.BlocksReleased, now: Instant) -> list[Effect]:
         self._table.set_held(event.keys, CACHED)
-        self._letting_go.ended(event.number, len(event.keys), now.seconds)
+        self._releaser.ended(event.number, len(event.keys), now.seconds)
         self._fetcher.look_again(for_nowhere=False)
         self.is_due = True
-        self._announcing.record_soon(now, self._record_delay_seconds)
+        self._record_schedule.record_soon(now, self._record_delay_seconds)
         return []
 
     def fetch_ended(self, event: ev.FetchEnded, now: Instant) -> list[Effect]:
         holder = self._fetcher.holder_of(event.task)
         self._fetcher.ended(event, now.seconds)
-        self._letting_go.stored(now.seconds)
+        self._releaser.stored(now.seconds)
         if event.peer_fault and holder is not None:
             self._log.add(now, "warning", f"node {self._roster.name(holder)} sent wrong blocks: {event.reason}")
         self.is_due = True
-        self._announcing.record_soon(now, self._record_delay_seconds)
+        self._record_schedule.record_soon(now, self._record_delay_seconds)
         return []
 
     @property
@@ -308,11 +308,14 @@ class Replicator:
         fetcher = self._fetcher
         is_refusing = bool(fetcher.full_reason) or self._interiors.is_refused
         intake = Intake(self._table.figures().copy_bytes, fetcher.room_bytes, is_refusing, self._can_be_spared)
-        if self._room.measured(event.usage, self._files.interior_bytes, now, intake) != self._roster.me.room_bytes:
-            self._announcing.record_soon(now, 0.0)
+        if (
+            self._space_offer.measured(event.usage, self._files.interior_bytes, now, intake)
+            != self._roster.me.room_bytes
+        ):
+            self._record_schedule.record_soon(now, 0.0)
             self._planning.again(now)
-        if self._announcing.is_worth_telling(self._roster.me, event.usage):
-            self._announcing.record_soon(now, self._record_delay_seconds)
+        if self._record_schedule.is_worth_publishing(self._roster.me, event.usage):
+            self._record_schedule.record_soon(now, self._record_delay_seconds)
         self.is_due = True
         return [*self._evictions.measured(event.usage, now.seconds)]
 
