@@ -15,12 +15,12 @@ from ralnode.api import (
 from ralnode.engine import events as ev
 from ralnode.engine.events import Effect
 
-_SAID_MAX: Final = 5
+_LOGGED_NAMES_MAX: Final = 5
 """Names that one change writes into the event log."""
-_CHANGE_TOLD_MS: Final = 600_000
+_CHANGE_LOG_INTERVAL_MS: Final = 600_000
 """A program that writes file after file into a folder must not push everything else out of the event log."""
-_COMPLAINTS_MAX: Final = 3
-_COMPLAINTS_SECONDS: Final = 600.0
+_PEER_WARNINGS_MAX: Final = 3
+_PEER_WARNINGS_SECONDS: Final = 600.0
 
 
 class EventLog:
@@ -37,10 +37,10 @@ class EventLog:
     def warn_about_peer(self, now: Instant, text: str) -> None:
         """Of what a peer sends. It may send that as fast as it likes, so only a few are said in ten minutes."""
         if (
-            len(self._peer_warning_times) < _COMPLAINTS_MAX
-            or now.seconds - self._peer_warning_times[0] >= _COMPLAINTS_SECONDS
+            len(self._peer_warning_times) < _PEER_WARNINGS_MAX
+            or now.seconds - self._peer_warning_times[0] >= _PEER_WARNINGS_SECONDS
         ):
-            self._peer_warning_times = [*self._peer_warning_times, now.seconds][-_COMPLAINTS_MAX:]
+            self._peer_warning_times = [*self._peer_warning_times, now.seconds][-_PEER_WARNINGS_MAX:]
             self.add(now, "warning", text)
 
     def take_reports(self) -> list[Effect]:
@@ -60,16 +60,16 @@ class EventLog:
             ):
                 self.add(now, "info", f"{old} is now called {new}")
                 return
-        for name, entry in list(event.entries.items())[:_SAID_MAX]:
+        for name, entry in list(event.entries.items())[:_LOGGED_NAMES_MAX]:
             if entry is None:
                 if name in before:
                     self.add(now, "info", f"{name} was removed")
             elif name not in before:
                 self.add(now, "info", f"{name} was added")
-            elif not self._has_line(text := f"{name} has changed", now.unix_ms - _CHANGE_TOLD_MS):
+            elif not self._has_line(text := f"{name} has changed", now.unix_ms - _CHANGE_LOG_INTERVAL_MS):
                 self.add(now, "info", text)
-        if len(event.entries) > _SAID_MAX:
-            self.add(now, "info", f"{len(event.entries) - _SAID_MAX:,} other files and folders have changed")
+        if len(event.entries) > _LOGGED_NAMES_MAX:
+            self.add(now, "info", f"{len(event.entries) - _LOGGED_NAMES_MAX:,} other files and folders have changed")
 
     def _has_line(self, text: str, since_ms: int) -> bool:
         return any(line.text == text and line.unix_ms > since_ms for line in reversed(self.lines))

@@ -29,7 +29,7 @@ from ralnode.engine.placement.plan_scheduler import PlanScheduler
 from ralnode.engine.replication.release import ReplicaReleaser
 from ralnode.engine.replication.replicator import Replicator
 
-_SAID_MAX: Final = 5
+_LOGGED_NAMES_MAX: Final = 5
 """Names that one change writes into the event log."""
 _SWEEP_SECONDS: Final = 0.001
 _TIDY_SECONDS: Final = 2.0
@@ -52,11 +52,11 @@ class ContentIndex:
         table: BlockTable,
         membership: Membership,
         planning: PlanScheduler,
-        letting_go: ReplicaReleaser,
+        releaser: ReplicaReleaser,
         interiors: InteriorScheduler,
-        listing: DagIndexer,
-        announcing: RecordSchedule,
-        marks: dict[NodeId, bytes],
+        indexer: DagIndexer,
+        record_schedule: RecordSchedule,
+        peer_digests: dict[NodeId, bytes],
         log: EventLog,
         roster: Roster,
         replicator: Replicator,
@@ -66,11 +66,11 @@ class ContentIndex:
         self._table = table
         self._membership = membership
         self._planning = planning
-        self._releaser = letting_go
+        self._releaser = releaser
         self._interiors = interiors
-        self._indexer = listing
-        self._record_schedule = announcing
-        self._peer_digests = marks
+        self._indexer = indexer
+        self._record_schedule = record_schedule
+        self._peer_digests = peer_digests
         self._log = log
         self._roster = roster
         self._replicator = replicator
@@ -128,7 +128,7 @@ class ContentIndex:
         before = {name: entries[name] for name in event.entries if name in entries}
         self.contents_changed(event, now)
         self._log.add_name_changes(before, event, now)
-        for note in event.notes[:_SAID_MAX]:
+        for note in event.notes[:_LOGGED_NAMES_MAX]:
             self._log.add(now, "warning", note)
         if self._files.number_of(self._roster.me.id) != number:
             self._record_schedule.announce_soon(now, 0.0)

@@ -36,11 +36,11 @@ class SyncResult:
 class AntiEntropy:
     """Builds and takes sync bodies; knows who has news, and with whom a second message is under way."""
 
-    def __init__(self, gossip: Gossip, catalogue: NodeRecords, files: ContentSet, rounds: SyncScheduler) -> None:
+    def __init__(self, gossip: Gossip, node_records: NodeRecords, files: ContentSet, rounds: SyncScheduler) -> None:
         self.run = 0
         self._started_at = 0.0
         self._gossip = gossip
-        self._node_records = catalogue
+        self._node_records = node_records
         self._files = files
         self._sync_scheduler = rounds
         self._pushing: set[NodeId] = set()

@@ -63,13 +63,13 @@ class ClockGuard:
         self,
         me: NodeInfo,
         membership: Membership,
-        catalogue: NodeRecords,
+        node_records: NodeRecords,
         files: ContentSet,
         name: Callable[[NodeId], str],
     ) -> None:
         self._me = me
         self._membership = membership
-        self._node_records = catalogue
+        self._node_records = node_records
         self._files = files
         self._name = name
         self._peers = PeerClocks()

@@ -13,7 +13,7 @@ from ralnode.api.limits import AUTHORS_MAX
 
 _LATE_SECONDS: Final = 60.0
 """A message of a run that has ended may arrive so long after the first of the next: twice what an exchange may take."""
-_TOLD_SECONDS: Final = 600.0
+_WARNING_SECONDS: Final = 600.0
 """After the last turn it is taken for settled."""
 
 
@@ -44,4 +44,4 @@ class CloneDetector:
             self._runs[node] = _Runs(known.later if known else None, run, now_seconds)
 
     def is_cloned(self, node: NodeId, now_seconds: float) -> bool:
-        return now_seconds < self._doubled_at.get(node, float("-inf")) + _TOLD_SECONDS
+        return now_seconds < self._doubled_at.get(node, float("-inf")) + _WARNING_SECONDS

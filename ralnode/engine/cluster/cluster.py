@@ -55,7 +55,7 @@ from ralnode.engine.replication.replicator import Replicator
 _MAINTAIN_SECONDS: Final = 3600.0
 _TOGETHER_SECONDS: Final = 60
 """Machines that start within this time were switched on together, after a power cut for instance."""
-_COPY_SILENT_SECONDS: Final = 3600.0
+_CLONE_LOG_INTERVAL_SECONDS: Final = 3600.0
 """Between two log lines about the same copied disk."""
 CUT_OFF_WARNING: Final = "no other machine can reach it, so the others store its copies too"
 
@@ -66,24 +66,24 @@ class Cluster:
         border: PeerFaultBoundary,
         gossip: Gossip,
         rng: Random,
-        catalogue: NodeRecords,
+        node_records: NodeRecords,
         files: ContentSet,
         membership: Membership,
         placement: Eligibility,
         planning: PlanScheduler,
         fetcher: FetchScheduler,
-        letting_go: ReplicaReleaser,
+        releaser: ReplicaReleaser,
         interiors: InteriorScheduler,
-        listing: DagIndexer,
+        indexer: DagIndexer,
         losses: LossDetector,
         failed_syncs: FailureStreaks,
         failed_pulls: FailureStreaks,
         rounds: SyncScheduler,
         exchange: AntiEntropy,
-        announcing: RecordSchedule,
+        record_schedule: RecordSchedule,
         clocks: ClockGuard,
         runs: CloneDetector,
-        marks: dict[NodeId, bytes],
+        peer_digests: dict[NodeId, bytes],
         documents: dict[bytes, bytes | None],
         log: EventLog,
         roster: Roster,
@@ -93,24 +93,24 @@ class Cluster:
         self._boundary = border
         self._gossip = gossip
         self._rng = rng
-        self._node_records = catalogue
+        self._node_records = node_records
         self._files = files
         self._membership = membership
         self._eligibility = placement
         self._planning = planning
         self._fetcher = fetcher
-        self._releaser = letting_go
+        self._releaser = releaser
         self._interiors = interiors
-        self._indexer = listing
+        self._indexer = indexer
         self._losses = losses
         self._failed_syncs = failed_syncs
         self._failed_pulls = failed_pulls
         self._sync_scheduler = rounds
         self._anti_entropy = exchange
-        self._record_schedule = announcing
+        self._record_schedule = record_schedule
         self._clocks = clocks
         self._runs = runs
-        self._peer_digests = marks
+        self._peer_digests = peer_digests
         self._documents = documents
         self._log = log
         self._roster = roster
@@ -333,7 +333,7 @@ class Cluster:
                     f"stops; nothing was deleted. {cure}"
                 )
             ]
-        if now.seconds >= self._clone_logged_at + _COPY_SILENT_SECONDS:
+        if now.seconds >= self._clone_logged_at + _CLONE_LOG_INTERVAL_SECONDS:
             self._clone_logged_at = now.seconds
             self._log.add(now, "error", f"the machine at {seen_at.host} also runs as this same node {what}. {cure}")
             self._roster.me = replace(self._roster.me, copied_unix_ms=max(0, now.unix_ms))
@@ -405,7 +405,7 @@ class Cluster:
     def _records_changed(self, merged: MergeResult, now: Instant) -> list[Effect]:
         self._documents.update(merged.documents)
         self._replicator.is_due |= bool(merged.nodes)
-        if merged.own_came_back and now.seconds >= self._stale_record_logged_at + _COPY_SILENT_SECONDS:
+        if merged.own_came_back and now.seconds >= self._stale_record_logged_at + _CLONE_LOG_INTERVAL_SECONDS:
             self._stale_record_logged_at = now.seconds
             self._log.add(
                 now,

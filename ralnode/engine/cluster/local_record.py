@@ -42,39 +42,39 @@ LOOKING_FOR_PEERS: Final = "looking for others"
 class LocalRecord:
     def __init__(
         self,
-        catalogue: NodeRecords,
+        node_records: NodeRecords,
         table: BlockTable,
         membership: Membership,
         planning: PlanScheduler,
         fetcher: FetchScheduler,
-        letting_go: ReplicaReleaser,
+        releaser: ReplicaReleaser,
         reports: ReplicaReports,
         room: SpaceOffer,
         interiors: InteriorScheduler,
-        listing: DagIndexer,
+        indexer: DagIndexer,
         losses: LossDetector,
         failed_syncs: FailureStreaks,
         failed_pulls: FailureStreaks,
-        announcing: RecordSchedule,
+        record_schedule: RecordSchedule,
         documents: dict[bytes, bytes | None],
         roster: Roster,
         replicator: Replicator,
         contents: ContentIndex,
     ) -> None:
-        self._node_records = catalogue
+        self._node_records = node_records
         self._table = table
         self._membership = membership
         self._planning = planning
         self._fetcher = fetcher
-        self._releaser = letting_go
+        self._releaser = releaser
         self._reports = reports
         self._space_offer = room
         self._interiors = interiors
-        self._indexer = listing
+        self._indexer = indexer
         self._losses = losses
         self._failed_syncs = failed_syncs
         self._failed_pulls = failed_pulls
-        self._record_schedule = announcing
+        self._record_schedule = record_schedule
         self._documents = documents
         self._roster = roster
         self._replicator = replicator

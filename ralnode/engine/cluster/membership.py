@@ -14,9 +14,9 @@ LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 class Membership:
     """Follows `MemberChanged`; nodes known only from the catalogue count as dead until heard of."""
 
-    def __init__(self, me: NodeId, catalogue: NodeRecords) -> None:
+    def __init__(self, me: NodeId, node_records: NodeRecords) -> None:
         self.me = me
-        self._node_records = catalogue
+        self._node_records = node_records
         self._members: dict[NodeId, Member] = {}
         self._heard_at: dict[NodeId, float] = {}
         self._live: list[NodeId] | None = None

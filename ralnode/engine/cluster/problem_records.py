@@ -91,7 +91,7 @@ class Throttle:
     """Decides when a node's problems are worth a new record. Times are monotonic seconds."""
 
     def __init__(self) -> None:
-        self._told_at = float("-inf")
+        self._published_at = float("-inf")
         self._waiting_since: float | None = None
 
     def due(self, found: Problems, told: Problems, now: float) -> Problems | None:
@@ -104,7 +104,7 @@ class Throttle:
             found = tuple(each for each in found if each.kind != WAITING)
         found = bounded(found)
         has_same_kinds = {each.kind for each in found} == {each.kind for each in told}
-        if found == told or now - self._told_at < (_DETAILS_SECONDS if has_same_kinds else _KINDS_SECONDS):
+        if found == told or now - self._published_at < (_DETAILS_SECONDS if has_same_kinds else _KINDS_SECONDS):
             return None
-        self._told_at = now
+        self._published_at = now
         return found

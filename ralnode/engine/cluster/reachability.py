@@ -14,18 +14,18 @@ from ralnode.engine.cluster.features import CUT_OFF_NODES
 from ralnode.engine.cluster.node_records import NodeRecords
 
 
-def cut_off_nodes(me: NodeInfo, live: Collection[NodeId], catalogue: NodeRecords) -> frozenset[NodeId]:
+def cut_off_nodes(me: NodeInfo, live: Collection[NodeId], node_records: NodeRecords) -> frozenset[NodeId]:
     """Return the live nodes, this one included, that all other live members report as unreachable.
 
     The answer is empty while a live member does not support the rule, because that member would make another plan.
     """
 
     def is_reported_by_all(node: NodeId) -> bool:
-        reporters = (catalogue.node_info(each) for each in live if each not in (node, me.id))
+        reporters = (node_records.node_info(each) for each in live if each not in (node, me.id))
         return all(info is not None and node in info.unreachable for info in reporters)
 
     candidates = [node for node in me.unreachable if node in live] + [me.id] * (len(live) > 1)
     found = frozenset(filter(is_reported_by_all, candidates))
-    if found and all(CUT_OFF_NODES in catalogue.features_of(node).supported for node in live):
+    if found and all(CUT_OFF_NODES in node_records.features_of(node).supported for node in live):
         return found
     return frozenset()

@@ -16,9 +16,9 @@ from ralnode.engine.options import EngineOptions
 
 
 class Roster:
-    def __init__(self, me: NodeInfo, options: EngineOptions, catalogue: NodeRecords, membership: Membership) -> None:
+    def __init__(self, me: NodeInfo, options: EngineOptions, node_records: NodeRecords, membership: Membership) -> None:
         self._options = options
-        self._node_records = catalogue
+        self._node_records = node_records
         self._membership = membership
         self.me = me
         self.cut_off: frozenset[NodeId] = frozenset()

@@ -47,31 +47,31 @@ class HeadlineInputs:
     has_trash: bool = False
 
 
-def sentence(outlook: HeadlineInputs, awaited: Sequence[str] = (), unanswered: Sequence[str] = ()) -> str:
+def sentence(inputs: HeadlineInputs, awaited: Sequence[str] = (), unanswered: Sequence[str] = ()) -> str:
     """`awaited`: it is not known yet what these machines have; `unanswered`: they have copies, and do not answer at the moment."""
-    entries, health = outlook.entries, outlook.health
-    if not entries and outlook.has_trash:
+    entries, health = inputs.entries, inputs.health
+    if not entries and inputs.has_trash:
         return "No files but those in the trash: see `ralnode ls --deleted`."
     if not entries:
         return "No files yet: add one with `ralnode add PATH`."
     concerned = [entry for entry in entries if entry.health is health]
     if health is Health.UNAVAILABLE:
-        return _unreadable(outlook)
+        return _unreadable(inputs)
     if health is Health.CHECKING:
-        return _checking(outlook.checking, awaited, unanswered)
+        return _checking(inputs.checking, awaited, unanswered)
     if health is Health.TOO_FEW_MACHINES:
-        return _too_few(outlook, concerned)
+        return _too_few(inputs, concerned)
     if health is Health.NO_ROOM:
-        return _no_room(outlook)
+        return _no_room(inputs)
     if health is Health.MOVING:
-        return f"Moving files{_way(outlook)}{_amount(outlook)} All of them keep their copies meanwhile."
+        return f"Moving files{_way(inputs)}{_amount(inputs)} All of them keep their copies meanwhile."
     if health in (Health.REPAIRING, Health.UNCOPIED):
-        return _copying(outlook, _named(concerned), max(entry.most_copies for entry in concerned))
-    if outlook.drained:
-        others = "disks" if outlook.is_one_host else "machines"
-        return f"Everything on {listed(outlook.drained, 'and')} is safe on other {others}. You can switch it off."
+        return _copying(inputs, _named(concerned), max(entry.most_copies for entry in concerned))
+    if inputs.drained:
+        others = "disks" if inputs.is_one_host else "machines"
+        return f"Everything on {listed(inputs.drained, 'and')} is safe on other {others}. You can switch it off."
     kinds = {copies for entry in entries for copies in (entry.copies, *entry.other_copies)}
-    where = _where(kinds, is_one_host=outlook.is_one_host)
+    where = _where(kinds, is_one_host=inputs.is_one_host)
     whole = "All your files are" if len(entries) > 1 else f"Your {'folder' if entries[0].is_folder else 'file'} is"
     return f"{whole} stored {where}." + (" There is no room for more." if health is Health.FULL else "")
 
@@ -84,10 +84,10 @@ def _where(kinds: Set[int], *, is_one_host: bool) -> str:
     return f"on {_machines(max(kinds))}" if len(kinds) == 1 else "on as many machines as you chose"
 
 
-def _unreadable(outlook: HeadlineInputs) -> str:
-    damage, count = outlook.damage, outlook.unreadable_count
+def _unreadable(inputs: HeadlineInputs) -> str:
+    damage, count = inputs.damage, inputs.unreadable_count
     what = (
-        f"{'' if outlook.is_count_exact else 'At least '}{count:,} {'file' if count == 1 else 'files'} cannot be opened"
+        f"{'' if inputs.is_count_exact else 'At least '}{count:,} {'file' if count == 1 else 'files'} cannot be opened"
     )
     if not damage.machines:
         told = f"{what}: no known machine has the missing parts."
@@ -100,26 +100,26 @@ def _unreadable(outlook: HeadlineInputs) -> str:
     return f"{told} See `ralnode ls --damaged`."
 
 
-def _no_room(outlook: HeadlineInputs) -> str:
-    if outlook.is_crowded:
+def _no_room(inputs: HeadlineInputs) -> str:
+    if inputs.is_crowded:
         return "The planner puts copies of some blocks on disks of one machine. Use one that reads `PlanNode.host`."
-    lack = f"There is no room for {format_size(outlook.unplaced_bytes)} of further copies"
-    if outlook.full_disks:
-        disks = listed(outlook.full_disks, "and")
-        whose = f"{disks}'s disk is" if len(outlook.full_disks) == 1 else f"the disks of {disks} are"
+    lack = f"There is no room for {format_size(inputs.unplaced_bytes)} of further copies"
+    if inputs.full_disks:
+        disks = listed(inputs.full_disks, "and")
+        whose = f"{disks}'s disk is" if len(inputs.full_disks) == 1 else f"the disks of {disks} are"
         return f"{lack}: {whose} full of other data. Make room there, or add a machine."
     return f"{lack}. Add a machine, raise a capacity (`ralnode capacity`) or remove files (`ralnode rm`)."
 
 
-def _too_few(outlook: HeadlineInputs, concerned: Sequence[EntryStatus]) -> str:
+def _too_few(inputs: HeadlineInputs, concerned: Sequence[EntryStatus]) -> str:
     """Nothing can be copied until another machine is on."""
-    count, copies = outlook.machine_count, max(entry.most_copies for entry in concerned)
-    switch_on = f"Switch on {listed(outlook.offline, 'or')}, or add a machine." if outlook.offline else ""
+    count, copies = inputs.machine_count, max(entry.most_copies for entry in concerned)
+    switch_on = f"Switch on {listed(inputs.offline, 'or')}, or add a machine." if inputs.offline else ""
     if count > 1:
-        only = f"Only {count} {'disks' if outlook.is_one_host else 'machines'} are online: {_named(concerned)} {'has' if len(concerned) == 1 else 'have'}"
+        only = f"Only {count} {'disks' if inputs.is_one_host else 'machines'} are online: {_named(concerned)} {'has' if len(concerned) == 1 else 'have'}"
         return f"{only} {count} copies for now, not {copies}. {switch_on}".rstrip()
-    if outlook.leaving:
-        return f"Add a machine before {listed(outlook.leaving, 'and')} goes, or only one copy is left."
+    if inputs.leaving:
+        return f"Add a machine before {listed(inputs.leaving, 'and')} goes, or only one copy is left."
     if not switch_on:
         return f"Add {'a second' if copies == 2 else 'another'} machine to protect your files."
     return f"{_named(concerned) if len(concerned) == 1 else 'Some files'} {'has' if len(concerned) == 1 else 'have'} only one copy left. {switch_on}"
@@ -136,37 +136,37 @@ def _checking(checking: Activity | None, awaited: Sequence[str], unanswered: Seq
     return f"Waiting to hear from {listed(awaited, 'and')} which files {have}."
 
 
-def _copying(outlook: HeadlineInputs, what: str, copies: int) -> str:
-    amount = _amount(outlook)
-    if outlook.away:
-        away = f"{listed(outlook.away, 'and')} went offline"
-        if outlook.machine_count == 1:
+def _copying(inputs: HeadlineInputs, what: str, copies: int) -> str:
+    amount = _amount(inputs)
+    if inputs.away:
+        away = f"{listed(inputs.away, 'and')} went offline"
+        if inputs.machine_count == 1:
             return (
-                f"{away}. Your files can be read, but are on one machine only. Switch on {listed(outlook.away, 'or')}."
+                f"{away}. Your files can be read, but are on one machine only. Switch on {listed(inputs.away, 'or')}."
             )
-        if outlook.repair_in_seconds > 0:
-            back = "it comes back" if len(outlook.away) == 1 else "they come back"
-            soon = format_duration(max(1, outlook.repair_in_seconds))
+        if inputs.repair_in_seconds > 0:
+            back = "it comes back" if len(inputs.away) == 1 else "they come back"
+            soon = format_duration(max(1, inputs.repair_in_seconds))
             return f"{away}: {what} will be copied again in about {soon}, unless {back}."
         return f"{away}, copying {what} again{amount}"
-    if outlook.health is Health.REPAIRING:
+    if inputs.health is Health.REPAIRING:
         return f"Copying {what} again{amount}"
-    if outlook.leaving:
-        return f"Copying {what} from {listed(outlook.leaving, 'and')} to other machines{amount}"
-    if outlook.machine_count == 1 and not outlook.missing_bytes:  # there is no other machine to copy to
+    if inputs.leaving:
+        return f"Copying {what} from {listed(inputs.leaving, 'and')} to other machines{amount}"
+    if inputs.machine_count == 1 and not inputs.missing_bytes:  # there is no other machine to copy to
         return f"Counting the copies of {what}."
-    kind = "disk" if outlook.is_one_host else "machine"
+    kind = "disk" if inputs.is_one_host else "machine"
     return f"Copying {what} to {f'a second {kind}' if copies == 2 else f'other {kind}s'}{amount}"
 
 
-def _amount(outlook: HeadlineInputs) -> str:
-    left = f", about {format_duration(max(1, outlook.seconds_left))} left" if outlook.seconds_left is not None else ""
-    return f": {format_size(outlook.missing_bytes)} to copy{left}." if outlook.missing_bytes else "."
+def _amount(inputs: HeadlineInputs) -> str:
+    left = f", about {format_duration(max(1, inputs.seconds_left))} left" if inputs.seconds_left is not None else ""
+    return f": {format_size(inputs.missing_bytes)} to copy{left}." if inputs.missing_bytes else "."
 
 
-def _way(outlook: HeadlineInputs) -> str:
-    start = f" from {listed(outlook.leaving, 'and')}" if outlook.leaving else ""
-    return start + (f" to {listed(outlook.taking, 'and')}" if outlook.taking else " to other machines")
+def _way(inputs: HeadlineInputs) -> str:
+    start = f" from {listed(inputs.leaving, 'and')}" if inputs.leaving else ""
+    return start + (f" to {listed(inputs.taking, 'and')}" if inputs.taking else " to other machines")
 
 
 def _files(entries: Sequence[EntryStatus]) -> str:

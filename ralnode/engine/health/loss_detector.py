@@ -29,7 +29,7 @@ class LossDetector:
         files: ContentSet,
         planning: PlanScheduler,
         membership: Membership,
-        catalogue: NodeRecords,
+        node_records: NodeRecords,
         interiors: InteriorScheduler,
     ) -> None:
         self.census = BlockCensus()
@@ -37,7 +37,7 @@ class LossDetector:
         self._files = files
         self._planning = planning
         self._membership = membership
-        self._node_records = catalogue
+        self._node_records = node_records
         self._interiors = interiors
         self._shares = LastShares(table)
         self._lost_copies = NO_KEYS

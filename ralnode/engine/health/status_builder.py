@@ -36,7 +36,7 @@ from ralnode.engine.placement.plan_changes import PlanChanges
 from ralnode.engine.placement.plan_scheduler import PlanScheduler
 from ralnode.engine.replication.replicator import Replicator
 
-_COPY_TOLD_MS: Final = 86_400_000
+_CLONE_WARNING_MS: Final = 86_400_000
 """How long the status of every node warns of a copied disk."""
 _SAME_KERNEL: Final = "it shares a computer with another node, but counts as a machine of its own: set [node] host"
 _LOST: Final = "The list of files was lost on this machine. It comes back from any machine that knows it, or from a backup (`ralnode restore`)."
@@ -46,7 +46,7 @@ class StatusBuilder:
     def __init__(
         self,
         options: EngineOptions,
-        catalogue: NodeRecords,
+        node_records: NodeRecords,
         files: ContentSet,
         table: BlockTable,
         membership: Membership,
@@ -56,7 +56,7 @@ class StatusBuilder:
         losses: LossDetector,
         clocks: ClockGuard,
         runs: CloneDetector,
-        marks: dict[NodeId, bytes],
+        peer_digests: dict[NodeId, bytes],
         log: EventLog,
         roster: Roster,
         replicator: Replicator,
@@ -65,7 +65,7 @@ class StatusBuilder:
         cluster: Cluster,
     ) -> None:
         self._options = options
-        self._node_records = catalogue
+        self._node_records = node_records
         self._files = files
         self._table = table
         self._membership = membership
@@ -75,7 +75,7 @@ class StatusBuilder:
         self._losses = losses
         self._clocks = clocks
         self._runs = runs
-        self._peer_digests = marks
+        self._peer_digests = peer_digests
         self._log = log
         self._roster = roster
         self._replicator = replicator
@@ -97,7 +97,7 @@ class StatusBuilder:
         ]
         infos = [self._clocks.with_problem(info, now) for info in infos]
         is_urgent, twins = self._planning.is_urgent(), self._on_one_kernel()
-        facts = HealthInputs(
+        inputs = HealthInputs(
             me=self._roster.me.id,
             group=self._options.group,
             version=self._options.version,
@@ -125,7 +125,7 @@ class StatusBuilder:
             is_settling=now.seconds < self._replicator.settled_at,
             alarm=self._alarm(now),
         )
-        status = with_problems(self._maker.make(facts))
+        status = with_problems(self._maker.make(inputs))
         if jump := self._clocks.describe_jump(now):
             status = replace(status, sentence=f"{status.sentence} {jump}")
         if twins:
@@ -187,7 +187,7 @@ class StatusBuilder:
 
     def _copied_disk_warning(self, info: NodeInfo, now: Instant) -> str:
         """Warn if a second machine runs, or has lately run, on a copy of this node's disk."""
-        if info.copied_unix_ms and now.unix_ms - info.copied_unix_ms < _COPY_TOLD_MS:
+        if info.copied_unix_ms and now.unix_ms - info.copied_unix_ms < _CLONE_WARNING_MS:
             return "another machine was started with a copy of its disk. Start that one with a new data folder (--data)"
         if self._runs.is_cloned(info.id, now.seconds):
             return "two machines run as this node, one of them on a copy of its disk. Switch that one off"

@@ -66,7 +66,7 @@ class PlanScheduler:
         table: BlockTable,
         placement: Eligibility,
         membership: Membership,
-        idlers: StallDetector,
+        stalls: StallDetector,
         files: ContentSet,
     ) -> None:
         self.made: ActivePlan | None = None
@@ -78,7 +78,7 @@ class PlanScheduler:
         self._table = table
         self._eligibility = placement
         self._membership = membership
-        self._stalls = idlers
+        self._stalls = stalls
         self._files = files
         self._making: ActivePlan | None = None
         self._given: frozenset[NodeId] = frozenset()
@@ -211,8 +211,8 @@ class PlanScheduler:
         return tuple((source, leaves[source.root]) for source in sources)
 
     def _digest(self, nodes: Sequence[PlanNode], holders: Sequence[NodeId], *, may_use_rule: bool) -> bytes:
-        facts = [self._planner, *(f"{node.id.hex()} {node.room_bytes} {node.zone!a}" for node in nodes)]
-        facts += [holder.hex() for holder in holders]
-        facts += [f"{node.id.hex()} {node.host!a}" for node in nodes if node.host]
-        facts += ["by rule"] if may_use_rule else []
-        return hashlib.blake2b("\n".join(facts).encode() + self._table.files_sum, digest_size=16).digest()
+        inputs = [self._planner, *(f"{node.id.hex()} {node.room_bytes} {node.zone!a}" for node in nodes)]
+        inputs += [holder.hex() for holder in holders]
+        inputs += [f"{node.id.hex()} {node.host!a}" for node in nodes if node.host]
+        inputs += ["by rule"] if may_use_rule else []
+        return hashlib.blake2b("\n".join(inputs).encode() + self._table.files_sum, digest_size=16).digest()

@@ -40,7 +40,7 @@ from ralnode.engine.replication.eviction_poll import EvictionPoll
 from ralnode.engine.replication.fetch_scheduler import FetchScheduler
 from ralnode.engine.replication.release import ReplicaReleaser
 
-_LATELY_MS: Final = 600_000
+_RECENT_AUTHOR_MS: Final = 600_000
 """Nodes that added a file within this time are asked for blocks first: others may not have them yet."""
 
 
@@ -53,12 +53,12 @@ class Replicator:
         membership: Membership,
         planning: PlanScheduler,
         fetcher: FetchScheduler,
-        letting_go: ReplicaReleaser,
+        releaser: ReplicaReleaser,
         room: SpaceOffer,
         interiors: InteriorScheduler,
-        listing: DagIndexer,
+        indexer: DagIndexer,
         losses: LossDetector,
-        announcing: RecordSchedule,
+        record_schedule: RecordSchedule,
         log: EventLog,
         roster: Roster,
     ) -> None:
@@ -68,12 +68,12 @@ class Replicator:
         self._membership = membership
         self._planning = planning
         self._fetcher = fetcher
-        self._releaser = letting_go
+        self._releaser = releaser
         self._space_offer = room
         self._interiors = interiors
-        self._indexer = listing
+        self._indexer = indexer
         self._losses = losses
-        self._record_schedule = announcing
+        self._record_schedule = record_schedule
         self._log = log
         self._roster = roster
         self.usage = Usage(self._roster.me.capacity_bytes, 0)
@@ -134,7 +134,7 @@ class Replicator:
         by_id = {peer.id: peer for peer in live if peer.id is not None}
         effects: list[Effect] = list(self._interiors.schedule(self._files.at, by_id, now.seconds))
         if self._planning.made is not None and not self._indexer.is_checking:
-            since = now.unix_ms - _LATELY_MS
+            since = now.unix_ms - _RECENT_AUTHOR_MS
             self.recent_authors = {node: at for node, at in self.recent_authors.items() if at > since}
             was_full = bool(self._fetcher.full_reason)
             fetched, asked = self._fetcher.schedule(live, holders, self.recent_authors, now.seconds)
