@@ -1,4 +1,19 @@
-"""A part of the engine."""
+"""`Engine` makes a node's decisions: `handle(event, now)` returns effects, which the shell carries out in order.
+
+The engine does no IO, reads no clock, and draws only from the `Random` that it is given, so every run can be replayed.
+It builds the components, sends each event to the part that owns the state concerned, and schedules plans. A part refers
+only to parts above it in this list:
+
+- `EventLog` keeps the lines that users see.
+- `Roster` knows the nodes and their hosts.
+- `Replicator` fetches and releases replicas.
+- `ContentIndex` keeps the block table in step with the namespace.
+- `LocalRecord` publishes this node's record.
+- `Cluster` handles gossip, anti-entropy and clocks.
+- `StatusBuilder` builds the status.
+
+Code that only reads takes the engine as a `PoolView`.
+"""
 
 from __future__ import annotations
 
@@ -57,19 +72,27 @@ from ralnode.engine.replication.release import ReplicaReleaser
 from ralnode.engine.replication.replicator import Replicator
 
 _ABSENCES: Final = b"catalogue/absences"
-"""The document of how long this node has waited for others."""
+"""The name of the state document that records how long this node has waited for each offline node."""
 _CLOCK_REPORT_SECONDS: Final = 10.0
 _LOOK_SECONDS: Final = 86_400.0
-"""Between two looks for copies that no file has."""
+"""The interval between two scans of the store for replicas that belong to no content."""
 _SETTLING_SECONDS: Final = 30.0
-"""After a start the others are met within seconds: until then their blocks are not reported as out of reach."""
+"""The time that a starting node gets to meet its peers. Until then it releases no surplus replica and reports no block
+as unavailable.
+"""
 _BACK_SECONDS: Final = 60.0
-"""A machine that was silent for no longer may just be restarting."""
+"""A node that has been silent for less than this time may just be restarting."""
 _REPORT_SECONDS: Final = 0.3
-"""From a new plan until this node reports how much of it is missing here: small files have been copied by then."""
+"""The delay between a new plan and the record that reports what is missing here. Small files have been copied by
+then.
+"""
 
 
 class Engine:
+    """The state machine of one node. The monotonic time in `now` must never go back. After each call, read `wake_at`,
+    and send `Ticked` at that time.
+    """
+
     def __init__(
         self,
         me: NodeInfo,
@@ -121,11 +144,11 @@ class Engine:
         self.clocks = ClockGuard(self._roster.me, self._membership, self._node_records, self._files, self._roster.name)
         self._runs = CloneDetector()
         self._peer_digests: dict[NodeId, bytes] = {}
-        """Of the tables of others, as they told last."""
+        """The vector digest of each peer's namespace, as the peer last sent it. `Cluster` writes it."""
         self._absences: Mapping[NodeId, int] = {}
-        """As they were saved last."""
+        """The waiting times for offline nodes, as they were last saved."""
         self._documents: dict[bytes, bytes | None] = {}
-        """To be saved at the end of this turn; None deletes."""
+        """The state documents to save at the end of this turn. None deletes a document."""
         self._log = EventLog()
         self._replicator = Replicator(
             self.border,
@@ -284,8 +307,11 @@ class Engine:
         *,
         is_loading: bool = False,
     ) -> list[Effect]:
-        """Once, before any event. `saved`: the state documents of an earlier run; `names`: all that is in the table, but
-        for the contents if it `is_loading`: they come in events, up to `Loaded`."""
+        """Start the engine. Call this once, before any event.
+
+        `saved` holds the state documents of an earlier run, and `names` describes the whole namespace. With
+        `is_loading`, `names` omits the contents: they follow in events, which end with `Loaded`.
+        """
         self._roster.me = replace(self._roster.me, started_unix_ms=max(0, now.unix_ms))
         self._anti_entropy.start(self._rng.getrandbits(32), now)
         records = {name: document for name, document in saved.items() if name != _ABSENCES}
@@ -295,7 +321,8 @@ class Engine:
         self._files.is_loading = is_loading
         self._indexer.ask(self._files.take(names).new, is_old=True)
         self.clocks.start(saved.get(CLOCK_DOCUMENT, b""), now)
-        self._replicator.usage_measured(ev.UsageMeasured(usage), now)  # what their interior nodes take is not offered
+        # the space offer excludes the contents' interior nodes
+        self._replicator.usage_measured(ev.UsageMeasured(usage), now)
         transport_port = self._roster.me.addresses[0].port if self._roster.me.addresses else 0
         member = Member(self._roster.me.id, self._roster.me.name, self._gossip_address, transport_port)
         effects = self._cluster.apply_gossip(self._gossip.start(member, now), now)
@@ -317,11 +344,13 @@ class Engine:
         return effects + self._advance(now)
 
     def handle(self, event: Event, now: Instant) -> list[Effect]:
-        """One event and all that follows from it at this instant."""
+        """Handle one event, and return all effects that follow at this instant."""
         return self.handle_all([event], now)
 
     def handle_all(self, batch: Sequence[Event], now: Instant) -> list[Effect]:
-        """Several events of one instant; what follows is worked out once."""
+        """Handle several events of one instant. The work that follows from them is scheduled once, after the last
+        event.
+        """
         effects: list[Effect] = []
         for event in batch:
             effects += self._handlers[type(event)](event, now)
@@ -329,11 +358,12 @@ class Engine:
 
     @property
     def wake_at(self) -> float:
-        """Monotonic seconds at which a `Ticked` is due."""
+        """The monotonic time, in seconds, at which the next `Ticked` is due."""
         parts = (self._gossip, self._sync_scheduler, self._planning, self._record_schedule)
         return min(self._replicator.retry_at, self._contents.sweep_at, *(part.wake_at for part in parts))
 
     def _advance(self, now: Instant) -> list[Effect]:
+        """End a turn: run every timer that is due, and schedule the work that the turn's events have made possible."""
         effects: list[Effect] = []
         self.clocks.follow(now)
         if now.seconds >= self._cluster.clock_reported_at + _CLOCK_REPORT_SECONDS:
@@ -364,7 +394,7 @@ class Engine:
 
     def _loaded(self, _event: ev.Loaded, now: Instant) -> list[Effect]:
         self._files.end_loading()
-        if self._record.former is not None:  # a step up or down in the room would move blocks
+        if self._record.former is not None:  # a change of the space offer would move blocks
             self._space_offer.offered_bytes, self._record.former = self._record.former.room_bytes, None
         self._contents.note_checked(now, was_checking=True)
         self._contents.checked_version = self._table.version
@@ -372,7 +402,7 @@ class Engine:
         return self._replicator.usage_measured(ev.UsageMeasured(self._replicator.usage), now)
 
     def _plan_if_due(self, now: Instant) -> Sequence[Effect]:
-        """A large pool is not planned for again and again while it is only partly known."""
+        """Request a plan if one is due. A large pool that already has a plan waits until all its contents are known."""
         planning = self._planning
         if now.seconds < planning.wake_at:
             return []
@@ -388,7 +418,9 @@ class Engine:
         return {info.id: info for info in infos} | {self._roster.me.id: self._roster.me}
 
     def _plan_computed(self, event: ev.PlanComputed, now: Instant) -> list[Effect]:
-        """A failing planner leaves the old plan in force. What the new plan no longer gives this node is let go of once others have it."""
+        """Adopt a new plan, and let fetches and releases follow it. If the planner failed, the old plan stays in
+        force.
+        """
         if not self._planning.computed(event, now):
             self._log.add(
                 now, "error", f"planner {self.options.planner} failed: {event.reason}; the last plan stays in force"
@@ -512,7 +544,7 @@ class Engine:
 
 
 def _decode_absences(document: bytes) -> Mapping[NodeId, int]:
-    """Empty when it is damaged: then all are waited for from the beginning."""
+    """Decode the saved waiting times. A damaged document gives none, so the wait for every node begins again."""
     try:
         return {bytes(node): int(seconds) for node, seconds in dagcbor.decode(document)}
     except (ValueError, TypeError):

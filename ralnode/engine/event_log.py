@@ -1,4 +1,6 @@
-"""A part of the engine."""
+"""`EventLog` keeps the recent log lines that the status shows. The engine's parts add lines, and the engine hands each
+new line to the shell as a `Report` effect.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +18,11 @@ from ralnode.engine import events as ev
 from ralnode.engine.events import Effect
 
 _LOGGED_NAMES_MAX: Final = 5
-"""Names that one change writes into the event log."""
+"""The most names that one namespace change writes into the log."""
 _CHANGE_LOG_INTERVAL_MS: Final = 600_000
-"""A program that writes file after file into a folder must not push everything else out of the event log."""
+"""The least time between two lines that the same name has changed. A program that writes file after file must not push
+everything else out of the log.
+"""
 _PEER_WARNINGS_MAX: Final = 3
 _PEER_WARNINGS_SECONDS: Final = 600.0
 
@@ -28,14 +32,16 @@ class EventLog:
         self.lines: deque[EventLine] = deque(maxlen=limits.EVENT_LOG_MAX)
         self._reports: list[Effect] = []
         self._peer_warning_times: list[float] = []
-        """When the last ones of what peers send were written to the log."""
+        """The monotonic times of the latest warnings about peers' input."""
 
     def add(self, now: Instant, level: str, text: str) -> None:
         self.lines.append(EventLine(now.unix_ms, level, text))
         self._reports.append(ev.Report(level, text))
 
     def warn_about_peer(self, now: Instant, text: str) -> None:
-        """Of what a peer sends. It may send that as fast as it likes, so only a few are said in ten minutes."""
+        """Log a warning about a peer's bad input, at most three times in ten minutes, since a peer can send as fast as
+        it likes.
+        """
         if (
             len(self._peer_warning_times) < _PEER_WARNINGS_MAX
             or now.seconds - self._peer_warning_times[0] >= _PEER_WARNINGS_SECONDS
@@ -44,10 +50,12 @@ class EventLog:
             self.add(now, "warning", text)
 
     def take_reports(self) -> list[Effect]:
+        """Return the lines added since the last call, as effects."""
         reports, self._reports = self._reports, []
         return reports
 
     def add_name_changes(self, before: Mapping[str, Entry], event: ev.NamesChanged, now: Instant) -> None:
+        """Log which top-level names were added, removed, renamed or changed. `before` holds their previous entries."""
         if len(event.entries) == 2:
             (old, gone), (new, come) = sorted(event.entries.items(), key=lambda each: each[1] is not None)
             was = before.get(old)

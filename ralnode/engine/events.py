@@ -1,7 +1,7 @@
-"""What can happen to the engine (past tense) and what it asks the shell to do (imperative).
+"""The events that the engine takes (named in the past tense) and the effects that it returns (named as commands).
 
-The shell (`node`, or the simulator) feeds events with the time and carries out the effects in their order. An effect
-never waits for a peer inside the engine; its outcome comes back as an event.
+The shell feeds events together with the time, and carries out the effects in order. The engine never waits: the outcome
+of an effect comes back as an event. "Names" means the namespace, and all keys are short keys.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ralnode.engine.placement.plan_computation import Outcome, Task
 
 @dataclass(frozen=True, slots=True)
 class Ticked:
-    """`Engine.wake_at` has come."""
+    """The time `Engine.wake_at` has come."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class SyncRequested:
 
 @dataclass(frozen=True, slots=True)
 class SyncAnswered:
-    """Outcome of `SyncWith`."""
+    """A peer has answered a `SyncWith`."""
 
     asked: Peer
     peer: NodeId
@@ -64,6 +64,8 @@ class SyncAnswered:
 
 @dataclass(frozen=True, slots=True)
 class SyncFailed:
+    """A `SyncWith` got no valid answer."""
+
     asked: Peer
     reason: str
     question: int = 0
@@ -71,8 +73,9 @@ class SyncFailed:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Listed:
-    """The blocks of a file, and what the store has of them. `leaves` is None while interior nodes are missing here: then nobody can
-    tell of which blocks it is made."""
+    """The blocks of one content, and how the store holds each leaf. `leaves` is None while interior nodes are missing
+    here, since the leaves cannot be known then.
+    """
 
     root: Root
     leaves: Leaves | None
@@ -81,74 +84,86 @@ class Listed:
 
 
 class GivenKey(NamedTuple):
-    """What is kept of a key for programs; see `ralnode.api.ProgramKey`."""
+    """The stored part of an access key for programs; see `ralnode.api.ProgramKey`."""
 
     scope: str
     folder: str
     salt: str
-    """New for each key, so that one which was removed is never valid again."""
+    """A value that is new for each key, so that a removed key never becomes valid again."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class NamesChanged:
-    """The table of names has changed, durably, by a user here or by what another node has said."""
+    """The namespace has changed durably, through a local write or a peer's delta."""
 
     sources: tuple[Source, ...] = ()
-    """Contents that have come, or that are kept in another way."""
+    """The contents that are new, or whose options or names have changed."""
     gone: tuple[Root, ...] = ()
-    """No version of any file has them any more."""
+    """The contents that no file version refers to any more."""
     erased: frozenset[Root] = frozenset()
-    """Of these, what a user has deleted for good: its blocks are deleted, and do not become cache."""
+    """The part of `gone` that a user has deleted for good. Its blocks are deleted instead of becoming cache."""
     entries: Mapping[str, Entry | None] = field(default_factory=dict)
-    """Names at the top of the pool that have changed; None: nothing is there any more."""
+    """The top-level names that have changed. None means that the name is gone."""
     seen: Mapping[bytes, int] = field(default_factory=dict)
-    """For every writer the number up to which everything is known here."""
+    """The namespace's version vector."""
     mark: bytes = b""
-    """Equal where two tables are."""
+    """The namespace's vector digest."""
     latest_ms: int = 0
     """The latest time of a change."""
     expired_ms: int = 0
-    """The clock of the trash."""
+    """The date up to which the trash has expired."""
     keys: Mapping[str, GivenKey] | None = None
-    """All keys for programs, by name; None: they are the same as before."""
+    """All access keys for programs, by name, or None if they are unchanged."""
     is_lost: bool = False
-    """The table was lost, and has not come back from another node within 30 days: blocks of no file may belong to one until then."""
+    """Whether the namespace was lost and has not come back from a peer. For up to 30 days, blocks that seem unused may
+    then belong to a file.
+    """
     blocks: tuple[Listed, ...] = ()
-    """Of which of these the blocks are known: of all that was added here."""
+    """The block lists that are already known, which are those of the contents added on this node."""
     notes: tuple[str, ...] = ()
     """Lines for the event log."""
     is_incomplete: bool = False
-    """The table lacks something that it once had, until a peer sends that or the owner accepts the loss."""
+    """Whether the namespace lacks rows that it once had. That lasts until a peer sends them or the owner accepts the
+    loss.
+    """
     differing_count: int = 0
-    """Files in which this table differed from a peer's without a change, since the owner last accepted that."""
+    """The number of files in which the namespace differed from a peer's without a change, since the owner last accepted
+    that.
+    """
     untold: Iterable[Root] = ()
-    """Contents of a large change that are in neither `sources` nor `gone`. They are told before, by `ContentsChanged`."""
+    """The contents of a large change that are in neither `sources` nor `gone`. The engine gets them beforehand, in
+    `ContentsChanged` events.
+    """
     untold_erased: Iterable[Root] = ()
-    """Likewise for `erased`."""
+    """The erased contents of a large change that are not in `erased`."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ContentsChanged:
-    """A part of a large change, with fields as in the `NamesChanged` that ends it; or of the contents before `Loaded`."""
+    """One part of a large change, or of the contents that are loaded before `Loaded`. The fields mean the same as in
+    `NamesChanged`, which ends a large change.
+    """
 
     sources: tuple[Source, ...] = ()
     gone: tuple[Root, ...] = ()
     erased: frozenset[Root] = frozenset()
     blocks: tuple[Listed, ...] = ()
     has_failed: bool = False
-    """Some cannot be read; as `NamesChanged.is_incomplete`."""
+    """Whether some contents could not be read, so that the namespace counts as incomplete."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ListsRecalled:
-    """Before `Loaded`: of which blocks some contents are made, as an earlier run has saved it. `HeldListed` follow."""
+    """Block lists that an earlier run saved have been read. `HeldListed` events follow, and then `Loaded`."""
 
     lists: BlockLists
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class HeldListed:
-    """Before `Loaded`: all blocks that the store has with first <= short key <= last, ascending, and how it has them."""
+    """The store has listed, before `Loaded`, its blocks with first <= key <= last in ascending order, and how it holds
+    each.
+    """
 
     first: int
     last: int
@@ -158,45 +173,49 @@ class HeldListed:
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """All contents have been told, to an engine that was started with `is_loading`."""
+    """An engine that was started with `is_loading` has received all contents."""
 
 
 @dataclass(frozen=True, slots=True)
 class NamesPulled:
-    """Outcome of `PullNames`, after the `NamesChanged` that came of it."""
+    """A `PullNames` has ended. Any `NamesChanged` that it caused came before this event."""
 
     peer: NodeId
     reason: str = ""
-    """Why it failed."""
+    """The reason why the pull failed; empty on success."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class CopiesListed:
-    """Outcome of `ListCopies`, in one event or several: the short keys of copies here, ascending."""
+    """The store has listed replicas for `ListCopies`, in ascending order. The answer may take several events."""
 
     keys: Keys
 
 
 @dataclass(frozen=True, slots=True)
 class InteriorStored:
-    """Outcome of `FetchInterior`: all interior nodes of these are durable here; `ListBlocks` follows."""
+    """All interior nodes of these contents are durable here, after a `FetchInterior`. The engine then lists their
+    blocks.
+    """
 
     roots: tuple[Root, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class InteriorFailed:
+    """A `FetchInterior` has failed for these contents."""
+
     roots: tuple[Root, ...]
     peer: NodeId | None
-    """None: the fault is this machine's, whose disk is full or fails."""
+    """The peer that was asked, or None if this node's own disk is full or failing."""
     reason: str
     peer_fault: bool
-    """The bytes were wrong (not merely unavailable)."""
+    """Whether the bytes were wrong, and not merely unavailable."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BlocksListed:
-    """Outcome of `ListBlocks`, in one event or several."""
+    """The store has answered a `ListBlocks`. The answer may take several events."""
 
     files: tuple[Listed, ...]
 
@@ -212,7 +231,7 @@ class BlocksStored:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BlocksKept:
-    """Outcome of `KeepBlocks`: these are copies now. What is in `gone` was evicted before."""
+    """A `KeepBlocks` has turned `keys` into replicas. The blocks in `gone` had already been evicted."""
 
     keys: Keys
     gone: Keys
@@ -220,7 +239,7 @@ class BlocksKept:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BlocksGone:
-    """They are not here any more: damaged, deleted, or their file has changed."""
+    """The store has lost these blocks: they were damaged or deleted, or their linked file has changed."""
 
     keys: Keys
 
@@ -235,14 +254,14 @@ class BlocksRecovered:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class EvictedFound:
-    """Outcome of `FindEvicted`: the store does not have these any more."""
+    """A `FindEvicted` has found that the store no longer has these blocks."""
 
     keys: Keys
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BlocksDeleted:
-    """Outcome of `DeleteBlocks`. A file that has come since may have them too."""
+    """A `DeleteBlocks` has deleted these blocks. A content that was added meanwhile may use them too."""
 
     number: int
     keys: Keys
@@ -250,7 +269,7 @@ class BlocksDeleted:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class BlocksReleased:
-    """Outcome of `ReleaseBlocks`: these are cache now; none when the store refused."""
+    """A `ReleaseBlocks` has turned these replicas into cache. `keys` is empty if the store refused."""
 
     number: int
     keys: Keys
@@ -268,7 +287,7 @@ class FetchEnded:
 
 @dataclass(frozen=True, slots=True)
 class PlanComputed:
-    """Outcome of `ComputePlan`; `outcome` is None when the planner failed, `reason` says how."""
+    """A `ComputePlan` has ended. If the planner failed, `outcome` is None and `reason` says why."""
 
     epoch: int
     outcome: Outcome | None
@@ -292,7 +311,9 @@ class NodeChanged:
     draining: bool | None = None
     gateway_port: int | None = None
     least_copies: int | None = None
-    """1: a file may be on one machine only after this one has let go of its copy."""
+    """The fewest replicas that must remain elsewhere when this node releases its own: 2, or 1 if the owner accepts
+    that.
+    """
     replaces: NodeId | None = None
     """The old or dead node whose share this one takes over."""
     upload_bytes: int | None = None
@@ -333,7 +354,7 @@ class TimeConfirmed:
 
 @dataclass(frozen=True, slots=True)
 class Stopping:
-    """The node goes down now. `for_good`: it leaves the cluster."""
+    """The node is shutting down. With `for_good` it also leaves the cluster."""
 
     for_good: bool = False
 
@@ -384,12 +405,14 @@ class SyncWith:
     peer: Peer
     body: bytes
     question: int = 0
-    """Not 0: it asks about blocks (engine/replication/have.py), and its answer is for whoever has this number."""
+    """The number of the have request (replication/have.py) in the body, or 0 for anti-entropy."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReplySync:
-    """`refusal` is not empty when the request was malformed: close it and count it against the peer."""
+    """Answer a `SyncRequested`. If `refusal` is set, the request was malformed: close it, and count it against the
+    peer.
+    """
 
     request: int
     body: bytes
@@ -412,7 +435,7 @@ class PullNames:
 
 @dataclass(frozen=True, slots=True)
 class ComputePlan:
-    """Call `placing.place` in a thread; `PlanComputed` follows."""
+    """Call `plan_computation.place` in a thread; `PlanComputed` follows."""
 
     epoch: int
     view: View
@@ -421,8 +444,9 @@ class ComputePlan:
 
 @dataclass(frozen=True, slots=True)
 class FetchInterior:
-    """Of one file, or of several that have no other interior node than their root. An `InteriorStored` or an `InteriorFailed`, or both,
-    tell of each."""
+    """Fetch the interior nodes of one content, or of several whose only interior node is the root. Report each content
+    in an `InteriorStored` or an `InteriorFailed`.
+    """
 
     sources: tuple[Source, ...]
     peer: Peer
@@ -437,7 +461,9 @@ class ListBlocks:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class FetchBlocks:
-    """One request to one holder. `BlocksStored` follow as groups become durable, then one `FetchEnded`."""
+    """Fetch blocks from one peer in one request. `BlocksStored` events follow as groups become durable, then one
+    `FetchEnded`.
+    """
 
     task: int
     peer: Peer
@@ -447,7 +473,9 @@ class FetchBlocks:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class CopyLinked:
-    """Make own copies of blocks that lie in a user's file here. Events as for `FetchBlocks`."""
+    """Turn linked blocks into replicas by copying them from the user's file. The same events follow as for
+    `FetchBlocks`.
+    """
 
     task: int
     keys: Keys
@@ -456,7 +484,7 @@ class CopyLinked:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class KeepBlocks:
-    """Make copies of cached blocks; `BlocksKept` follows."""
+    """Turn cached blocks into replicas; `BlocksKept` follows."""
 
     keys: Keys
 
@@ -470,8 +498,9 @@ class FindEvicted:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ReleaseBlocks:
-    """Make cache of copies that others have vouched for; `BlocksReleased` follows. What an add has begun to rely on since this was asked
-    for is left out, also when that add has ended: those who vouched do not know its file."""
+    """Turn replicas into cache; `BlocksReleased` follows. Skip blocks on which an add has relied since this request,
+    even if that add has ended: the peers that confirmed their replicas do not know its file.
+    """
 
     number: int
     keys: Keys
@@ -484,14 +513,16 @@ class CancelFetch:
 
 @dataclass(frozen=True, slots=True)
 class CancelInterior:
-    """All that is asked of this node. `InteriorFailed` follows, unless it had just ended."""
+    """Cancel every `FetchInterior` from this peer. `InteriorFailed` follows for each that had not just ended."""
 
     peer: NodeId
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class DeleteBlocks:
-    """A user has deleted their files for good, and no other has them; `BlocksDeleted` follows. What an add has begun to rely on is left."""
+    """Delete blocks that only erased contents used; `BlocksDeleted` follows. Skip blocks on which an add has begun to
+    rely.
+    """
 
     number: int
     keys: Keys
@@ -499,12 +530,14 @@ class DeleteBlocks:
 
 @dataclass(frozen=True, slots=True)
 class ListCopies:
-    """`CopiesListed` follows: what no file has is found so, whatever was interrupted."""
+    """List all replicas in the store, so that the engine finds those which interrupted work left unused. `CopiesListed`
+    follows.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class GiveUp:
-    """End the node, and do not start it again before its owner has done something."""
+    """Stop the node, and do not restart it until its owner has acted."""
 
     reason: str
 

@@ -1,4 +1,4 @@
-"""What can be set about the engine; a value, no behaviour."""
+"""`EngineOptions` holds the engine's settings. The node derives them from its configuration."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ from ralnode.engine.placement.plan_scheduler import PlanOptions
 
 @dataclass(frozen=True, slots=True)
 class EngineOptions:
-    """Times in seconds; the demo and tests shorten them."""
+    """The settings of one engine. The demo and the tests shorten the times."""
 
     group: str = "default"
     version: str = ""
     planner: str = "rendezvous/1"
-    """Name and version of the planner in use."""
+    """The name and version of the planner in use."""
     repair_grace_seconds: float = GRACE_SECONDS
     repair_grace_last_copy_seconds: float = GRACE_LAST_COPY_SECONDS
     record_interval_seconds: float = 5.0
-    """Between two records of this node that only bring its state up to date."""
+    """The interval between two records of this node that only update its figures."""
     announce_interval_seconds: float = 1.0
-    """Between two announcements that this node's records have changed."""
+    """The interval between two gossip announcements that this node's state has changed."""
     default_copies: int = 2
     plan: PlanOptions = field(default_factory=PlanOptions)
     rounds: RoundOptions = field(default_factory=RoundOptions)
     node_text: Callable[[NodeId], str] = bytes.hex
-    """How people see a node id."""
+    """The function that formats a node id for users."""
     root_text: Callable[[Root], str] = bytes.hex
     features: frozenset[str] = SUPPORTED

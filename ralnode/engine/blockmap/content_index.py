@@ -1,4 +1,8 @@
-"""A part of the engine."""
+"""`ContentIndex` keeps the content set and the block table in step with the namespace.
+
+It handles the engine's events about changed contents and listed blocks. It also frees the blocks that no content uses
+any more, but only when it is sure that no unlisted content uses them.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,7 @@ _LOGGED_NAMES_MAX: Final = 5
 """Names that one change writes into the event log."""
 _SWEEP_SECONDS: Final = 0.001
 _TIDY_SECONDS: Final = 2.0
-"""The block table is tidied when it has not changed for so long."""
+"""The block table is tidied when it has not changed for this long."""
 _RETRY_SECONDS: Final = 60.0
 _FREEING_PAUSED: Final = (
     "the room of deleted files is not freed yet: their blocks may belong to a version in the trash whose list of blocks is on "
@@ -41,7 +45,9 @@ _FREEING_PAUSED: Final = (
     "trash (ralnode rm --trash)"
 )
 _FIRST_LOOK_SECONDS_PER_BLOCK: Final = 60e-6
-"""After a start that has just read all that the store has: a minute for every million blocks."""
+"""The delay of the first scan for unused replicas after a start that has just read the whole store: a minute for every
+million blocks.
+"""
 
 
 class ContentIndex:
@@ -75,19 +81,21 @@ class ContentIndex:
         self._roster = roster
         self._replicator = replicator
         self._has_dropped = False
-        """Files have gone, and what only they had is still to be looked for."""
+        """Whether contents have gone whose blocks are still to be freed."""
         self._has_reported_pause = False
-        """The log already says that freeing is paused; see `is_freeing_paused`."""
+        """Whether the log already says that freeing is paused; see `is_freeing_paused`."""
         self.orphan_scan_at = float("inf")
-        """When to look for copies that no file has."""
+        """The monotonic time of the next scan for replicas that belong to no content."""
         self.checked_version = 0
-        """Of a large table when all of it was known after the start. Plans for earlier ones say nothing."""
+        """The version of a large block table at which all contents were listed after the start. Plans for earlier
+        versions prove nothing.
+        """
         self._unchanged_since = (0, 0.0)
-        """A version of the table, and when it was first seen."""
+        """A version of the block table, and the time at which it was first seen."""
         self.sweep_at = float("inf")
 
     def is_listed(self) -> bool:
-        """Whether it is known of each file of which blocks it is made."""
+        """Tell whether the blocks of every content are known."""
         return not (self._interiors.count or self._indexer.is_busy)
 
     @property
@@ -110,7 +118,9 @@ class ContentIndex:
         return self._files.is_loading or len(self._indexer.unchecked) > ASKED_FILES_MAX
 
     def check_progress(self) -> Activity | None:
-        """Until this node knows what it has, and has a plan to compare that with."""
+        """Return the progress of the check after a start, or None once this node knows its blocks and has a plan for
+        them.
+        """
         made = self._planning.made
         if not self._indexer.is_checking and made is not None and made.version >= self.checked_version:
             return None
@@ -179,9 +189,12 @@ class ContentIndex:
         return []
 
     def copies_listed(self, event: ev.CopiesListed, now: Instant) -> list[Effect]:
-        """Whatever was interrupted has left copies of no file. Should the table of names have been lost, the others still have it: until
-        it is back every copy stays one. The same holds while interior nodes are missing, even those of trash: a copy that seems to
-        be of no file may be the last one of such a version."""
+        """Release those of the listed replicas that belong to no content. Interrupted work leaves such replicas behind.
+
+        Release nothing while the namespace may be incomplete, since peers may still know the contents. The same holds
+        while interior nodes are missing, even those of trash: a replica that seems unused may be the last one of such a
+        version.
+        """
         others = self._membership.live_others()
         is_whole = (
             len(self._files)
@@ -201,8 +214,11 @@ class ContentIndex:
             self._replicator.is_due = True
 
     def free_unused_blocks(self, now: Instant) -> list[Effect]:
-        """What only files had that are gone: it becomes cache, since another node may know of a file that has it, or is deleted when a
-        user has said so. While the interior nodes of a file are missing here, that very file may have these blocks."""
+        """Free the blocks that only removed contents used, a bounded number in each turn.
+
+        They become cache, since another node may know a content that uses them. They are deleted if a user erased the
+        content. Nothing is freed while a content that may use them lacks its interior nodes here.
+        """
         if not self._has_dropped or not self._knows_blocks_in_use() or self._files.is_lost:
             return []
         was_reported, self._has_reported_pause = self._has_reported_pause, self.is_freeing_paused
@@ -231,7 +247,7 @@ class ContentIndex:
         return len(unreachable) == self._interiors.count and bool(self._files.are_trash(unreachable).all())
 
     def maintain_table(self, now: Instant) -> None:
-        """Do a part of the work that large changes leave behind."""
+        """Do one step of the sweeping and tidying that large changes leave behind in the block table."""
         table = self._table
         if table.version != self._unchanged_since[0]:
             self._unchanged_since = (table.version, now.seconds)

@@ -1,4 +1,9 @@
-"""A part of the engine."""
+"""`Cluster` handles the engine's events about other nodes: gossip, anti-entropy, node records, namespace pulls, clocks
+and clones.
+
+It also answers have requests, which arrive as sync messages. When membership or a record changes, it wakes the plan
+scheduler and the `Replicator`. Peers' bytes are decoded inside the fault boundary.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +61,7 @@ _MAINTAIN_SECONDS: Final = 3600.0
 _TOGETHER_SECONDS: Final = 60
 """Machines that start within this time were switched on together, after a power cut for instance."""
 _CLONE_LOG_INTERVAL_SECONDS: Final = 3600.0
-"""Between two log lines about the same copied disk."""
+"""The least time between two log lines about a clone of this node."""
 CUT_OFF_WARNING: Final = "no other machine can reach it, so the others store its copies too"
 
 
@@ -117,11 +122,11 @@ class Cluster:
         self._replicator = replicator
         self._record = record
         self.turned_away: dict[NodeId, Member] = {}
-        """Outdated nodes that count as dead, as gossip really sees them."""
+        """The outdated nodes that count as dead, with their real state according to gossip."""
         self._pulling: dict[NodeId, bytes] = {}
-        """Whose names are being asked for, and the mark of their table."""
+        """The peers from which a namespace pull is under way, with their vector digests when it began."""
         self._hurried: set[NodeId] = set()
-        """Peers whose names are being pulled without an exchange before."""
+        """The peers whose pull was started by an urgent have request, without an anti-entropy exchange before it."""
         self.disagreeing_since: float | None = None
         self._is_clock_wrong = False
         self.clock_reported_at = float("-inf")
@@ -137,6 +142,7 @@ class Cluster:
             return []
 
     def apply_gossip(self, outputs: Sequence[GossipOutput], now: Instant) -> list[Effect]:
+        """Act on the outputs of the gossip plugin, and return the effects that follow."""
         effects: list[Effect] = []
         for output in outputs:
             if isinstance(output, SendDatagram):
@@ -148,7 +154,9 @@ class Cluster:
         return effects
 
     def _admit(self, member: Member, now: Instant) -> list[Effect]:
-        """Take in what gossip says of a member. An outdated one counts as dead, so nothing relies on its copies."""
+        """Apply what gossip says about a member. An outdated member counts as dead, so nothing relies on its
+        replicas.
+        """
         self.turned_away.pop(member.id, None)
         if member.liveness in LIVE and self._node_records.is_outdated(member.id):
             self.turned_away[member.id] = member
@@ -195,7 +203,7 @@ class Cluster:
         self._replicator.is_due = True
 
     def _observe_presence(self, node: NodeId, now: Instant) -> None:
-        """Tell placement whether a node is there. A node that is cut off counts as dead."""
+        """Tell `Eligibility` whether a node is present. A node that is cut off counts as dead."""
         self._eligibility.observe(
             node, Liveness.DEAD if node in self._roster.cut_off else self._membership.liveness(node), now
         )
@@ -280,7 +288,7 @@ class Cluster:
         return []
 
     def _answer_have_request(self, event: ev.SyncRequested, now: Instant) -> list[Effect]:
-        """Raises PeerError for a malformed question, or one of an outdated node."""
+        """Answer a peer's have request. Raise PeerError if the request is malformed or the peer is outdated."""
         if self._node_records.is_outdated(event.peer):
             raise PeerError(TURNED_AWAY)
         try:
@@ -312,9 +320,12 @@ class Cluster:
         return [ev.PullNames(self._membership.peer(peer))]
 
     def _check_for_clone(self, message: bytes, seen_at: Address, now: Instant) -> list[Effect]:
-        """Who speaks with this node's own key is this process, or runs on a copy of its disk: a run that is over speaks no
-        more, so neither a restart nor another address is taken for a copy. The one that has run for a shorter time ends.
-        A message that was on its way for long tells too short a time, so it never ends the wrong one."""
+        """Handle a message from a sender that uses this node's key: either this very process, or a clone.
+
+        A run that has ended sends nothing, so neither a restart nor a new address is mistaken for a clone. Of two
+        clones, the one that started clearly later stops; otherwise both warn. A delayed message understates the
+        sender's running time, so it never stops the wrong node.
+        """
         try:
             body = decode_sync(message)
         except ValueError:  # of another version of ralnode
@@ -341,7 +352,9 @@ class Cluster:
         return []
 
     def probe_for_clones(self, addresses: Iterable[Address], now: Instant) -> None:
-        """Records of this node name addresses that are not its own: formerly they were, or a copy of it runs there."""
+        """Try the addresses that a record of this node names but this node does not use. They are former addresses, or
+        a clone listens there.
+        """
         for address in sorted(set(addresses) - set(self._roster.me.addresses)):
             self._sync_scheduler.hinted(address, now.seconds)
 
@@ -354,7 +367,9 @@ class Cluster:
         return effects + self._pull(peer) + self._clock_compared(peer, news.body, now)
 
     def _pull(self, peer: NodeId) -> list[Effect]:
-        """Both ask when their tables differ: nobody knows who lacks something."""
+        """Pull from a peer whose vector digest differs. The digest does not show which side is behind, so both sides
+        pull.
+        """
         mark = self._peer_digests.get(peer, b"")
         if peer in self._pulling or not mark or mark == self._files.mark or self._node_records.is_outdated(peer):
             return []
@@ -362,7 +377,7 @@ class Cluster:
         return [ev.PullNames(self._membership.peer(peer))]
 
     def names_pulled(self, event: ev.NamesPulled, now: Instant) -> list[Effect]:
-        """Once more if that node has said something new meanwhile."""
+        """Note the outcome of a namespace pull, and pull again if the peer's digest has changed meanwhile."""
         mark, was_hurried = self._pulling.pop(event.peer, b""), event.peer in self._hurried
         self._hurried.discard(event.peer)
         if event.reason and was_hurried:  # it may have overtaken a record; an ordinary pull reports what lasts
@@ -376,7 +391,9 @@ class Cluster:
         return self._pull(event.peer) if self._peer_digests.get(event.peer) != mark else []
 
     def _clock_compared(self, peer: NodeId, body: SyncBody, now: Instant) -> list[Effect]:
-        """Says whose clock is wrong, once; the catalogue is tended only while this machine's own is known to be right."""
+        """Compare clocks with a peer, and log a wrong clock once. Maintain the node records only while this node's
+        clock is known to be right.
+        """
         was_warned = self._clocks.warning_of(peer, now)
         self._clocks.heard(peer, body, now)
         self.report_clock(now)
@@ -414,9 +431,9 @@ class Cluster:
             )
         self.probe_for_clones(merged.own_addresses, now)
         for refusal in merged.refused:
-            if refusal.reason != TOO_FAR_AHEAD:  # said of the node whose clock is wrong, once
+            if refusal.reason != TOO_FAR_AHEAD:  # a wrong clock is logged once, by `_clock_compared`
                 self._log.warn_about_peer(now, f"refused a record: {refusal}")
-        for node in merged.nodes:  # one that gossip has never met would otherwise be planned with for ever
+        for node in merged.nodes:  # or a node that gossip has never met would stay in the plans for ever
             self._observe_presence(node, now)
             info = self._node_records.node_info(node)
             if info is not None and self._membership.is_live(node):
@@ -433,7 +450,7 @@ class Cluster:
         return self._review_admissions(now) if merged.nodes or merged.own_changed else []
 
     def compare_plans(self, now: Instant) -> None:
-        """Note since when some live node of the plan has had another one."""
+        """Note since when some live node of the plan has reported a different plan."""
         infos = (
             self._node_records.node_info(node) for node in self._planning.holders if self._membership.is_live(node)
         )

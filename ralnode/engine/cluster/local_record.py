@@ -1,4 +1,7 @@
-"""A part of the engine."""
+"""`LocalRecord` works out what this node should say about itself (space, progress, activity and problems), and
+publishes that as its node record. The other parts of the engine ask for a new record through `RecordSchedule`, or call
+`publish` directly.
+"""
 
 from __future__ import annotations
 
@@ -80,9 +83,10 @@ class LocalRecord:
         self._replicator = replicator
         self._contents = contents
         self.former: NodeInfo | None = None
-        """This node's record from before the start, while the contents are loaded: its figures still stand."""
+        """This node's record from before the start. Its space figures stand until the contents are loaded."""
 
     def publish(self, now: Instant) -> None:
+        """Update this node's record. If it has changed, save it and schedule an announcement."""
         self._roster.me = self._describe()
         self._record_schedule.record_done()
         if self._node_records.node_info(self._roster.me.id) != self._roster.me:
@@ -142,18 +146,19 @@ class LocalRecord:
             yield Problem(NAMES_STUCK, len(stuck), f"{self._roster.name(stuck[0][0])}: {stuck[0][1]}")
 
     def copies(self) -> ReplicaSummary:
-        """Whether every block has its copies, as far as the nodes have told."""
+        """Return whether every block has its replicas, according to the nodes' reports."""
         infos = {info.id: info for info in (*self._roster.nodes(), self._describe())}
         return self._reports.read(self._planning.holders, infos, self._planning.digest)
 
     @property
     def is_drained(self) -> bool:
-        """Whether this node was to leave, and others have all that it had."""
+        """Whether this node is draining and has released all its replicas."""
         return self._roster.me.draining and self._activity() == DRAINED
 
     def all_nodes(self) -> Sequence[NodeInfo]:
-        """As `nodes`, with this node as it is at this moment, and with those that are online though their records do not
-        count here: they were forgotten, or their clock is wrong."""
+        """Return all nodes by name, with this node's current figures. Include live peers whose records do not count
+        here, because they were forgotten or their clock is wrong.
+        """
         infos = {info.id: info for info in (*self._roster.nodes(), self._describe())}
         for node in self._membership.live_others():
             if node not in infos:

@@ -1,4 +1,6 @@
-"""A part of the engine."""
+"""`Roster` lists the nodes of the cluster and their hosts. It joins the peers' stored records with this node's own, for
+all other parts of the engine.
+"""
 
 from __future__ import annotations
 
@@ -22,11 +24,11 @@ class Roster:
         self._membership = membership
         self.me = me
         self.cut_off: frozenset[NodeId] = frozenset()
-        """Live nodes that no other node can reach; see engine/cluster/reachability.py."""
+        """The live nodes that no other node can reach; see reachability.py. `Cluster` updates the set."""
         self.cached_machines: Machines | None = None
 
     def nodes(self) -> Sequence[NodeInfo]:
-        """All nodes with a record, this one included, sorted by name."""
+        """Return all nodes that have a record, this node included, sorted by name."""
         infos = {info.id: info for info in self._node_records.node_infos()} | {self.me.id: self.me}
         return sorted(infos.values(), key=lambda info: (info.name, info.id))
 
@@ -34,7 +36,9 @@ class Roster:
         return self.me if node == self.me.id else self._node_records.node_info(node)
 
     def machines(self) -> Machines:
-        """Return the machines of all members, online or not."""
+        """Return the hosts of all members, online or not. `Cluster` clears the cached answer when a record or a node's
+        liveness changes.
+        """
         if self.cached_machines is None:
             self.cached_machines = Machines(
                 [info for info in self.nodes() if not has_left(info, self._membership.liveness(info.id))]
@@ -42,5 +46,6 @@ class Roster:
         return self.cached_machines
 
     def name(self, node: NodeId) -> str:
+        """Return a node's name from its record or from gossip, or else its formatted id."""
         info = self.node(node)
         return info.name if info else self._membership.name(node) or self._options.node_text(node)

@@ -1,4 +1,6 @@
-"""A part of the engine."""
+"""`StatusBuilder` gathers the state of the engine's other parts into `HealthInputs`, has `HealthAssessor` judge it, and
+adds advice about clocks, shared computers and upgrades. The result is the status that users see.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +39,7 @@ from ralnode.engine.placement.plan_scheduler import PlanScheduler
 from ralnode.engine.replication.replicator import Replicator
 
 _CLONE_WARNING_MS: Final = 86_400_000
-"""How long the status of every node warns of a copied disk."""
+"""How long the status of every node warns about a clone."""
 _SAME_KERNEL: Final = "it shares a computer with another node, but counts as a machine of its own: set [node] host"
 _LOST: Final = "The list of files was lost on this machine. It comes back from any machine that knows it, or from a backup (`ralnode restore`)."
 
@@ -90,7 +92,7 @@ class StatusBuilder:
         rates: Mapping[NodeId, tuple[float, float]] | None = None,
         problems: tuple[Problem, ...] | None = None,
     ) -> ClusterStatus:
-        """Make the status. `problems` are this node's at this moment; its record follows them with a delay."""
+        """Build the status. `problems` are this node's current problems, which its record follows with a delay."""
         own = self._roster.me.problems if problems is None else problems
         infos = [
             replace(info, problems=own) if info.id == self._roster.me.id else info for info in self._record.all_nodes()
@@ -176,6 +178,7 @@ class StatusBuilder:
         )
 
     def _names_awaited(self) -> list[str]:
+        """Name the live peers that have a namespace, as long as this node has seen no change at all."""
         if self._files.seen:
             return []
         others = self._membership.live_others()

@@ -1,6 +1,8 @@
-"""When to ask the store which cached blocks it has evicted, which it does without telling. Pure.
+"""`EvictionPoll` decides when to ask the store which cached blocks it has evicted, since the store does not report
+that.
 
-Until then peers hear that this node can send them: they ask for them in vain, and take a lost file for readable.
+Until the block table knows of an eviction, peers hear that this node can send the block. They then ask for it in vain,
+and may take a lost file for readable. `Replicator` calls the poll with every measurement of usage.
 """
 
 from __future__ import annotations
@@ -14,18 +16,18 @@ from ralnode.engine.blockmap.block_table import BlockTable
 from ralnode.engine.events import FindEvicted
 
 _SMALL_CACHE_BLOCKS: Final = 16_384
-"""A larger cache is looked through only when it has shrunk, and not after every write."""
+"""A cache with more blocks is polled only when it has shrunk, and not after every write."""
 _REST_FACTOR: Final = 20
-"""With a large cache the next look waits so many times as long as the last one took."""
+"""The next poll waits this many times as long as the last poll took."""
 
 
 class EvictionPoll:
-    """One look at a time, and none while the store is at rest, so that its disk can sleep."""
+    """The state of the poll. One poll runs at a time, and none while the store is idle, so that its disk can sleep."""
 
     def __init__(self, table: BlockTable) -> None:
         self._table = table
         self._figures = (0, 0, 0)
-        """At the last look: the bytes used, those of cache, and the cached blocks in the table."""
+        """The used bytes, the cache bytes and the number of cached blocks at the last measurement."""
         self._began: float | None = None
         self._rested_at = 0.0
         self._parts: Iterator[tuple[Keys, bool]] = iter(())

@@ -1,8 +1,9 @@
-"""The executor: which planned blocks that are missing here to fetch now, and from whom.
+"""`FetchScheduler` decides which missing blocks of this node's share to fetch now, and from whom. `Replicator` drives
+it.
 
-What lies here as cache or in a user's file is kept or copied first. For the rest peers are asked, a few thousand blocks at a
-time, which of them they have; then each gets one request, rarest blocks first. First copies come before second ones, high
-priority before low. Pure: returns effects, is told of outcomes. Reads for people are served elsewhere (blocks/finder.py).
+Cached and linked blocks become replicas first. For the rest, it sends peers a have request for a *window* of some
+thousand blocks, and then gives each peer a fetch task, rarest blocks first. High priority comes before low, and first
+replicas before second ones. Reads for users do not pass through here; see blocks/finder.py.
 """
 
 from __future__ import annotations
@@ -24,34 +25,37 @@ from ralnode.engine.events import CopyLinked, Effect, FetchBlocks, FetchEnded, K
 from ralnode.engine.replication.have import Flags, HaveRequest, HaveResponse
 
 WINDOW_KEYS: Final = 16_384
-"""Asked about at once: 16 GiB of the usual blocks."""
+"""The most blocks in one window, which is 16 GiB of the usual blocks."""
 PEERS_ASKED_MAX: Final = 16
 _ANSWER_SECONDS: Final = 1.0
-"""How long all peers may take to answer, so that the rarest blocks are known. Then those that have answered are used."""
+"""How long to wait for all peers' responses, which show the rarest blocks. After that, the responses so far are
+used.
+"""
 _FRESH_SECONDS: Final = 5.0
 """After this a peer without work is asked again: it may have got blocks meanwhile."""
 _NOWHERE_SECONDS: Final = (5.0, 10.0, 20.0, 40.0, 60.0)
-"""Between two looks for blocks that nobody reachable has."""
+"""The growing pauses between searches for blocks that no reachable node has."""
 _BACKOFF_SECONDS: Final = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 60.0)
 _BAD_BYTES_BACKOFF_SECONDS: Final = 600.0
 """A peer that sent wrong bytes is left alone for ten minutes."""
 _NEARLY_DONE_BYTES: Final = limits.FETCH_BYTES_PER_TASK // 2
-"""A peer of whose task less than this is not durable here yet is given its next one already: no gap comes between, even
-where the disk is far behind the stream, and for half of the time two streams take turns on this node's cores."""
+"""A peer gets its next task when less than this much of its current task is not yet durable. That leaves no gap even if
+the disk lags behind the stream, and half of the time two streams share this node's cores.
+"""
 _REFUSED_SECONDS: Final = 60.0
-"""After the store had no room: others may have filled the disk and made room again between two measurements."""
+"""The pause after the store had no room. Other programs may have filled and freed the disk between two measurements."""
 CANCELLED: Final = "cancelled"
-"""The reason of a fetch that this node itself gave up; nobody's fault."""
+"""The reason given for a fetch that this node cancelled itself. It does not count against the peer."""
 _DISK_MARGIN_BYTES: Final = 4 * limits.MIB
 
 
 @dataclass(slots=True)
 class _Task:
     keys: Keys
-    """What has not come yet, ascending."""
+    """The blocks that have not arrived yet, ascending."""
     left_bytes: int
     holder: NodeId | None = None
-    """None: from a user's file here."""
+    """The peer that sends the blocks, or None if they are copied from a linked file."""
 
 
 @dataclass(slots=True)
@@ -61,11 +65,11 @@ class _Window:
     question: HaveRequest
     sizes: npt.NDArray[np.uint32]
     open: Flags
-    """Nobody was asked to send them yet."""
+    """Which blocks are not yet part of a task."""
     copies: npt.NDArray[np.int64]
     asked_at: float
     there: dict[NodeId, Flags] = field(default_factory=dict)
-    """By peer, what it can send."""
+    """For each peer, which blocks it can send."""
     waiting: set[NodeId] = field(default_factory=set)
 
     @property
@@ -80,15 +84,17 @@ class _Backoff:
 
 
 class FetchScheduler:
-    """Tasks under way, trouble with holders, room left."""
+    """The fetch tasks under way, the current window, the peers' backoffs, and the space left in the store."""
 
     def __init__(self, table: BlockTable, rng: Random) -> None:
         self.full_reason = ""
-        """Not empty while something planned is not fetched because there is no room: what is full, and what helps."""
+        """Why planned blocks cannot be fetched for lack of space, and what helps; otherwise empty."""
         self.nowhere: Keys = np.empty(0, np.uint64)
-        """Missing here, and nobody reachable has them."""
+        """The missing blocks that no reachable node has."""
         self._not_now: Keys = self.nowhere
-        """Missing, but left alone until `_look_again_at`: nobody has them, or only peers that are in trouble."""
+        """The missing blocks that are postponed until `_look_again_at`, because no peer has them, or only peers in
+        backoff.
+        """
         self._nowhere_checked_for: object = None
         self._table = table
         self._rng = rng
@@ -96,7 +102,7 @@ class FetchScheduler:
         self._tasks: dict[int, _Task] = {}
         self._window: _Window | None = None
         self._is_new = False
-        """There may be more to fetch than was known when everything missing was looked at last."""
+        """Whether there may be more to fetch than when the last window was opened."""
         self._is_keeping = False
         self._nowhere_looks = 0
         self._look_again_at = float("inf")
@@ -104,7 +110,7 @@ class FetchScheduler:
         self._usage = Usage(0, 0)
         self._stored_since_usage_bytes = 0
         self._refusal = ""
-        """Of the store, which counts more exactly than we do."""
+        """The store's latest refusal for lack of space. The store counts more exactly than this class."""
         self._refused_until = 0.0
         self._shortage = ""
         """Why no missing block fitted when they were looked at last."""
@@ -114,14 +120,17 @@ class FetchScheduler:
     # --- what has happened ------------------------------------------------------------------------------------------
 
     def look_again(self, *, for_nowhere: bool = True) -> None:
-        """The plan has changed, blocks were lost, or (`for_nowhere`) others may have what nobody had."""
+        """Look for missing blocks again, because the plan or the store has changed. With `for_nowhere`, also retry the
+        postponed blocks.
+        """
         self._is_new = True
         if for_nowhere:
             self._not_now, self._nowhere_looks, self._look_again_at = self.nowhere[:0], 0, float("inf")
 
     def usage_measured(self, usage: Usage) -> None:
-        """Full for what was asked while less was known to be used need not be full for what is asked now; and others free
-        the disk as they fill it."""
+        """Take a new measurement of the store. Forget its refusal if its usage has changed, its capacity has grown, or
+        the disk has more free space.
+        """
         before, room_bytes = self._usage, self.room_bytes
         self._usage, self._stored_since_usage_bytes = usage, 0
         self._is_new |= self.room_bytes > room_bytes  # also when it was only reserved, or counted twice
@@ -132,7 +141,7 @@ class FetchScheduler:
             self._is_new = True
 
     def answered(self, peer: NodeId, question: HaveRequest, answer: HaveResponse) -> None:
-        """What that peer has. Answers to earlier questions say nothing of the blocks asked about now."""
+        """Record a peer's have response. Ignore responses to earlier requests."""
         window = self._window
         if window is not None and question is window.question and peer in window.waiting:
             window.waiting.discard(peer)
@@ -144,7 +153,7 @@ class FetchScheduler:
             self._window.waiting.discard(peer)
 
     def kept(self) -> None:
-        """A `KeepBlocks` is over."""
+        """Note that a `KeepBlocks` has ended."""
         self._is_keeping, self._is_new = False, True
 
     def blocks_stored(self, task: int, keys: Keys, size_bytes: int) -> None:
@@ -157,8 +166,9 @@ class FetchScheduler:
             found.left_bytes = max(0, found.left_bytes - size_bytes)
 
     def ended(self, event: FetchEnded, now_seconds: float) -> None:
-        """What did not come is open again. A holder that ends without error does not have it after all; one that goes on claiming
-        it would otherwise be asked without end."""
+        """End a task, and reopen the blocks that did not arrive. A peer that ended without an error counts as lacking
+        them; otherwise a peer that keeps claiming them would be asked for ever.
+        """
         done = self._tasks.pop(event.task, None)
         if done is None:
             return
@@ -202,7 +212,7 @@ class FetchScheduler:
         return self._tasks[task].holder if task in self._tasks else None
 
     def wake_at(self, now_seconds: float) -> float:
-        """When to call `schedule` again although nothing has happened."""
+        """Return the time at which to call `schedule` again even if no event arrives."""
         window = self._window
         times = [trouble.until for trouble in self._backoffs.values()] if window is not None else []
         if window is not None:
@@ -216,7 +226,9 @@ class FetchScheduler:
 
     @property
     def room_bytes(self) -> int:
-        """What may still be asked for: cache goes for it. Less what is reserved, stored since measured, and under way."""
+        """The bytes that may still be requested. Cache counts as free; bytes that are reserved, under way, or stored
+        since the last measurement do not.
+        """
         usage = self._usage
         under_way = sum(task.left_bytes for task in self._tasks.values())
         free = usage.capacity_bytes - usage.used_bytes + usage.cache_bytes
@@ -236,7 +248,7 @@ class FetchScheduler:
         return figures.copy_bytes > figures.planned_bytes - figures.missing_bytes
 
     def _lack(self, smallest_bytes: int) -> str:
-        """Why no block fits; empty while room is merely taken by tasks."""
+        """Return why not even the smallest block fits, or an empty string if it fits or tasks are still running."""
         if self._tasks or smallest_bytes <= self.room_bytes:
             return ""
         if self.is_disk_short:
@@ -249,8 +261,9 @@ class FetchScheduler:
     def schedule(
         self, live: Sequence[Peer], nodes: Sequence[NodeId], likely: Collection[NodeId], now_seconds: float
     ) -> tuple[list[Effect], list[tuple[Peer, HaveRequest]]]:
-        """(new tasks, whom to ask what). `nodes`: those that owners in the table refer to. `likely`: who added something lately, and
-        has it for certain."""
+        """Return new tasks, and the have requests to send. `nodes` are those of the plan, in its order. `likely` are
+        the nodes that added files lately, and so have their blocks.
+        """
         if now_seconds >= self._look_again_at:
             self._is_new, self._not_now, self._look_again_at = True, self._not_now[:0], float("inf")
         if self._refusal and now_seconds >= self._refused_until:
@@ -306,7 +319,7 @@ class FetchScheduler:
         return effects, self._ask(self._window, peers, now_seconds)
 
     def _from_here(self) -> list[Effect]:
-        """Cache becomes copies without a byte being moved; linked blocks are copied, one task at a time."""
+        """Turn cached blocks into replicas, which moves no bytes, and copy linked blocks, one task at a time."""
         effects = list[Effect]()
         if not self._is_keeping and len(cached := self._missing(CACHED, WINDOW_KEYS)):
             self._is_keeping = True
@@ -322,7 +335,7 @@ class FetchScheduler:
         return Rows.gathered(self._table.select(is_planned=True, held=held), count)
 
     def _to_ask(self, live: Sequence[Peer], likely: Collection[NodeId]) -> list[Peer]:
-        """Everybody, or in a large cluster some."""
+        """Return the peers to ask: all of them, or a sample in a large cluster."""
         peers = [peer for peer in live if peer.id is not None]
         if len(peers) <= PEERS_ASKED_MAX:
             return peers
@@ -331,8 +344,9 @@ class FetchScheduler:
         return first + self._rng.sample(rest, PEERS_ASKED_MAX - len(first))
 
     def _next(self, missing: Rows, is_part: bool, places: Sequence[int]) -> Rows:
-        """Blocks of the highest priority and the lowest rank, from a random place on, so that nodes do not all ask for the same ones.
-        `is_part`: only some peers are asked, so these are blocks that the plan gives to them."""
+        """Choose a window of the highest priority and the lowest rank, from a random offset so that nodes ask for
+        different blocks. With `is_part` only some peers are asked, so prefer blocks that the plan gives to them.
+        """
         if is_part:
             owned = missing.count_owners([place for place in places if place >= 0]) > 0
             missing = missing[owned] if owned.any() else missing
@@ -367,7 +381,9 @@ class FetchScheduler:
         return effects
 
     def _claimed(self, window: _Window, live: Sequence[Peer], now_seconds: float = float("inf")) -> Flags:
-        """Which open blocks some peer says it has. Given a time, peers that are in trouble then do not count."""
+        """Return which open blocks some peer claims to have. If a time is given, ignore peers that are in
+        backoff then.
+        """
         claimed = np.zeros(len(window.keys), bool)
         for peer in live:
             if peer.id in window.there and not self.is_backed_off(peer.id, now_seconds):
@@ -375,7 +391,7 @@ class FetchScheduler:
         return claimed & window.open
 
     def _give_up_for_now(self, window: _Window, claimed: Flags, now_seconds: float) -> None:
-        """Puts the open blocks of this window off, so that the others do not wait for them."""
+        """Postpone the open blocks of this window, so that other blocks do not wait for them."""
         self.nowhere = extended(self.nowhere, window.keys[window.open & ~claimed])
         self._postpone(window.keys[window.open], now_seconds)
         ends = (
@@ -398,7 +414,7 @@ class FetchScheduler:
         return idle
 
     def is_occupied(self, peer: NodeId) -> bool:
-        """Whether it has enough to send for now."""
+        """Tell whether a peer has enough to send for now."""
         tasks = [task for task in self._tasks.values() if task.holder == peer]
         return len(tasks) > 1 or sum(task.left_bytes for task in tasks) > _NEARLY_DONE_BYTES
 
@@ -406,7 +422,9 @@ class FetchScheduler:
         return sum(task.holder is not None for task in self._tasks.values())
 
     def _count(self, sizes: npt.NDArray[np.uint32], sharers: int) -> int:
-        """How many of these, from the first on, make one task; small remainders are spread over the idle peers."""
+        """Return how many of the first blocks make one task. A small remainder is spread over the `sharers` idle
+        peers.
+        """
         share = max(16, -(-len(sizes) // max(1, sharers)))
         filled = np.cumsum(sizes[: min(limits.FETCH_BLOCKS_PER_TASK, share)], dtype=np.int64)
         fitting = int(np.searchsorted(filled, min(limits.FETCH_BYTES_PER_TASK, self.room_bytes), side="right"))

@@ -1,8 +1,8 @@
-"""What nodes ask each other about blocks: which of these have you? Asked through the exchange of state, by short key.
+"""The have request and its response, with their encoding. They travel as sync messages.
 
-Nobody tells others what it has: who needs to know asks, up to 65,536 keys at once. A node that wants to let go of copies
-also says how far it knows everybody's records: only a node that knows as much may vouch for its own copies, since another
-might still delete them for a file that is gone. Pure.
+No node advertises its blocks: a node that needs to know asks, for up to 65,536 short keys at once. A node that wants to
+release replicas also sends its version vector. Only a peer that has seen as much may confirm its replicas, since a peer
+that is behind might still delete them for a file that is gone.
 """
 
 from __future__ import annotations
@@ -20,15 +20,16 @@ from ralnode.engine.encoding import dagcbor, fields
 
 VERSION: Final = 1
 TYPE_HAVE: Final = 3
-"""Beside the types of engine/cluster/sync_messages.py."""
+"""The message type, which differs from those in engine/cluster/sync_messages.py."""
 _SEEN: Final = struct.Struct(">36sQ")
 Flags = npt.NDArray[np.bool_]
 
 
 @dataclass(frozen=True, slots=True)
 class HaveRequest:
-    """`keys` ascending. `seen`: for every writer of names how far the asker knows its changes; only when it wants to let go of its own
-    copies."""
+    """A request that asks which of the ascending `keys` a peer holds. `seen` is the asker's version vector, and is sent
+    only for a release.
+    """
 
     keys: Keys
     seen: Mapping[bytes, int] | None = None
@@ -38,19 +39,20 @@ class HaveRequest:
 
 @dataclass(frozen=True, slots=True)
 class HaveResponse:
-    """An element for each key, in the order of the question."""
+    """A peer's response, with one element for each key, in the order of the request."""
 
     copies: Flags
-    """Copies that the node keeps."""
+    """Which blocks the peer keeps as replicas."""
     there: Flags
-    """What it can send: copies, cache and what lies in users' files."""
+    """Which blocks the peer can send: replicas, cached blocks and linked blocks."""
     is_behind: bool = False
-    """It does not know all records that the asker knows, and vouches for nothing yet. Asked without `seen`: it is still
-    finding out what it has."""
+    """Whether the peer lacks changes that the asker has seen, and so confirms nothing. For a request without `seen`,
+    the peer is still checking its store after a start.
+    """
 
 
 def is_request(body: bytes) -> bool:
-    """Whether a message of the exchange is one of these rather than state."""
+    """Tell whether a sync message is a have request, and not anti-entropy."""
     return body[1:3] == bytes([VERSION, TYPE_HAVE])
 
 
@@ -61,7 +63,7 @@ def encode_request(question: HaveRequest) -> bytes:
 
 
 def decode_request(body: bytes) -> HaveRequest:
-    """Raises ValueError."""
+    """Decode a peer's request. Raise ValueError if it is malformed."""
     _, _, packed, seen, *more = fields.array(dagcbor.decode(body), "the question", 4)
     packed = fields.binary(packed, "the keys", 8 * limits.KEYS_MAX)
     if len(packed) % 8:
@@ -85,7 +87,7 @@ def encode_response(answer: HaveResponse) -> bytes:
 
 
 def decode_response(body: bytes, count: int) -> HaveResponse:
-    """`count` of the keys that were asked for. Raises ValueError."""
+    """Decode the response to a request for `count` keys. Raise ValueError if it is malformed."""
     version, kind, copies, there, is_behind = fields.array(dagcbor.decode(body), "the answer", 5)[:5]
     if (version, kind) != (VERSION, TYPE_HAVE):
         raise ValueError("that is no answer to a question about blocks")

@@ -1,12 +1,14 @@
-"""Letting go of copies that the plan gives to others: withdraw them, then ask, with no lock, lease or clock.
+"""`ReplicaReleaser` turns surplus replicas into cache without a lock, a lease or a clock. `Replicator` drives it.
 
-1. Own copies are marked as withdrawn, in memory. They go on being served, and whoever asks hears "no copy".
-2. Only then peers are asked. Answers to earlier questions do not count.
-3. With copies on enough machines, this one's other nodes included, they become cache, in one commit; else the mark goes, and it is tried again later.
+1. The node marks a batch of its replicas as withdrawn, in memory. It still serves them, but answers have requests with
+   "no replica".
+2. Only then does it send have requests to its peers. Responses to earlier requests do not count.
+3. The blocks that have replicas on enough hosts (other nodes on this host included) become cache, in one commit. The
+   marks of the other blocks are removed, and the node tries again later.
 
-A node that has withdrawn a copy never vouches for it, so two can never rely on each other. When both want to let go of the same
-block, the one with the smaller id takes its mark back, unless its commit has begun. An exhaustive search over all orders of
-events shows that this is safe (tests/engine/test_release_model_check.py). Pure.
+A node never confirms a replica that it has withdrawn, so two nodes can never rely on each other. When both want to
+release the same block, the node with the smaller id removes its mark, unless its commit has begun. An exhaustive search
+over all orders of events shows that this is safe (tests/engine/test_release_model_check.py).
 """
 
 from __future__ import annotations
@@ -30,10 +32,12 @@ from ralnode.engine.replication.have import Flags, HaveRequest, HaveResponse
 
 BATCH_KEYS: Final = 4096
 _GOLDEN_TURN: Final = 0.618
-"""Each batch begins so much further round the table: blocks that cannot go yet hold up no others."""
+"""The fraction of the table by which each batch begins further on, so that blocks which cannot be released yet hold up
+no others.
+"""
 _ANSWER_SECONDS: Final = 5.0
 _PAUSE_SECONDS: Final = (2.0, 5.0, 15.0, 30.0, 60.0)
-"""After a batch in which no block could go: the nodes that should have these blocks are still fetching them."""
+"""The growing pauses after batches that released nothing. The planned holders are probably still fetching."""
 
 
 @dataclass(slots=True)
@@ -41,11 +45,11 @@ class _Batch:
     number: int
     question: HaveRequest
     copies: npt.NDArray[np.int64]
-    """How many were wanted when it began."""
+    """The number of replicas that each block asked for when the batch began."""
     needed: npt.NDArray[np.int64]
-    """On how many machines other nodes must have a copy."""
+    """The number of hosts on which other nodes must hold each block."""
     marked: Flags
-    """Withdrawn; the others were taken back."""
+    """Which blocks are still withdrawn."""
     machines: Machines
     asked_at: float
     vouched: dict[NodeId, Flags] = field(default_factory=dict)
@@ -58,29 +62,31 @@ class _Batch:
 
 
 class ReplicaReleaser:
-    """One batch at a time."""
+    """The release protocol of one node. One batch is under way at a time."""
 
     def __init__(self, me: NodeId, table: BlockTable, rng: Random) -> None:
         self.me = me
         self.least_copies = 2
-        """1 when the owner of this node accepts that files are on one machine only once it has gone."""
+        """The fewest replicas that must remain elsewhere. It is 1 if the owner accepts that files are left on
+        one host.
+        """
         self._table = table
         self._rng = rng
         self._batch: _Batch | None = None
         self._next_number = 1
         self._of_no_file: dict[int, Keys] = {}
-        """By the number of their `ReleaseBlocks`, while it is under way."""
+        """The unused blocks that are being released or deleted, by the number of the effect."""
         self._failures = 0
         self._at = 0.0
 
     # --- what has happened ------------------------------------------------------------------------------------------
 
     def soon(self, now_seconds: float) -> None:
-        """The plan has changed, a peer has come, or others have got copies."""
+        """Try a batch within a second, because the plan has changed, a peer has come, or peers have gained replicas."""
         self._failures, self._at = 0, min(self._at, now_seconds + self._rng.random())
 
     def stored(self, now_seconds: float) -> None:
-        """Copies have come. The plan may give them to others by now."""
+        """Wake an idle releaser, because replicas have arrived that the plan may by now assign to others."""
         if self._at == float("inf"):
             self._at = now_seconds
 
@@ -95,32 +101,33 @@ class ReplicaReleaser:
             self._batch.waiting.discard(peer)
 
     def keeps(self, keys: Keys) -> None:
-        """Something that was added here relies on these copies: they stay. `keys` ascending."""
+        """Take these blocks out of the batch, because a local add relies on them. `keys` must be ascending."""
         if self._batch is not None and not self._batch.is_committing:
             self._batch.marked &= ~within(self._batch.keys, keys)
 
     def ended(self, number: int, count: int, now_seconds: float) -> None:
-        """A `ReleaseBlocks` is over, and so many have become cache."""
+        """Note that a `ReleaseBlocks` has ended, and has turned `count` replicas into cache."""
         self._of_no_file.pop(number, None)
         if self._batch is not None and self._batch.number == number:
             self._pause(now_seconds, has_failed=count == 0)
 
     def of_no_file(self, keys: Keys) -> ReleaseBlocks:
-        """For blocks that no file has: nobody has to vouch for them. Until they are cache this node does not vouch for them either, even
-        if a new file has them."""
+        """Release blocks that no content uses, without asking peers. Until that ends, this node does not confirm them,
+        even if a new content uses them.
+        """
         number, self._next_number = self._next_number, self._next_number + 1
         self._of_no_file[number] = distinct(keys)
         return ReleaseBlocks(number, keys)
 
     def erase(self, keys: Keys) -> DeleteBlocks:
-        """As `of_no_file`, for what a user has deleted for good."""
+        """Delete blocks that only erased contents used. Until that ends, this node does not confirm them."""
         number, self._next_number = self._next_number, self._next_number + 1
         self._of_no_file[number] = keys
         return DeleteBlocks(number, keys)
 
     @property
     def leaving_count(self) -> int:
-        """Blocks of no file that the store is still busy with."""
+        """The number of unused blocks that the store is still releasing or deleting."""
         return sum(map(len, self._of_no_file.values()))
 
     def erased(self, number: int) -> None:
@@ -129,8 +136,9 @@ class ReplicaReleaser:
     # --- questions --------------------------------------------------------------------------------------------------
 
     def answer(self, question: HaveRequest, asker: NodeId, *, is_behind: bool) -> HaveResponse:
-        """What this node has of these blocks. It may take marks back for an asker that wants to let go of its own copies.
-        `is_behind`: it does not know all records that the asker knows."""
+        """Answer a have request. If the asker is releasing too and has the larger id, remove this node's marks from
+        those blocks. With `is_behind` this node lacks namespace changes that the asker has, and confirms no replica.
+        """
         held = self._table.held_of(question.keys)
         withdrawn = self._withdrawn(question.keys, is_yielding=question.seen is not None and self.me < asker)
         return HaveResponse((held == COPY) & ~withdrawn & (not is_behind), held != ABSENT, is_behind)
@@ -149,7 +157,7 @@ class ReplicaReleaser:
         return withdrawn
 
     def wake_at(self, now_seconds: float) -> float:
-        """When to call `commit` and `begin` again although nothing has happened."""
+        """Return the time at which to call `commit` and `begin` again even if no event arrives."""
         if self._batch is None:
             return self._at if self._at > now_seconds else float("inf")
         return float("inf") if self._batch.is_committing else self._batch.asked_at + _ANSWER_SECONDS
@@ -164,8 +172,9 @@ class ReplicaReleaser:
         now_seconds: float,
         machines: Machines = NO_SHARING,
     ) -> list[tuple[Peer, HaveRequest]]:
-        """Withdraws some copies and says whom to ask. `nodes`: those of the plan in force; `seen`: how far everybody's records are
-        known at this moment."""
+        """Withdraw a batch of surplus replicas, and return the have requests to send. `nodes` are those of the plan in
+        force, and `seen` is the current version vector.
+        """
         if self._batch is not None or now_seconds < self._at or not self._table.is_planned:
             return []
         peers = [peer for peer in live if peer.id is not None]
@@ -188,8 +197,10 @@ class ReplicaReleaser:
         return [(peer, question) for peer in peers]
 
     def commit(self, now_seconds: float, *, is_certain: bool = True) -> list[ReleaseBlocks]:
-        """When everybody has answered, or had the time to: what others have becomes cache, the other marks go. `is_certain`: of every
-        known file it is known of which blocks it is made; a new one may want more copies."""
+        """Release the confirmed blocks once all peers have answered or timed out, and remove the other marks. Release
+        nothing unless `is_certain` says that all contents are listed, since an unlisted content may ask for more
+        replicas.
+        """
         batch = self._batch
         if batch is None or batch.is_committing or (batch.waiting and now_seconds < batch.asked_at + _ANSWER_SECONDS):
             return []
@@ -218,7 +229,9 @@ class ReplicaReleaser:
     def _some(
         self, peers: Sequence[Peer], rows: Rows, needed: npt.NDArray[np.int64], nodes: Sequence[NodeId]
     ) -> tuple[list[Peer], Flags]:
-        """In a large cluster: a few peers, and the blocks for which they suffice. Those are asked that should have them."""
+        """Choose a few peers in a large cluster, preferring planned holders. Return them, and the blocks for which they
+        suffice.
+        """
         owners = rows.owner_table()
         if not len(owners):
             return self._rng.sample(peers, PEERS_ASKED_MAX), np.ones(len(rows), bool)

@@ -1,4 +1,9 @@
-"""A part of the engine."""
+"""`Replicator` makes this node's store match the plan: it fetches missing replicas and releases surplus ones.
+
+It drives `FetchScheduler`, `InteriorScheduler`, `ReplicaReleaser` and the block census, and routes their have requests.
+It records in the block table what the store reports, and updates the space offer from the store's usage. The engine
+calls `schedule` at the end of each turn.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +46,7 @@ from ralnode.engine.replication.fetch_scheduler import FetchScheduler
 from ralnode.engine.replication.release import ReplicaReleaser
 
 _RECENT_AUTHOR_MS: Final = 600_000
-"""Nodes that added a file within this time are asked for blocks first: others may not have them yet."""
+"""Nodes that added a file within this time are asked for blocks first, since others may not have the blocks yet."""
 
 
 class Replicator:
@@ -78,18 +83,19 @@ class Replicator:
         self._roster = roster
         self.usage = Usage(self._roster.me.capacity_bytes, 0)
         self.is_due = False
+        """Whether something has changed that `schedule` should act on. Any part of the engine may set this flag."""
         self.retry_at = float("inf")
         self.settled_at = float("-inf")
         self._have_requests: dict[int, tuple[Peer, have.HaveRequest]] = {}
-        """Questions about blocks that are under way."""
+        """The have requests that are under way, by number."""
         self._next_request_number = 1
         self.recent_authors: dict[NodeId, int] = {}
-        """Nodes that have added files in the last minutes, and when (wall clock)."""
+        """The nodes that have added files in the last minutes, with the wall-clock time in milliseconds."""
         self._nowhere_count = 0
         self._evictions = EvictionPoll(self._table)
 
     def holders_of(self, keys: Keys) -> list[list[Peer]]:
-        """For each block, live nodes that should have it: those that the plan names, but for this one."""
+        """Return, for each block, the live peers to which the plan assigns it."""
         rows, found = self._table.lookup(keys)
         owners = iter(rows.owner_table().T.tolist())
         holders, live = self._planning.holders, set(self._membership.live_others())
@@ -113,7 +119,7 @@ class Replicator:
         ]
 
     def author_of(self, root: Root) -> Peer | None:
-        """Who has added a file, if it is live: it has the blocks that others have not fetched yet."""
+        """Return the node that added a content, if it is live. It has the blocks that others have not fetched yet."""
         source = self._files.get(root)
         return (
             self._membership.peer(source.author)
@@ -126,7 +132,9 @@ class Replicator:
         return self._losses.damaged(lambda info: not has_left(info, self._membership.liveness(info.id)))
 
     def schedule(self, now: Instant) -> list[Effect]:
-        """What to get, and what to let go of."""
+        """Start the fetches, releases and have requests that are possible now. Do nothing unless `is_due` is set or
+        `retry_at` has come.
+        """
         if not self.is_due and now.seconds < self.retry_at:
             return []
         self.is_due = False
@@ -164,7 +172,9 @@ class Replicator:
         return effects
 
     def _log_unavailable_blocks(self, now: Instant) -> None:
-        """Once, when it is found that blocks are on no machine that can be reached."""
+        """Tell the loss detector how many missing blocks no reachable node has, and log an error when the first ones
+        appear.
+        """
         count, before = len(self._fetcher.nowhere), self._nowhere_count
         self._nowhere_count = count
         self._losses.reported(self._roster.me.id, count, now)
@@ -209,7 +219,7 @@ class Replicator:
         self.is_due = True
 
     def cancel_requests(self, peer: NodeId, now: Instant) -> list[Effect]:
-        """Nothing more comes from a dead node: its place is free for another holder at once."""
+        """Cancel all requests to a dead peer, so that another holder can be asked at once."""
         for number in [number for number, (asked, _) in self._have_requests.items() if asked.id == peer]:
             self.have_ended(number, now)
         return [
@@ -246,7 +256,7 @@ class Replicator:
         return []
 
     def blocks_gone(self, event: ev.BlocksGone, now: Instant) -> list[Effect]:
-        """Files that have lost an interior node are looked at again."""
+        """Mark these blocks as absent, and list again the contents that have lost an interior node."""
         self._losses.blocks_gone(event.keys, now)
         self._table.set_held(event.keys, ABSENT)
         self._fetcher.look_again()
@@ -299,7 +309,9 @@ class Replicator:
 
     @property
     def _record_delay_seconds(self) -> float | None:
-        """While blocks come, figures of this node move all the time; when they rest, the others should see them soon."""
+        """The delay of this node's next record: the usual interval (None) while fetches keep changing its figures, else
+        one second.
+        """
         return None if self._fetcher.is_busy else 1.0
 
     def usage_measured(self, event: ev.UsageMeasured, now: Instant) -> list[Effect]:
