@@ -1,4 +1,6 @@
-"""Of which blocks files are made: `Leaves` of one file, `BlockLists` of many. Pure."""
+"""The block lists of contents: `Leaves` for one content, and `BlockLists` for many. The shell reads them from the store
+or from its list cache, and the engine puts them into the block table.
+"""
 
 from __future__ import annotations
 
@@ -23,13 +25,15 @@ class Leaves(NamedTuple):
 
     @classmethod
     def of(cls, keys: Keys, sizes: npt.NDArray[np.uint32]) -> Leaves:
-        """From lists in any order, with repeats. Takes a tenth of a second for a million."""
+        """Build the leaves from arrays in any order, with repeats. A million blocks take a tenth of a second."""
         keys, first = np.unique(keys, return_index=True)
         return cls(keys, np.maximum(sizes[first], 1).astype(np.uint32))
 
 
 class BlockLists(NamedTuple):
-    """The leaves of the first root, then those of the second, and so on; likewise their interior nodes."""
+    """The lists of many contents in flat arrays: the leaves of the first root, then those of the second, and so on. The
+    interior nodes are laid out in the same way.
+    """
 
     roots: Sequence[Root]
     leaf_counts: Counts

@@ -1,4 +1,6 @@
-"""`BlockFileMap`: which files have which blocks, where one block may be in many. Pure."""
+"""`BlockFileMap` records which contents use which blocks, as pairs of a short key and a content's number. The block
+table keeps one map for leaves that several contents share, and one for interior nodes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""`Rows`: some blocks of the block table, a column for each thing that is known of them. Pure."""
+"""`Rows` holds some blocks of the block table as parallel arrays, with one column for each property. The table stores
+its shards in this form, and answers queries with it.
+"""
 
 from __future__ import annotations
 
@@ -21,22 +23,24 @@ COPY: Final = 3
 """How this node has a block; see `ralnode.api.Held`."""
 
 UNRANKED: Final = 255
-"""The rank from planners that do not tell first copies from second ones."""
+"""The rank given by planners that do not tell first replicas from second ones."""
 UNPLACED: Final = -2
-"""Stands for the first owner of a block that has come, or got other options, since the plan in force was begun."""
+"""The first owner of a block that was added, or got other options, after the plan in force was begun."""
 
 States: TypeAlias = npt.NDArray[np.uint8]
 Indexes: TypeAlias = npt.NDArray[np.int64]
 Owners: TypeAlias = tuple[npt.NDArray[Any], ...]
-"""For each copy the position of the node that has it by the plan; negative for nobody. Empty if the planner does not say."""
+"""For each rank, the position in the plan of the node that holds that replica; negative for no node. It is empty if the
+planner names no owners.
+"""
 Tally: TypeAlias = npt.NDArray[np.int64]
-"""Of rows, indexed by [count or bytes, whether planned here, how it is held]."""
+"""Sums over rows, indexed by [count or bytes, whether planned here, how the block is held]."""
 
 _PLAIN_COLUMNS: Final = 7
 
 
 class Options(NamedTuple):
-    """What files or blocks ask for, an element for each."""
+    """The number of replicas and the priority that contents or blocks ask for, with one element for each."""
 
     copies: npt.NDArray[np.uint8]
     priority: npt.NDArray[np.int8]
@@ -54,7 +58,9 @@ def options_of(copies: npt.ArrayLike, priority: npt.ArrayLike) -> Options:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Rows:
-    """About 15 bytes a block once `compact`. No column is ever changed, so other threads may read them."""
+    """Blocks in columns, at about 15 bytes a block after `compact`. No column is ever changed, so other threads may
+    read them.
+    """
 
     keys: Keys
     stored_sizes: Column
@@ -73,14 +79,14 @@ class Rows:
 
     @classmethod
     def joined(cls, parts: Sequence[Rows]) -> Rows:
-        """Put at least one part, and any more, one after the other."""
+        """Concatenate one or more parts."""
         if len(parts) == 1:
             return parts[0]
         return cls.of([np.concatenate(each) for each in zip(*(part.columns for part in parts), strict=True)])
 
     @classmethod
     def gathered(cls, parts: Iterable[Rows], count: int) -> Rows:
-        """Join parts until there are so many rows, or no more parts. Return them ascending."""
+        """Join parts until they have at least `count` rows or run out, and return the rows in key order."""
         found = []
         for part in parts:
             found.append(part)
@@ -100,7 +106,9 @@ class Rows:
 
     @property
     def rank(self) -> States:
-        """What the plan in force gives this node; 0 for what it does not, or was not made for yet."""
+        """Which replica of each block (1 for the first) the plan gives this node; 0 if it gives none, or has not placed
+        the block yet.
+        """
         return plain(self.stored_rank)
 
     @property
@@ -126,7 +134,7 @@ class Rows:
 
     @property
     def are_missing(self) -> Flags:
-        """Planned here, and no copy here."""
+        """Which blocks are planned for this node, but are not replicas here yet."""
         return (self.rank > 0) & (self.held < COPY)
 
     def owner_table(self) -> npt.NDArray[np.int16]:
@@ -161,7 +169,7 @@ class Rows:
         return self if (self.keys[1:] > self.keys[:-1]).all() else self[np.argsort(self.keys, kind="stable")]
 
     def merged(self, other: Rows) -> Rows:
-        """Return both in one. Both are ascending, and have no key in common."""
+        """Merge with other rows. Both must be in key order, and have no key in common."""
         return Rows.of(interleaved(self.columns, other.columns))
 
 

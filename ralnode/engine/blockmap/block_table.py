@@ -1,8 +1,10 @@
-"""Every distinct block of the files that are known here, once: what plans are made from, and what this node has of it.
+"""`BlockTable` has one row for every distinct leaf of the known contents. Plans are made from it, and it records how
+this node holds each block.
 
-A file comes with the keys of its leaves as soon as its interior nodes are here; blocks that several files share are one row,
-with the most copies and the highest priority that one of them asks for. Files have no lists of their own: a row names one of
-its files, and further ones stand in `_shared`. Pure.
+A content (called a *file* here, and identified by its number in `Roots`) enters the table once its interior nodes are
+on this node. A block that several files share asks for the most replicas and the highest priority of any of them. Files
+have no block lists of their own: a row names one of its files, and `_shared` holds the others. Removing a file only
+marks it as stale, and `sweep` then updates the rows in bounded steps.
 """
 
 from __future__ import annotations
@@ -40,49 +42,49 @@ from ralnode.engine.placement.plan_totals import NO_TOTALS, Totals
 
 NOT_COPIES: Final = (ABSENT, CACHED, LINKED)
 UNUSED_KEYS_MAX: Final = 32_768
-"""About so many blocks of files that have gone are handed out at once."""
+"""The approximate number of unused blocks that `take_unused` returns at once."""
 SCANNED_ROWS_MAX: Final = 500_000
-"""About so many rows give one part of `keys_where`."""
+"""The approximate number of rows that are scanned for one part of `keys_where`."""
 RELEASED_MAX: Final = 4096
-"""Files that one call of `sweep` is done with: giving up their numbers takes 20 ms."""
+"""The most stale files that one call of `sweep` finishes. Giving up their numbers takes 20 ms."""
 SWEPT_MAX: Final = 64
 _REWRITE_COST: Final = 8
-"""One call of `sweep` looks through 64 shards, and changing one counts as so many."""
+"""The cost of rewriting a shard, where scanning costs 1. One call of `sweep` may spend `SWEPT_MAX`."""
 
 
 class Figures(NamedTuple):
-    """What the plan gives this node, and what of that is not here."""
+    """The size of this node's share, and of the part that is still missing."""
 
     planned_count: int
     planned_bytes: int
     missing_count: int
     missing_bytes: int
     copy_bytes: int
-    """All copies here, planned or not."""
+    """The bytes of all replicas here, planned or not."""
 
 
 class BlockTable:
-    """See the module. Rows that it hands out do not follow later changes."""
+    """The table of all distinct leaves. The rows that it returns are snapshots, which do not follow later changes."""
 
     def __init__(self, roots: Roots | None = None) -> None:
         self.roots = Roots() if roots is None else roots
         self.listed = RootSet(self.roots)
         """The files whose blocks are in the table."""
         self.version = 0
-        """Grows with every change that a plan depends on."""
+        """A counter that grows with every change on which a plan depends."""
         self.totals = NO_TOTALS
-        """Of the plan in force."""
+        """The totals of the plan in force."""
         self.is_lent = False
-        """A planner has a snapshot, so every shard that is written anew meanwhile is in memory twice."""
+        """Whether a planner holds a snapshot. Every shard that is rewritten meanwhile is in memory twice."""
         self._shards = Shards()
         self._shared, self._interior = BlockFileMap(), BlockFileMap()
         self._copies, self._priority = np.zeros(1, np.uint8), np.zeros(1, np.int8)
         self._is_erased = np.zeros(1, bool)
-        """These three by the number of a file."""
+        """Whether a user erased the file. This array, `_copies` and `_priority` are indexed by file number."""
         self._stale = RootSet(self.roots)
         """Files that have gone or got other options, until `sweep` has been through all shards."""
         self._stale_shared: Keys = NO_KEYS
-        """Their blocks whose rows may name another file."""
+        """The shared blocks of stale files, whose rows may name another file."""
         self._is_half_swept, self._restart_count = False, 0
         """Each time that a sweep has to begin again its steps double, so it ends however fast files go."""
         self._unused = {False: deque[Keys](), True: deque[Keys]()}
@@ -100,7 +102,7 @@ class BlockTable:
 
     @property
     def files_sum(self) -> bytes:
-        """Equal where the same files are known, to be kept in the same way."""
+        """A checksum that is equal on nodes which list the same files with the same options."""
         return (self._files_sum % (1 << 128)).to_bytes(16, "big")
 
     @property
@@ -112,7 +114,7 @@ class BlockTable:
     def put(
         self, source: Source, leaves: Leaves, held: States, interior: Keys = NO_KEYS, *, is_certain: bool = False
     ) -> None:
-        """As `put_all`, for one file."""
+        """Add one file; see `put_all`."""
         numbers = np.array([self.roots.add(source.root)], np.uint32)
         lists, options = (
             BlockLists.of([(source.root, leaves, interior)]),
@@ -123,9 +125,8 @@ class BlockTable:
     def put_all(
         self, numbers: Numbers, lists: BlockLists, options: Options, held: States, *, is_certain: bool = False
     ) -> None:
-        """Take in files whose blocks are known now.
-
-        `held`: what the store had of each leaf a moment ago. Of blocks that were known before, that counts only if it is certain.
+        """Add files whose blocks are known. `held` says how the store held each leaf a moment ago. For blocks that the
+        table already has as present, it counts only with `is_certain`.
         """
         self.change(numbers, options)
         are_new = ~self.listed.flags[numbers]
@@ -239,11 +240,11 @@ class BlockTable:
 
     @property
     def is_swept(self) -> bool:
-        """Whether the rows are those of the files. Until then they may ask for too many or too few copies."""
+        """Whether the rows reflect the current files. Until then they may ask for too many or too few replicas."""
         return not len(self._stale)
 
     def sweep(self) -> None:
-        """Go on bringing the rows up to date, for as long as the event loop can spare."""
+        """Update the rows of stale files for one bounded step, short enough for the event loop."""
         work = 0
         for shard in self._shards.main:
             if shard.is_stale:
@@ -267,7 +268,7 @@ class BlockTable:
         return self.is_lent and self._shards.is_recent_filling
 
     def tidy(self) -> None:
-        """Go on making the next single file cheap, after many have come at once."""
+        """Move some rows out of the recent shard after a bulk insert, so that adding a single file is cheap again."""
         self._shards.tidy()
 
     def _begin_sweep(self, shared: Keys) -> None:
@@ -282,7 +283,7 @@ class BlockTable:
             self.sweep()
 
     def _sweep(self, shard: Shard) -> bool:
-        """Return whether the shard had rows of stale files."""
+        """Update or remove the rows of stale files in one shard. Return whether there were any."""
         rows, shard.is_stale = shard.rows, False
         (at,) = (self._stale.flags.take(rows.files) | within(rows.keys, self._stale_shared)).nonzero()
         if not len(at):
@@ -319,7 +320,9 @@ class BlockTable:
         return bool(self._unused[is_erased])
 
     def take_unused(self, *, is_erased: bool) -> Keys:
-        """Return some blocks of files that were dropped so, which no file has now; interior nodes too. Ascending."""
+        """Return, ascending, a batch of unused leaves and interior nodes of the files that were dropped with this value
+        of `is_erased`.
+        """
         queue, parts, count = self._unused[is_erased], [NO_KEYS], 0
         while queue and count < UNUSED_KEYS_MAX:
             parts.append(queue.popleft())
@@ -344,7 +347,7 @@ class BlockTable:
         return Uses.joined(found).distinct()
 
     def leaves_by_root(self, roots: Iterable[Root]) -> dict[Root, Keys]:
-        """As `leaves`, with the ascending keys under each root."""
+        """Return the ascending keys of the leaves of each listed root. This scans all rows."""
         roots = list(roots)
         numbers = self.roots.numbers_of(roots)
         keys, files = self.leaves(numbers)
@@ -412,7 +415,7 @@ class BlockTable:
         return np.bincount(last, sizes * self.only_of(rows, lambda each: turns[each] > 0), len(roots)).astype(np.int64)
 
     def of_no_file(self, keys: Keys) -> Keys:
-        """Those of these that no file has, neither as leaves nor as interior nodes. In their order."""
+        """Return the keys that no file uses as a leaf or as an interior node, in the given order."""
         keys = keys[~self.has(keys)]
         return keys[~self._interior.has(keys)] if len(keys) else keys
 
@@ -458,12 +461,12 @@ class BlockTable:
         return states
 
     def set_held(self, keys: Keys, state: int) -> None:
-        """Blocks of no known file are passed over."""
+        """Record how this node holds these blocks. Ignore blocks that are not in the table."""
         for shard, at, _ in self._shards.locate(keys):
             self._shards.set_held(shard, at, state)
 
     def fill_held(self, keys: Keys, held: States) -> None:
-        """Take what the store had of these blocks a moment ago, for those that count as absent."""
+        """Record how the store held these blocks a moment ago, but only for those that count as absent."""
         for shard, at, places in self._shards.locate(keys):
             counts = shard.rows.held[at] == ABSENT
             self._shards.set_held(shard, at[counts], held[places[counts]])
@@ -501,7 +504,9 @@ class BlockTable:
             yield shard.rows[np.flatnonzero(chosen)]
 
     def to_fetch(self) -> Iterator[Rows]:
-        """As `select`, for rows that are planned and absent. Parts with a higher priority, then a lower rank, come first."""
+        """Yield, in parts, the rows that are planned here and absent. Parts with a higher priority, then a lower rank,
+        come first.
+        """
         shards = self._having(is_planned=True, held=[ABSENT])
         for shard in shards:
             if shard.urgency is None and len(shards) > 1:
@@ -518,7 +523,7 @@ class BlockTable:
         return [each for each in self._shards.all() if each.tally is not None and any(map(each.tally.item, cells))]
 
     def count(self, held: int) -> int:
-        """Count the blocks that are held so."""
+        """Count the blocks that this node holds in the state `held`."""
         return int(self._shards.tally()[0, :, held].sum())
 
     def figures(self) -> Figures:
@@ -528,7 +533,7 @@ class BlockTable:
     # --- the plan in force ------------------------------------------------------------------------------------------
 
     def snapshot(self) -> Snapshot:
-        """Return what to plan for now; `take_plan` is told the answer."""
+        """Return the rows to plan for. Pass the resulting plan to `take_plan`."""
         return Snapshot(self.version, [(shard.rows, shard.totals) for shard in self._shards.all()], self.demand)
 
     def take_plan(self, version: int, placed: Sequence[Placed], totals: Totals, *, is_whole: bool) -> None:

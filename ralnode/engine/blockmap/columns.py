@@ -1,4 +1,6 @@
-"""Smaller forms of the columns of the block table. Each gives plain arrays when it is indexed. Pure."""
+"""Compressed forms of the block table's columns, which `Rows.compact` chooses to save memory. Indexing a compressed
+column gives a plain array.
+"""
 
 from __future__ import annotations
 
@@ -15,12 +17,12 @@ Array: TypeAlias = npt.NDArray[Any]
 _SAMPLE_COUNT: Final = 256
 _CODE_COUNT: Final = 256
 _COMBINATIONS_MAX: Final = 65_536
-"""Of all values within the ranges of the columns: those that occur are found by counting each."""
+"""The most combinations that the columns' ranges may span. Those that occur are found with one counter for each."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class SparseColumn:
-    """The usual value once, and the others with their indexes."""
+    """A column that stores its usual value once, and the other values with their indexes."""
 
     length: int
     usual: int
@@ -35,7 +37,7 @@ class SparseColumn:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class CodedColumn:
-    """Dictionary encoding. Several columns share their `codes`."""
+    """A dictionary-encoded column. Several columns share their `codes`."""
 
     codes: npt.NDArray[np.uint8]
     values: Array

@@ -1,6 +1,8 @@
-"""What the engine knows of the files: the content that some version of some file has, each once, and the names at the top of the pool.
+"""`ContentSet` is the engine's summary of the namespace: every content once, the top-level names, and the version
+vector.
 
-The versions themselves stand in the table of names; the engine hears which contents have come and gone. Pure.
+The rows themselves stay in the namespace. The engine hears through `NamesChanged` and `ContentsChanged` which contents
+have come and gone, and passes those events to `take`.
 """
 
 from __future__ import annotations
@@ -21,64 +23,71 @@ from ralnode.engine.blockmap.root_numbers import Numbers, Roots, RootSet
 from ralnode.engine.events import ContentsChanged, GivenKey, NamesChanged
 
 HIDDEN: Final = RESERVED_PREFIX
-"""Names at the top that begin so are not shown to people. They hold the keys for programs (`namespace/model/access_keys.py`), and the parts of adds that
-are under way: these are files of their own until the whole is there, so that other machines take their copies meanwhile."""
+"""The prefix of top-level names that users do not see. They hold hidden rows such as access keys, and the parts of
+unfinished adds. A part is a file of its own until the add ends, so that peers take replicas meanwhile.
+"""
 _UNPACKED_MAX: Final = 2048
-"""Sources that are also kept as objects: those that were used last."""
+"""The most recently used sources that are also cached as objects."""
 
 
 class ContentChanges(NamedTuple):
-    """What a change of the table means for the blocks. Use the numbers before any other root gets one."""
+    """The numbers of the contents that one change affects. Use them before another root gets a number, since numbers
+    are reused.
+    """
 
     new: Numbers
     altered: Numbers
-    """With other options."""
+    """The contents whose replica count or priority has changed."""
     expired: Numbers
-    """No version of any file has this content any more."""
+    """The contents that no file version refers to any more."""
     erased: Numbers
-    """Likewise, since a user has deleted it for good."""
+    """The contents that are gone because a user deleted them for good."""
 
 
 class ContentSet:
     def __init__(self) -> None:
         self.roots = Roots()
-        """Gives the numbers by which all parts of the engine know contents."""
+        """The numbers by which all parts of the engine know contents."""
         self.known = RootSet(self.roots)
         self.entries: dict[str, Entry] = {}
         self.keys: Mapping[str, GivenKey] = {}
-        """For programs, by name."""
+        """The access keys for programs, by name."""
         self.seen: Mapping[bytes, int] = {}
-        """For every writer the number up to which everything is known here."""
+        """The namespace's version vector."""
         self.mark = b""
-        """Equal where two tables are."""
+        """The namespace's vector digest."""
         self.latest_ms = 0
         """The latest time of a change."""
         self.expired_ms = 0
-        """The clock of the trash."""
+        """The date up to which the trash has expired."""
         self.is_lost = False
-        """Some or all names are missing here, so blocks of no known file may still belong to one."""
+        """Whether some or all of the namespace is missing here, so that blocks which seem unused may belong to a
+        file.
+        """
         self.is_all_lost = False
         """See `NamesChanged.is_lost`."""
         self.is_loading = False
-        """After a start: the contents are still being told."""
+        """Whether the contents are still arriving after a start."""
         self.differing_count = 0
         """See `NamesChanged.differing_count`."""
         self.interior_bytes = 0
         self.trash_bytes = 0
-        """Of contents that only deleted files and old versions have, each once."""
+        """The size of the contents that only deleted files and old versions use, each counted once."""
         self.turn = 0
-        """Grows with every change."""
+        """A counter that grows with every change."""
         self._is_changing = False
         self._packed = PackedSources(HIDDEN)
         self._unpacked: dict[Root, Source] = {}
         self._parts: dict[Root, Source] = {}
         self._changed_at: dict[str, int] = {}
-        """For every entry the turn of its newest content."""
+        """For each top-level name, the `turn` at which it last gained a content, or a content's replica count
+        changed.
+        """
         self._numbers: dict[NodeId, int] = {}
 
     @property
     def is_partial(self) -> bool:
-        """Whether the table of names has contents that have not been told yet."""
+        """Whether the namespace has contents that the engine has not received yet."""
         return self.is_loading or self._is_changing
 
     def take(self, changed: NamesChanged | ContentsChanged) -> ContentChanges:
@@ -152,7 +161,7 @@ class ContentSet:
             self._numbers[writer[:32]] = self._numbers.get(writer[:32], 0) + number
 
     def number_of(self, node: NodeId) -> int:
-        """How many changes of that node are known."""
+        """Return how many namespace changes by that node are known here."""
         return self._numbers.get(node, 0)
 
     def changed_at(self, entry: str) -> int:
@@ -184,17 +193,17 @@ class ContentSet:
         return self.at(self.known.numbers())
 
     def parts(self) -> Sequence[Source]:
-        """Of adds that are under way."""
+        """Return the contents under hidden names, which are the parts of unfinished adds."""
         return list(self._parts.values())
 
     def entries_with(self, roots: Iterable[Root]) -> Set[str]:
-        """The names at the top under which people find some of these."""
+        """Return the top-level names under which users find any of these roots."""
         return {name for source in map(self.get, roots) if source is not None for name in source.entries}
 
     # --- many at once -----------------------------------------------------------------------------------------------
 
     def entries_at(self, numbers: Numbers) -> Set[str]:
-        """As `entries_with`."""
+        """Return the top-level names under which users find any of the contents with these numbers."""
         return {name for traits, _ in self._packed.traits_among(numbers) for name in traits.entries}
 
     def by_entry(self, numbers: Numbers, positions: Mapping[str, int]) -> tuple[Indexes, Indexes]:

@@ -1,4 +1,7 @@
-"""Finding out of which blocks each file is made, a bounded number of files at a time, and putting them into the table. Pure."""
+"""`DagIndexer` finds out which blocks each content consists of, and puts them into the block table. It asks the shell
+with `ListBlocks` for a bounded number of contents at a time, and hands contents that lack interior nodes to
+`InteriorScheduler`.
+"""
 
 from __future__ import annotations
 
@@ -18,16 +21,20 @@ from ralnode.engine.blockmap.root_numbers import Numbers, RootSet
 from ralnode.engine.events import HeldListed, ListBlocks, Listed
 
 ASKED_FILES_MAX: Final = 1000
-"""In one request; the next is made while fewer are unanswered."""
+"""The most contents in one request. Another request is made while fewer than this are unanswered."""
 
 
 class DagIndexer:
-    """A file is *waiting* from when it comes, or may have changed here, until the store has answered for it."""
+    """The queue of contents to list. A content is *waiting* from when it appears, or its blocks may have changed here,
+    until the store has answered.
+    """
 
     def __init__(self, files: ContentSet, table: BlockTable, interiors: InteriorScheduler) -> None:
         self.waiting = RootSet(files.roots)
         self.unchecked = RootSet(files.roots)
-        """Of these, files that were known before the last start. While there are any, no leaves are fetched or let go of."""
+        """The waiting contents that were known before the last start. While there are any, no leaves are fetched or
+        released.
+        """
         self.checked_count = 0
         self._files = files
         self._table = table
@@ -46,7 +53,9 @@ class DagIndexer:
         return self._files.is_partial or bool(self.waiting) or not self._table.is_swept
 
     def follow(self, taken: ContentChanges, known: Sequence[Listed]) -> None:
-        """Take in a change of names. `known`: the blocks of what was added here."""
+        """Apply a namespace change to the block table. `known` holds the block lists of the contents that were added on
+        this node.
+        """
         self.ask(taken.new)
         self.take(known, is_certain=True)
         if len(taken.altered):
@@ -58,7 +67,7 @@ class DagIndexer:
                 self._end(gone)
 
     def ask(self, numbers: Numbers, *, is_old: bool = False) -> None:
-        """Have these listed. `is_old`: they were known before the start."""
+        """Queue these contents for listing. `is_old` says that they were known before the start."""
         if len(new := self.waiting.add(numbers)):
             self._queue.append(new)
         if is_old or self._files.is_loading:

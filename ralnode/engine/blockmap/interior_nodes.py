@@ -1,6 +1,8 @@
-"""Interior nodes of files: every node keeps them all, so each missing set is fetched from whoever has it. Pure.
+"""`InteriorScheduler` decides from whom to fetch missing interior nodes. Every node keeps the interior nodes of all
+contents, since it needs them to list the leaves.
 
-Small files that come together are tried together, so the cost of a turn does not grow with the files that are missing.
+Small files that arrive together are requested together, so the cost of a turn does not grow with the number of missing
+files.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from ralnode.engine.events import FetchInterior
 
 _AT_ONCE: Final = 4
 _TOGETHER_MAX: Final = 1000
-"""Small files in one request: 100 bytes to 50 KB each."""
+"""The most small files in one request. Each root takes 100 bytes to 50 KB."""
 _DELAY_SECONDS_MAX: Final = 60.0
 _REFUSED_SECONDS: Final = 10.0
 _NEVER: Final = float("inf")
@@ -28,24 +30,26 @@ _NEVER: Final = float("inf")
 
 @dataclass(slots=True)
 class _Wanted:
-    """One large file, or small ones by one author: their root is their only interior node."""
+    """A group that is fetched together: one large file, or small files of one author whose only interior node is the
+    root.
+    """
 
     numbers: Numbers
     author: NodeId
     is_small: bool
     rounds: int = 0
-    """How often everybody was asked in vain."""
+    """How often all peers were asked in vain."""
     retry_at: float = 0.0
     holder: NodeId | None = None
-    """Who was asked, while the answer is under way."""
+    """The peer that was asked, while its answer is under way."""
     request: int = 0
     tried: set[NodeId] = field(default_factory=set)
     is_refused: bool = False
-    """They came, and the store did not take them."""
+    """Whether the nodes arrived, but the store did not take them."""
 
 
 class InteriorScheduler:
-    """Which files still lack their interior nodes here."""
+    """The contents that lack their interior nodes here, and the requests for them."""
 
     def __init__(self, roots: Roots, rng: Random) -> None:
         self.wanted = RootSet(roots)
@@ -53,12 +57,12 @@ class InteriorScheduler:
         self._rng = rng
         self._groups: dict[int, _Wanted] = {}
         self._group_of = np.zeros(1, np.uint32)
-        """By the number of a wanted file."""
+        """The group of each wanted content, indexed by the content's number."""
         self._group_count = 0
         self._requests = 0
 
     def want(self, sources: Iterable[Source]) -> None:
-        """Also again, when they were stored and the store has lost them since."""
+        """Note that these contents lack interior nodes, which may have been stored before and lost since."""
         again, new = list[int](), dict[tuple[NodeId, int], list[int]]()
         for source in sources:
             number = self._roots.add(source.root)
@@ -80,7 +84,7 @@ class InteriorScheduler:
         self.wanted.discard(numbers)
 
     def look_again(self) -> None:
-        """Somebody has come who may have them."""
+        """Retry all groups at once, because a peer has come online."""
         for wanted in self._groups.values():
             if wanted.retry_at < _NEVER:
                 wanted.retry_at, wanted.rounds = 0.0, 0
@@ -95,7 +99,7 @@ class InteriorScheduler:
         return any(wanted.is_refused for wanted in self._groups.values())
 
     def nowhere(self) -> Numbers:
-        """Files of which no node that is there has the interior nodes, after two rounds."""
+        """Return the contents whose interior nodes no live peer has sent in two rounds."""
         found = [wanted.numbers for wanted in self._groups.values() if wanted.rounds > 1]
         return np.concatenate(found) if found else NO_NUMBERS
 
@@ -104,19 +108,21 @@ class InteriorScheduler:
             wanted.holder = None
 
     def refused(self, roots: Iterable[Root], now_seconds: float) -> None:
-        """This node's own disk is full or fails; that says nothing about who has them."""
+        """Retry later, because this node's disk is full or failing. That does not count against any peer."""
         for _, wanted in self._apart(self._roots.numbers_of(roots)):
             wanted.holder, wanted.retry_at = None, now_seconds + _REFUSED_SECONDS
             wanted.tried.clear()
             wanted.is_refused = True
 
     def stored(self, numbers: Numbers) -> None:
-        """Durable; counted as missing until the store has been asked (`has`)."""
+        """Stop requesting these contents. They count as missing until a listing of the store confirms them through
+        `has`.
+        """
         for _, wanted in self._apart(numbers):
             wanted.holder, wanted.retry_at = None, _NEVER
 
     def is_asked(self, holder: NodeId) -> bool:
-        """Whether something of it is still to come."""
+        """Tell whether a request to this peer is under way."""
         return any(wanted.holder == holder for wanted in self._groups.values())
 
     def wake_at(self, now_seconds: float) -> float:
@@ -125,7 +131,9 @@ class InteriorScheduler:
     def schedule(
         self, sources_at: Callable[[Numbers], Iterable[Source]], live: Mapping[NodeId, Peer], now_seconds: float
     ) -> list[FetchInterior]:
-        """Whoever added a file has its interior nodes for certain and is asked first, then the others in any order."""
+        """Return the requests to make now. A content's author is asked first, since it has the nodes, and then the
+        other peers in random order.
+        """
         under_way = len({wanted.request for wanted in self._groups.values() if wanted.holder is not None})
         requests: list[list[_Wanted]] = []
         together: dict[NodeId, tuple[list[_Wanted], int]] = {}
@@ -183,7 +191,7 @@ class InteriorScheduler:
         return self._group_count
 
     def _apart(self, numbers: Numbers) -> Iterator[tuple[int, _Wanted]]:
-        """Yield groups that consist of those of these files that are wanted. They leave the groups that have others too."""
+        """Yield groups that hold exactly the wanted contents among `numbers`, splitting them off from larger groups."""
         if not self._groups or not len(numbers):
             return
         numbers = distinct(numbers[self.wanted.flags[numbers]])

@@ -1,5 +1,6 @@
-"""Sets of short keys as arrays, ascending and each key once. numpy's own set functions hash: a million keys take them a second, and
-these a few milliseconds. Pure."""
+"""Operations on sets of short keys, which are ascending arrays without repeats. numpy's own set functions hash, and
+take a second for a million keys; these take a few milliseconds.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +20,13 @@ LAST_KEY: Final = (1 << 64) - 1
 
 
 def distinct(keys: npt.NDArray[T]) -> npt.NDArray[T]:
-    """From keys in any order, with repeats."""
+    """Return the set of these keys, which may come in any order and with repeats."""
     keys = np.sort(keys)
     return keys[np.concatenate(([True], keys[1:] != keys[:-1]))] if len(keys) > 1 else keys
 
 
 def within(keys: Keys, those: Keys) -> Flags:
-    """Which of the keys (in any order) are in the set."""
+    """Tell for each of `keys`, in any order, whether it is in the set `those`."""
     if not len(those):
         return np.zeros(len(keys), bool)
     found: Flags = those.take(those.searchsorted(keys), mode="clip") == keys
@@ -54,13 +55,13 @@ def interleaved(these: Sequence[npt.NDArray[Any]], those: Sequence[npt.NDArray[A
 
 
 def overlap(one: Keys, other: Keys) -> bool:
-    """The time it takes hangs on the smaller one."""
+    """Tell whether two sets share a key. The time depends mainly on the smaller set."""
     small, large = sorted((one, other), key=len)
     return bool(within(small, large).any())
 
 
 def key_ranges(key_count: int, each_count: int) -> Iterator[tuple[int, int]]:
-    """Divide all short keys into ranges, first and last, each with about `each_count` of so many random keys."""
+    """Divide the key space into inclusive ranges, each of which holds about `each_count` of `key_count` random keys."""
     count = 1 + key_count // each_count
     for number in range(count):
         yield number * (LAST_KEY + 1) // count, (number + 1) * (LAST_KEY + 1) // count - 1

@@ -1,4 +1,6 @@
-"""Containers for a million small values, without a Python object for each. Pure."""
+"""Containers for a million small values, without a Python object for each. The content set and the block table use them
+to save memory.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +52,7 @@ class PackedList:
         return [bytes(pages[at // _PAGE_ITEMS][(start := starts[at]) : start + lengths[at]]) for at in indexes]
 
     def put_all(self, indexes: Sequence[int], values: Sequence[bytes]) -> None:
-        """As `__setitem__` for each; much faster if they are the next ones."""
+        """Set several items. This is much faster if they directly follow the end of the list."""
         if indexes == list(range(len(self), len(self) + len(values))):
             self._extend(values)
             return

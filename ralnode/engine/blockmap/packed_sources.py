@@ -1,4 +1,6 @@
-"""`PackedSources`: a `Source` for each number, in 25 bytes and its name instead of 400. Pure."""
+"""`PackedSources` stores the `Source` of each content for `ContentSet`, in 25 bytes plus its name instead of 400
+bytes.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,9 @@ from ralnode.engine.blockmap.packed_arrays import PackedList, grown
 from ralnode.engine.blockmap.root_numbers import Numbers
 
 _SHORT: Final = struct.Struct("<BIHHHI")
-"""For a file of up to 1 GiB in raw leaves: interior nodes, bytes, leaves, bytes of the root, and the time in two parts."""
+"""The record of a file of up to 1 GiB in raw leaves: interior count, size, leaf count, interior bytes, and the time in
+two parts.
+"""
 _LONG: Final = struct.Struct("<B6q")
 _IS_LONG: Final = 255
 """The first byte of a record of `_LONG`. The file's name follows either."""
@@ -27,7 +31,7 @@ class Traits(NamedTuple):
     """What the files of one folder mostly have in common. Equal ones are stored once."""
 
     folder: str
-    """With its final slash."""
+    """The folder's path, with its final slash."""
     copies: int
     priority: int
     is_directory: bool
@@ -38,7 +42,7 @@ class Traits(NamedTuple):
 
 
 class PackedSources:
-    """Indexed by the numbers of `Roots`."""
+    """The sources of all contents, indexed by their numbers in `Roots`."""
 
     def __init__(self, hidden_prefix: str) -> None:
         self._hidden_prefix = hidden_prefix
@@ -115,7 +119,9 @@ class PackedSources:
         return values[indexes]
 
     def expand(self, numbers: Numbers, values_of: Callable[[Traits], list[int]]) -> tuple[Indexes, Indexes]:
-        """As `map`, for any number of values each: (indexes into `numbers`, values)."""
+        """Compute a list of values for each content, once for equal traits. Return them flat, as (indexes into
+        `numbers`, values).
+        """
         used, kinds = np.unique(self._indexes_of(numbers), return_inverse=True)
         lists = [values_of(self._traits[at]) for at in used.tolist()]
         lengths = np.array([len(each) for each in lists], np.int64)

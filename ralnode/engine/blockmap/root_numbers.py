@@ -1,6 +1,6 @@
-"""Small numbers for the roots of contents, so that what is known of a million files fits into arrays. Pure.
+"""`Roots` gives each content's root a small number, so that the facts about a million contents fit into arrays.
 
-A root has its number for as long as some `RootSet` contains it. Then the number goes to another root.
+A root keeps its number for as long as some `RootSet` contains it. After that the number may go to another root.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from ralnode.engine.blockmap.key_sets import Flags, distinct
 from ralnode.engine.blockmap.packed_arrays import PackedList, grown
 
 Numbers: TypeAlias = npt.NDArray[np.uint32]
-"""Of roots."""
+"""An array of root numbers."""
 
 NO_NUMBERS: Final = np.empty(0, np.uint32)
 UNKNOWN: Final = 0
@@ -27,9 +27,11 @@ UNKNOWN: Final = 0
 _BUCKET_MASK: Final = 4095
 """A million roots make buckets of 2 KB, which `find` searches faster than Python could probe a table."""
 _FREE_PARTS: Final = 16
-"""Numbers are used again only when one in so many is free: the leaves of a file with a high number are found faster."""
+"""Numbers are reused only when more than one in this many is free, since the leaves of a content with a high number are
+found faster.
+"""
 _ENTRY: Final = struct.Struct("<II")
-"""Of a bucket: 32 further bits of a root's hash, and its number."""
+"""One entry of a bucket: 32 further bits of a root's hash, and the root's number."""
 _TAG: Final = struct.Struct("<I")
 
 
@@ -72,7 +74,7 @@ class Roots:
         return self.add_all([root])[0]
 
     def add_all(self, roots: Sequence[Root]) -> list[int]:
-        """As `add`, for distinct roots."""
+        """Return the numbers of distinct roots, assigning new ones as needed. The caller must put them into a set."""
         numbers, new, end = list(map(self.number_of, roots)), dict[int, Root](), len(self._roots)
         for at, root in enumerate(roots):
             if numbers[at] == UNKNOWN:
@@ -116,7 +118,7 @@ class RootSet:
 
     @property
     def flags(self) -> Flags:
-        """By number, whether it is in the set. To be read at once, and not changed."""
+        """Whether each number is in the set. Read the array at once, and do not change it."""
         self._flags = grown(self._flags, len(self._roots))
         return self._flags
 
@@ -124,7 +126,7 @@ class RootSet:
         return np.flatnonzero(self._flags).astype(np.uint32) if self._count else NO_NUMBERS
 
     def add(self, numbers: Numbers) -> Numbers:
-        """Put these in. Return those that were not, ascending."""
+        """Add these numbers, and return the new ones in ascending order."""
         if not len(numbers):
             return NO_NUMBERS
         new = distinct(numbers[~self.flags[numbers] & (numbers != UNKNOWN)])
@@ -134,7 +136,7 @@ class RootSet:
         return new
 
     def discard(self, numbers: Numbers) -> Numbers:
-        """Take these out. Return those that were in, ascending."""
+        """Remove these numbers, and return those that were present in ascending order."""
         if not self._count or not len(numbers):
             return NO_NUMBERS
         gone = distinct(numbers[self.flags[numbers]])

@@ -1,7 +1,8 @@
-"""The rows of the block table in pieces, so that a change costs as much as it is large. Pure.
+"""`Shards` stores the block table's rows in pieces, so that the cost of a change depends on its size and not on the
+table's.
 
-New rows go into one *recent* shard. When that is full, they move on in bunches to the shards that divide the key space
-among them. A small pool has only the recent shard.
+New rows go into one *recent* shard. When that is full, rows move in batches to the *main* shards, which divide the key
+space among them. A small pool has only the recent shard.
 """
 
 from __future__ import annotations
@@ -19,12 +20,14 @@ from ralnode.engine.blockmap.root_numbers import Numbers
 from ralnode.engine.placement.plan_totals import Totals
 
 SHARD_ROWS_MAX: Final = 65_536
-"""Copying or summing up so many takes a millisecond."""
+"""The most rows in a main shard. Copying or summing them takes a millisecond."""
 RECENT_ROWS_MAX: Final = 16_384
-"""At rest. Every new file copies the recent shard, and has it summed up again."""
+"""The most rows in the recent shard outside bulk inserts. Every new file copies and sums that shard."""
 _BULK_FACTOR: Final = 16
 _BULK_ROWS_MAX: Final = 262_144
-"""While many rows come at once, the recent shard holds so many such batches, and rows: a move then takes a thousand along."""
+"""During bulk inserts the recent shard holds up to `_BULK_FACTOR` batches and this many rows, so that each move takes
+about a thousand rows into a shard.
+"""
 _TIDIED_MAX: Final = 8
 
 
@@ -34,14 +37,14 @@ class Shard:
 
     rows: Rows
     totals: Totals | None = None
-    """Of the plan in force; None unless it has placed every row, and they have not changed since."""
+    """The plan's totals for this shard; None unless the plan has placed every row, and no row has changed since."""
     is_stale: bool = False
-    """It may have rows of files that have gone or got other options."""
+    """Whether the shard may have rows of files that have gone or got other options."""
     tally: Tally | None = None
     missing_files: tuple[int, Numbers] | None = None
-    """A count, and up to so many files with blocks that are missing."""
+    """A cached answer: a limit, and up to that many files with missing blocks."""
     urgency: int | None = None
-    """Of the most urgent block that is planned here and absent."""
+    """The cached urgency (priority, then rank) of the most urgent block that is planned here and absent."""
     last_file: int | None = None
 
 
@@ -50,7 +53,7 @@ class Shards:
         self.recent = Shard(NO_ROWS)
         self.main: list[Shard] = []
         self.count = 0
-        """Of rows."""
+        """The number of rows in all shards."""
         self._bounds: Keys = NO_KEYS
         """The least key of each main shard but the first."""
         self._tally: Tally = np.zeros((2, 2, 4), np.int64)

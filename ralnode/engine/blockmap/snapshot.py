@@ -1,4 +1,6 @@
-"""What goes between the block table and a planner's thread: the rows at one moment, and where a plan puts them. Pure."""
+"""The values that pass between the block table and the planner's thread: a `Snapshot` of the rows goes out, and a
+`Placed` for each shard comes back.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,7 @@ class Placed(NamedTuple):
     totals: Totals | None
     tally: Tally
     gained: tuple[int, int]
-    """Blocks and bytes that it gives this node, and the plan before it did not."""
+    """The number and the bytes of the blocks that this plan gives this node, and the previous plan did not."""
 
     @classmethod
     def of(cls, rows: Rows, rank: States, owners: Owners, totals: Totals | None = None) -> Placed:
@@ -34,11 +36,11 @@ class Placed(NamedTuple):
 
 
 class Snapshot(NamedTuple):
-    """Shares its arrays with the table."""
+    """The block table at one version. It shares its immutable arrays with the table."""
 
     version: int
     shards: Sequence[tuple[Rows, Totals | None]]
-    """The main ones in the order of their keys, then the recent one. Each with `Shard.totals`."""
+    """The main shards in key order, then the recent shard, each with its `Shard.totals`."""
     demand: Demand
 
     def blocks(self) -> Blocks:

@@ -1,4 +1,6 @@
-"""Addresses where somebody said that a node is: when to try each. Bounded. Pure."""
+"""`AddressHints` keeps a bounded list of addresses at which discovery or a user suspects a node, and decides when to
+try each. `SyncScheduler` starts the exchanges.
+"""
 
 from __future__ import annotations
 
@@ -16,18 +18,20 @@ _NEVER: Final = float("inf")
 
 
 class AddressHints:
-    """`next_at` is exact after each call; addresses that are being tried do not count for it."""
+    """The hinted addresses. After each call, `next_at` is the next time at which an address is due that is not being
+    tried.
+    """
 
     def __init__(self, in_flight: Container[object]) -> None:
         self._in_flight = in_flight
         self._at: dict[Address, float] = {}
-        """When to try it (again); inf once it turned out to be myself."""
+        """When to try each address next; infinity for this node's own address."""
         self._failures: dict[Address, int] = {}
-        """In a row."""
+        """The number of consecutive failures of each address."""
         self.next_at = _NEVER
 
     def hinted(self, address: Address, now_seconds: float) -> None:
-        """New addresses are tried at once, known ones at most every ten seconds."""
+        """Note an address. A new or failing address is due at once, and any other at most every ten seconds."""
         if address not in self._at and len(self._at) >= _HINTS_MAX:
             oldest = next(iter(self._at))
             del self._at[oldest]
@@ -38,7 +42,7 @@ class AddressHints:
         self._rearm()
 
     def due(self, now_seconds: float) -> list[Address]:
-        """Those to be tried now; their next turn is later."""
+        """Return the addresses to try now, and schedule their next attempt."""
         due = [address for address, at in self._at.items() if at <= now_seconds and address not in self._in_flight]
         for address in due:
             self._at[address] = now_seconds + _RETRY_SECONDS

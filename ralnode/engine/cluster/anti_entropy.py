@@ -1,8 +1,9 @@
-"""Exchange of state between two nodes: digests, the records that one lacks, and membership, in two messages. If it shows that their
-tables of names differ, each fetches what it lacks (`PullNames`).
+"""`AntiEntropy` builds and merges the messages in which two nodes exchange node records and membership. `Cluster` calls
+it.
 
-A request carries what I know; the answer what I lack, and what the other knows. If that shows that the other lacks something,
-one more request carries it. Pure: bodies in, bodies out.
+The request carries the sender's digest of records. The response carries the records that the sender lacks, and the
+responder's digest. If that shows that the responder lacks records, one more request carries them. Each message also has
+the namespace's vector digest; if those differ, `Cluster` pulls the namespace separately.
 """
 
 from __future__ import annotations
@@ -19,9 +20,11 @@ from ralnode.engine.cluster.sync_scheduler import SyncScheduler
 from ralnode.engine.events import SyncWith
 
 _DELTA_BYTES: Final = 64 * limits.KIB
-"""Records in one message: about 250, which take 40 ms to verify. The rest follows in further messages at once."""
+"""The bytes of records in one message: about 250 records, which take 40 ms to verify. The rest follows at once in
+further messages.
+"""
 _RECORDS_MAX: Final = _DELTA_BYTES // 150 + 1
-"""That a message may have: none is shorter than this."""
+"""The most records that a message may have. No record is shorter than 150 bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +37,9 @@ class SyncResult:
 
 
 class AntiEntropy:
-    """Builds and takes sync bodies; knows who has news, and with whom a second message is under way."""
+    """One node's side of the exchanges. It knows which peers have newer state, and to which a follow-up message is
+    under way.
+    """
 
     def __init__(self, gossip: Gossip, node_records: NodeRecords, files: ContentSet, rounds: SyncScheduler) -> None:
         self.run = 0
@@ -45,32 +50,34 @@ class AntiEntropy:
         self._sync_scheduler = rounds
         self._pushing: set[NodeId] = set()
         self._heard: dict[NodeId, int] = {}
-        """How far others say that each node's records have got."""
+        """The highest version of each node that gossip has announced."""
         self._has_more: set[NodeId] = set()
-        """Peers that have more than they have said."""
+        """The peers that are known to have state which this node lacks."""
 
     def start(self, run: int, now: Instant) -> None:
-        """`run`: a number of this process alone."""
+        """Note the start. `run` is a random number that tells this process from a clone."""
         self.run, self._started_at = run, now.seconds
 
     def run_seconds(self, now: Instant) -> int:
-        """Since the start."""
+        """Return the seconds since this node started."""
         return int(now.seconds - self._started_at)
 
     # --- who has news -----------------------------------------------------------------------------------------------
 
     def version(self, node: NodeId) -> int:
-        """Grows with whatever that node says, of itself and of files."""
+        """Return a number that grows with each of a node's records and namespace changes known here."""
         return self._node_records.version(node) + self._files.number_of(node)
 
     def heard(self, node: NodeId, version: int, now: Instant) -> None:
-        """Somebody says that this node has got so far."""
+        """Note that gossip has announced this version of a node, and schedule an exchange."""
         if self._node_records.version(node):  # others are asked for everything anyway, and anybody can invent some
             self._heard[node] = max(version, self._heard.get(node, 0))
         self._sync_scheduler.news_at(node, now.seconds)
 
     def has_more(self, node: NodeId, now: Instant, *, at_once: bool = False) -> None:
-        """An exchange with this node is worth it. `at_once`: this is only the continuation of one."""
+        """Schedule an exchange with this node. `at_once` skips the random delay, for an exchange that is being
+        continued.
+        """
         self._has_more.add(node)
         self._sync_scheduler.news_at(node, now.seconds, at_once=at_once)
 
@@ -80,7 +87,7 @@ class AntiEntropy:
     # --- messages out -----------------------------------------------------------------------------------------------
 
     def begin(self, now: Instant) -> list[SyncWith]:
-        """Requests to those whose turn it is."""
+        """Return the requests to the peers whose turn has come."""
         return [self._request(now, peer) for peer in self._sync_scheduler.due(now.seconds, self.has_news)]
 
     def _request(self, now: Instant, peer: Peer, push: Sequence[bytes] = ()) -> SyncWith:
@@ -92,11 +99,11 @@ class AntiEntropy:
         return encode_sync(self._body(self._node_records.delta(body.digest, _DELTA_BYTES), now))
 
     def introduction(self, now: Instant) -> bytes:
-        """For somebody who uses this node's own key: which process this is, and nothing else."""
+        """Return the reply to a sender that uses this node's own key. It only identifies this process."""
         return encode_sync(SyncBody(unix_ms=max(0, now.unix_ms), run=self.run, run_seconds=self.run_seconds(now)))
 
     def push(self, body: SyncBody, asked: Peer, peer: NodeId, now: Instant) -> list[SyncWith]:
-        """If the answer shows that the peer lacks records that we have: one more message with them."""
+        """Return one more request if the response shows that the peer lacks records."""
         if peer in self._pushing:
             self._pushing.discard(peer)
             return []
@@ -127,7 +134,7 @@ class AntiEntropy:
     # --- messages in ------------------------------------------------------------------------------------------------
 
     def take(self, data: bytes, peer: NodeId, seen_at: Address, now: Instant) -> SyncResult:
-        """Merges everything a message brought. Raises PeerError if it is malformed; then nothing was changed."""
+        """Merge a peer's message. Raise PeerError, with nothing changed, if it is malformed."""
         try:
             body = decode_sync(data, self._node_records.digest)
             if len(body.records) > _RECORDS_MAX:

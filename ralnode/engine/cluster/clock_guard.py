@@ -1,4 +1,5 @@
-"""`ClockGuard` decides whether this machine's wall clock may date changes, and how far the trash may rely on it. Pure.
+"""`ClockGuard` decides whether this machine's wall clock may date changes, and how far the expiry of trash may rely on
+it.
 
 It joins two kinds of evidence: what other machines say (peer_clocks.py), and how the wall clock has behaved against the
 node's running time (trusted_time.py).
@@ -57,7 +58,9 @@ class TrustedDates(NamedTuple):
 
 
 class ClockGuard:
-    """The engine calls `start` once, `follow` in every turn and `heard` for every exchange."""
+    """The judge of this node's clock. The engine calls `start` once, `follow` in every turn and `heard` for every
+    exchange.
+    """
 
     def __init__(
         self,
@@ -328,7 +331,7 @@ class ClockGuard:
         )
 
     def _load(self, document: bytes, now: Instant) -> None:
-        """Raises ValueError."""
+        """Restore the saved state. Raise ValueError if the document is damaged."""
         expected, listed, has_initial, taken, since = fields.array(dagcbor.decode(document), "the clock's state", 5)[:5]
         pairs = (fields.array(each, "a gap", 2, 2) for each in fields.array(listed, "the gaps", 0, GAPS_MAX))
         gaps = tuple(Gap(*sorted(fields.integer(each, "a date") for each in pair)) for pair in pairs)

@@ -1,7 +1,7 @@
-"""Whether two machines speak as one node, seen by a third. Pure.
+"""`CloneDetector` notices when two machines use the same node key, from the run numbers in their sync messages.
 
-A run that is over never speaks again: not after a restart, not from another address. Two that take turns are two machines
-on copies of one disk that cannot reach each other; those that can settle it between them.
+A run that has ended never sends again. Two runs that take turns are therefore clones which cannot reach each other;
+clones that can reach each other settle the matter themselves (see cluster.py). The status shows the warning.
 """
 
 from __future__ import annotations
@@ -12,13 +12,15 @@ from ralnode.api import NodeId
 from ralnode.api.limits import AUTHORS_MAX
 
 _LATE_SECONDS: Final = 60.0
-"""A message of a run that has ended may arrive so long after the first of the next: twice what an exchange may take."""
+"""How long after a new run's first message a message of the previous run may still arrive: twice the limit of an
+exchange.
+"""
 _WARNING_SECONDS: Final = 600.0
-"""After the last turn it is taken for settled."""
+"""How long a node counts as cloned after its earlier run was last heard."""
 
 
 class _Runs(NamedTuple):
-    """The latest two of a node, and since when the later one is known."""
+    """The latest two run numbers of a node, and the time since which the later one is known."""
 
     earlier: int | None
     later: int
@@ -26,7 +28,7 @@ class _Runs(NamedTuple):
 
 
 class CloneDetector:
-    """Of all nodes that exchange with this one."""
+    """The recent runs of all nodes that exchange state with this node."""
 
     def __init__(self) -> None:
         self._runs: dict[NodeId, _Runs] = {}

@@ -1,4 +1,6 @@
-"""Peers with which one kind of exchange keeps failing, although gossip hears from them. Pure."""
+"""`FailureStreaks` tracks the peers with which one kind of exchange keeps failing, although gossip hears them. The
+engine keeps one for anti-entropy and one for namespace pulls, and reports lasting streaks as problems.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +10,9 @@ from typing import Final, NamedTuple
 from ralnode.api import NodeId
 
 LASTING_SECONDS: Final = 15.0
-"""From the first failure to the last. Longer than a restart, and than gossip takes to call a silent peer dead."""
+"""The time from a streak's first failure to its last after which it counts. That is longer than a restart, and than
+gossip takes to declare a peer dead.
+"""
 RETRY_SECONDS: Final = 4.0
 
 

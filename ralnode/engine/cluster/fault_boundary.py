@@ -1,6 +1,7 @@
-"""The border: what a peer sends or answers may cost that peer its message, its request or its connection, never this node.
+"""`PeerFaultBoundary` makes sure that a peer's data can cost that peer its request or its connection, but never ends
+this node.
 
-It stands where peers' data are read and acted on, and only there: elsewhere a mistake of ours ends the node, as it should.
+Use it only where peers' data is read and acted on. Elsewhere a bug ends the node, as it should.
 """
 
 from __future__ import annotations
@@ -13,20 +14,20 @@ from typing import Final
 from ralnode.api import PeerError, RalnodeError
 
 REFUSED: Final = "refused"
-"""It was malformed, or broke off."""
+"""The counter for input that was malformed or broke off."""
 UNFORESEEN: Final = "unforeseen"
-"""Something of ours failed over it. The peer is refused all the same; the check asks for none of these."""
+"""The counter for input that hit a bug in ralnode. The peer is refused all the same, and the tests require zero."""
 
 
 class PeerFaultBoundary:
-    """One for a whole node. `counts` goes to /metrics."""
+    """The boundary of a whole node. Its `counts` appear in /metrics."""
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter({REFUSED: 0, UNFORESEEN: 0})
 
     @contextmanager
     def around(self) -> Iterator[None]:
-        """Lets errors of ours and of the system pass, which callers know; everything else becomes a PeerError."""
+        """Turn unexpected exceptions into PeerError. RalnodeError and OSError pass, since callers handle them."""
         try:
             yield
         except PeerError:
@@ -40,7 +41,7 @@ class PeerFaultBoundary:
 
 
 def _explain(error: Exception) -> str:
-    """Enough to find the place without a traceback."""
+    """Describe an exception with the file and line that raised it, since no traceback is logged."""
     trace = error.__traceback__
     while trace is not None and trace.tb_next is not None:
         trace = trace.tb_next

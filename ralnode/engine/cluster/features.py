@@ -1,8 +1,8 @@
-"""Feature negotiation: what lets machines of different releases share a pool. Pure.
+"""The names of the protocol features, by which nodes of different releases share a pool.
 
-A feature is a change that older nodes would misread. Every node lists in its record those that it supports. One is
-activated when a user first needs it, and only if every member supports it. Each record then repeats it, for good, and a
-node without it is *outdated*: it counts as offline and exchanges no names until it is upgraded.
+A feature is a change that older nodes would misread. Every node's record lists the features that it supports. A feature
+is activated when a user first needs it, and only if every member supports it. From then on every record repeats it, and
+a node without it is *outdated*: it counts as offline, and exchanges no namespace changes until it is upgraded.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ PLACING_RULES: Final = "placing rules"
 CUT_OFF_NODES: Final = "cut-off nodes"
 """Plans leave out a node that nobody can reach (reachability.py) while every live member supports this. It is never activated."""
 SUPPORTED: Final = frozenset({PATH_POLICY, PLACING_RULES, CUT_OFF_NODES})
-"""By this release. A name is never removed or given another meaning."""
+"""The features that this release supports. A name is never removed or given another meaning."""
 FEATURES_MAX: Final = 22
 FEATURE_BYTES_MAX: Final = 16
 """Both lists stay below 1 KiB of a record's 4, and the version of the names exchange within one byte."""

@@ -1,7 +1,8 @@
-"""Which nodes are one machine. Every count of copies goes through here: two disks in one box fail together. Pure.
+"""`Machines` groups nodes by host. Every count of replicas goes through it, since two disks in one computer fail
+together.
 
-A node that names no host, as those of release 0.1.0, is a machine of its own. Nodes that are all on one host count one by
-one, since that is the best they can do.
+A node that names no host, as in release 0.1.0, is a host of its own. If all nodes are on one host, each counts
+separately, since that is the best they can do.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class Machines:
         return len(set(map(self.of, nodes)))
 
     def rooms(self, rooms: Mapping[NodeId, int]) -> list[int]:
-        """Sum the bytes of each machine's nodes."""
+        """Return the sum of the given bytes for each host."""
         sums = Counter[Machine]()
         for node, room_bytes in rooms.items():
             sums[self.of(node)] += room_bytes
@@ -58,9 +59,10 @@ NO_SHARING: Final = Machines(())
 
 
 def with_hosts(nodes: Iterable[PlanNode], infos: Collection[NodeInfo]) -> tuple[PlanNode, ...]:
-    """Tell the planner which nodes share a machine. `infos` are their records, in the same order.
+    """Return the planner's nodes with their shared hosts filled in. `infos` are their records, in the same order.
 
-    Beside a node that names no host the view stays as that one makes it, or their plans would never agree.
+    If any node names no host, none is filled in. That node's release plans without hosts, and the plans would never
+    agree.
     """
     shared = Machines(infos).shared if all(info.host for info in infos) else {}
     return tuple(

@@ -1,7 +1,8 @@
-"""Hybrid logical clock: 48 bits of wall-clock milliseconds and a 16-bit counter in one integer.
+"""A hybrid logical clock, which dates node records: 48 bits of wall-clock milliseconds and a 16-bit counter in one
+integer.
 
-Later in the sense of cause and effect is always larger, and the value stays near the wall time. Wall clocks alone
-lose updates when they jump (Kulkarni et al. 2014, "Logical Physical Clocks"). No clock is read here: time is handed in.
+An effect always gets a larger value than its cause, and values stay near the wall time. Wall clocks alone lose updates
+when they jump (Kulkarni et al. 2014, "Logical Physical Clocks"). The caller supplies the time.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ CLOCK_MAX: Final = (1 << 64) - 1
 
 
 def clock_at(unix_ms: int) -> int:
-    """The smallest clock value of that millisecond."""
+    """Return the smallest clock value of that millisecond."""
     return max(0, unix_ms) << COUNTER_BITS
 
 
@@ -38,13 +39,16 @@ class HybridClock:
         self.last = last
 
     def tick(self, now_ms: int) -> int:
-        """A value larger than every one before, whatever the wall clock says; the counter overflows into the
-        milliseconds."""
+        """Return a value larger than all before, whatever the wall clock says. The counter overflows into the
+        milliseconds.
+        """
         self.last = max(self.last + 1, clock_at(now_ms))
         return self.last
 
     def observe(self, remote: int, now_ms: int) -> bool:
-        """Takes note of a peer's value. False, and nothing changed, if it is too far ahead of the wall clock."""
+        """Advance to a peer's value. Return False, and change nothing, if the value is too far ahead of the wall
+        clock.
+        """
         if is_too_far_ahead(remote, now_ms):
             return False
         self.last = max(self.last, remote)

@@ -94,7 +94,7 @@ class LocalRecord:
             self._record_schedule.announce_soon(now)
 
     def _describe(self) -> NodeInfo:
-        """This node's record as it should read now."""
+        """Return this node's record as it should read now."""
         return replace(
             self._roster.me,
             used_bytes=self._replicator.usage.used_bytes,

@@ -1,4 +1,6 @@
-"""Who is there, in seconds: members as gossip reports them, and where to reach them. Pure."""
+"""`Membership` keeps each member's liveness as gossip reports it, and combines gossip's addresses with those in the
+node records. `Cluster` updates it, and most parts of the engine read it.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,9 @@ LIVE: Final = (Liveness.ALIVE, Liveness.SUSPECT)
 
 
 class Membership:
-    """Follows `MemberChanged`; nodes known only from the catalogue count as dead until heard of."""
+    """The members and their addresses. A node that is known only from its record counts as dead until gossip
+    hears it.
+    """
 
     def __init__(self, me: NodeId, node_records: NodeRecords) -> None:
         self.me = me
@@ -23,10 +27,10 @@ class Membership:
         self._live_others: list[NodeId] | None = None
         self._live_peers: list[Peer] | None = None
         self._peers: dict[NodeId, tuple[Member | None, NodeInfo | None, Peer]] = {}
-        """Made from these; asked for on every event."""
+        """Each node's cached `Peer`, with the member and the record that it was built from."""
 
     def changed(self, member: Member, now: Instant) -> Liveness | None:
-        """Notes the news; returns what the node was before (None: unknown until now)."""
+        """Record a member's new state. Return its previous liveness, or None if it was unknown."""
         before = self._members.get(member.id)
         self._members[member.id] = member
         self._live_peers = None
@@ -40,7 +44,7 @@ class Membership:
         return list(self._members.values())
 
     def name(self, node: NodeId) -> str:
-        """What it calls itself; empty if nothing was heard of it."""
+        """Return the name that gossip reports for a node, or an empty string."""
         return self._members[node].name if node in self._members else ""
 
     def liveness(self, node: NodeId) -> Liveness:
@@ -49,25 +53,25 @@ class Membership:
         return self._members[node].liveness if node in self._members else Liveness.DEAD
 
     def silent_seconds(self, node: NodeId, now: Instant) -> float:
-        """Since the last good news of it."""
+        """Return the seconds since gossip last reported a node as anything but dead; 0 while it is alive."""
         if self.liveness(node) is Liveness.ALIVE:
             return 0.0
         return now.seconds - self._heard_at.get(node, now.seconds)
 
     def records_changed(self) -> None:
-        """Nodes say something new of themselves, perhaps other addresses."""
+        """Drop the cached peers, since new records may have other addresses."""
         self._live_peers = None
 
     def is_live(self, node: NodeId) -> bool:
-        """Whether it is another node, believed alive or merely suspected."""
+        """Tell whether a node is a peer that is believed alive or merely suspected."""
         return node in self._members and node != self.me and self._members[node].liveness in LIVE
 
     def has_died(self, node: NodeId) -> bool:
-        """Whether it was alive since this node started, and is not now."""
+        """Tell whether a node has been alive since this node started, and is not now."""
         return node in self._heard_at and not self.is_live(node)
 
     def live(self) -> Sequence[NodeId]:
-        """This node and the peers believed alive or merely suspected, sorted."""
+        """Return this node and the peers that are believed alive or merely suspected, sorted."""
         if self._live is None:
             self._live = sorted([self.me, *(m.id for m in self._members.values() if m.liveness in LIVE)])
         return self._live
@@ -83,14 +87,15 @@ class Membership:
         return self._live_peers
 
     def lost_peers(self) -> list[Peer]:
-        """Known, not alive, with an address to try. Those that left for good too: should one have been started again, it
-        may know none that is still there. Forgotten ones likewise."""
+        """Return the known peers that are not live and have an address. This includes nodes that left or were
+        forgotten: if one is started again, it may know no node that is still there.
+        """
         known = {*self._node_records.known(), *self._members}
         lost = [node for node in sorted(known) if node != self.me and not self.is_live(node)]
         return [peer for peer in map(self.peer, lost) if peer.addresses]
 
     def peer(self, node: NodeId) -> Peer:
-        """With every address known of that node, the one membership uses first."""
+        """Return a node with all its known addresses, beginning with the one that gossip uses."""
         member, info = self._members.get(node), self._node_records.node_info(node)
         known = self._peers.get(node)
         if known is None or known[0] is not member or known[1] is not info:

@@ -1,5 +1,8 @@
-"""What every node says of itself: one signed record a node. Of two the one with the higher number counts, so merging in any order
-ends in the same state. Which files there are stands in the table of names (`ralnode/names/`). Pure.
+"""`NodeRecords` holds the signed record of every node, and writes this node's own.
+
+The record with the higher number wins, so merging in any order ends in the same state. Anti-entropy spreads the
+records. Methods that change a record return state documents, which the engine saves. Files are not listed here, but in
+the namespace.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ from ralnode.engine.cluster.signed_records import (
 
 PREFIX: Final = b"catalogue/"
 RECORD: Final = PREFIX + b"node/"
-"""With the node's id: the name of the document that its record is kept in."""
+"""The prefix that, followed by a node's id, names the state document with that node's record."""
 TOO_FAR_AHEAD: Final = "clock too far ahead"
 Documents: TypeAlias = dict[bytes, bytes | None]
 """State documents to make durable, by name; None deletes."""
@@ -46,18 +49,18 @@ class Refusal(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class MergeResult:
-    """What has changed."""
+    """The changes that a merge, or a write of this node's record, has made."""
 
     documents: Documents
     nodes: frozenset[NodeId] = frozenset()
     """Nodes whose record is new."""
     refused: tuple[Refusal, ...] = ()
     own_changed: bool = False
-    """The record of this node was written: announce the new version."""
+    """Whether this node's record was rewritten, so that the new version must be announced."""
     own_came_back: bool = False
-    """Others know a later record of this node than it does: it lost its disk, or another one uses its key."""
+    """Whether a peer had a later record of this node. The node then lost its disk, or has a clone."""
     own_addresses: frozenset[Address] = frozenset()
-    """Where such a record says that this node listens."""
+    """The addresses in that later record."""
 
 
 class NodeRecords:
@@ -70,13 +73,14 @@ class NodeRecords:
         self._identity = identity
         self._records: dict[NodeId, Signed] = {}
         self._forgotten: dict[NodeId, int] = {}
-        """By node the latest time at which a user has forgotten it."""
+        """For each node, the latest clock value at which a user forgot it."""
         self._clock = HybridClock()
         self._digest: PackedDigest | None = None
 
     def load(self, documents: Mapping[bytes, bytes]) -> list[Refusal]:
-        """Restores what the documents of all updates hold. Damaged ones are left out and fetched from peers again; records
-        that this version does not read are kept, and returned."""
+        """Restore the saved records. Skip damaged ones, which peers send again. Keep records that this release cannot
+        read, and return a refusal for each.
+        """
         unread: list[Refusal] = []
         for name, envelope in sorted(documents.items()):
             if not name.startswith(RECORD):
@@ -94,7 +98,7 @@ class NodeRecords:
     # --- this node's record -----------------------------------------------------------------------------------------
 
     def put_node(self, info: NodeInfo, now: Instant) -> Documents:
-        """This node about itself; nothing happens if that is what the record says already. ValueError: a bad field."""
+        """Write this node's record unless it already says the same. Raise ValueError if a field is out of bounds."""
         own = self._own
         if own is not None and (own.info, own.features) == (info, self.features):
             return {}
@@ -104,7 +108,7 @@ class NodeRecords:
         return self._write(replace(own, info=info, clock=clock), now)
 
     def forget_node(self, node: NodeId, now: Instant) -> Documents:
-        """On all nodes, until that node says something new of itself."""
+        """Mark a node as removed in this node's signed record. A newer record from that node cancels the mark."""
         own = self._own
         assert own is not None, "it is written at the start"
         clock = self._clock.tick(now.unix_ms)
@@ -112,7 +116,7 @@ class NodeRecords:
         return self._write(replace(own, clock=clock, forgotten=(*others, (node, clock))), now)
 
     def share(self, now: Instant, *, members_only: bool) -> Documents:
-        """Who may read the files, on all nodes, until a user says something else."""
+        """Record who may read the files. The choice holds on all nodes until a user makes another."""
         own = self._own
         assert own is not None, "it is written at the start"
         clock = self._clock.tick(now.unix_ms)
@@ -132,18 +136,21 @@ class NodeRecords:
         return own is None or own.sharing.members_only
 
     def unaware_of_sharing(self) -> list[NodeId]:
-        """Nodes that have not said yet that they know who may read the files, and that had it otherwise before."""
+        """Return the nodes whose records still show another choice of who may read the files."""
         found = {node: signed.record for node, signed in self._records.items() if not self.is_forgotten(node)}
         return [node for node, record in found.items() if record and record.sharing.members_only != self.members_only]
 
     def _latest_sharing(self, nodes: Iterable[NodeId]) -> Sharing:
-        """As these say; what a wrong clock has dated ahead of this node's does not count."""
+        """Return the latest choice of readers in these nodes' records, ignoring any that is dated ahead of this node's
+        clock.
+        """
         said = (signed.record.sharing for node in nodes if (signed := self._records[node]).record is not None)
         return max((sharing for sharing in said if sharing.clock <= self._clock.last), default=NOTHING_SAID)
 
     def maintain(self, now: Instant) -> MergeResult:
-        """To be called now and then, only while this machine's clock is known to be right: dates the own record again that a wrong
-        clock had put into the future, where no peer takes it."""
+        """Re-date this node's record if a wrong clock dated it in the future, where no peer accepts it. Call this only
+        while the clock is known to be right.
+        """
         own = self._own
         if self.is_ahead(now):
             self._clock.last = clock_at(now.unix_ms)
@@ -163,10 +170,12 @@ class NodeRecords:
         return signed.record if signed else None
 
     def _write(self, record: Record, now: Instant) -> Documents:
-        """Numbers begin at the time, so that a node which has lost its disk goes on above those that it has used."""
+        """Sign and store this node's record. Its number is at least the wall time, so a node that lost its disk
+        continues above the numbers that it has used.
+        """
         if (
             record.sharing.clock > record.clock
-        ):  # said while the clock was wrong: nobody knows when, so all others count more
+        ):  # chosen under a wrong clock at an unknown time, so every other choice wins
             undated = record.sharing._replace(clock=1)
             record = replace(record, sharing=max(undated, self._latest_sharing(self._records)))
         record = replace(record, features=self.features)
@@ -177,13 +186,13 @@ class NodeRecords:
     # --- everybody's ------------------------------------------------------------------------------------------------
 
     def digest(self) -> PackedDigest:
-        """The number of each node's record here."""
+        """Return the number of each node's record here."""
         if self._digest is None:
             self._digest = PackedDigest({author: signed.number for author, signed in self._records.items()})
         return self._digest
 
     def delta(self, digest: Digest, byte_limit: int) -> tuple[bytes, ...]:
-        """Records that are newer than in `digest`, about `byte_limit` bytes, the oldest first."""
+        """Return about `byte_limit` bytes of the records that are newer than in `digest`, the oldest first."""
         if digest is self._digest:
             return ()
         newer = [signed for author, signed in self._records.items() if signed.number > digest.get(author, 0)]
@@ -196,7 +205,9 @@ class NodeRecords:
         return tuple(envelopes)
 
     def merge(self, envelopes: Sequence[bytes], now: Instant) -> MergeResult:
-        """Takes in a peer's records, in any order and any number of times. What is refused is named; it stops nothing else."""
+        """Merge a peer's records, in any order and any number of times. A refused record is listed in the result, and
+        does not stop the others.
+        """
         documents: Documents = {}
         nodes, refused, own = set[NodeId](), list[Refusal](), None
         for envelope in envelopes:
@@ -222,8 +233,9 @@ class NodeRecords:
         return self._republish(own, merged, now)
 
     def _republish(self, former: Signed | None, merged: MergeResult, now: Instant) -> MergeResult:
-        """Others know a later record of this node, or have forgotten it: the next one is later than that. Or they know a later
-        `Sharing` or an active feature: it is passed on, so that it outlives the node where it was said."""
+        """Write a newer record of this node, after peers showed a later one or forgot the node. Also repeat a later
+        `Sharing` or a newly active feature, so that it outlives the node where it was chosen.
+        """
         before = former.record if former else None
         record = self._own or before
         if record is None:
@@ -290,23 +302,23 @@ class NodeRecords:
         return node in self._records and not self.features.active <= self.features_of(node).supported
 
     def dated_unix_ms(self, node: NodeId) -> int:
-        """When it has last said something of itself, by its own clock; 0 if never."""
+        """Return the date of a node's record by that node's clock, or 0 if there is no record."""
         return unix_ms_of(self._records[node].clock) if node in self._records else 0
 
     def is_forgotten(self, node: NodeId) -> bool:
-        """Whether a user has forgotten it after its last word on itself."""
+        """Tell whether a user has forgotten a node since its latest record."""
         signed = self._records.get(node)
         return signed is not None and signed.clock <= self._forgotten.get(node, -1)
 
     def node_infos(self) -> tuple[NodeInfo, ...]:
-        """What every node says of itself, this one too, sorted by id; forgotten ones are left out."""
+        """Return the readable records of all nodes that are not forgotten, this node included, sorted by id."""
         infos = (self.node_info(author) for author in sorted(self._records) if not self.is_forgotten(author))
         return tuple(info for info in infos if info is not None)
 
     def known(self) -> Sequence[NodeId]:
-        """All that have ever said something, forgotten ones too."""
+        """Return all nodes that have a record here, including forgotten nodes."""
         return list(self._records)
 
     def version(self, node: NodeId) -> int:
-        """The number of its record here; 0 if there is none."""
+        """Return the number of a node's record, or 0 if there is none."""
         return self._records[node].number if node in self._records else 0

@@ -1,7 +1,7 @@
-"""Whose wall clock is wrong, told from the time that every exchange carries. Pure.
+"""`PeerClocks` tells `ClockGuard` whose wall clock is wrong, from the time that every sync message carries.
 
-Among several machines the majority is right. Of two that differ it is unknown which is wrong, unless one of them was
-seen to change, or shows a time that has been. What was heard before this machine's own clock was set says nothing any more.
+Among several machines the majority is right. Of two that differ, the wrong one is unknown, unless its clock was seen to
+jump or shows a date that has passed. Setting this machine's clock voids all earlier comparisons.
 """
 
 from __future__ import annotations
@@ -13,7 +13,9 @@ from ralnode.api import Instant, NodeId
 from ralnode.api.limits import AUTHORS_MAX, CLOCK_AHEAD_MS_MAX
 
 WRONG_MS: Final = CLOCK_AHEAD_MS_MAX // 2
-"""Two clocks that are each right by this always take each other's records."""
+"""The difference beyond which a clock counts as wrong. Two clocks that are each within it always accept each other's
+records.
+"""
 
 STEP_MS: Final = 60_000
 """A wall clock that has moved by more against the monotonic one was set (or the machine has slept)."""
@@ -28,11 +30,13 @@ _APART_SECONDS: Final = 2.0
 
 class _Seen(NamedTuple):
     ahead_ms: int
-    """The peer's clock against ours."""
+    """How far the peer's clock was ahead of this node's."""
     origin_ms: int
     """Our wall clock less our monotonic one at that time."""
     is_wrong: bool
-    """For certain: it agreed with ours and then changed at once, or shows a time before something that it has dated."""
+    """Whether the peer's clock is certainly wrong: it agreed and then jumped, or it is earlier than a record that it
+    dated.
+    """
     differs_since: float | None
     """Monotonic seconds since which every comparison has shown a difference."""
     has_own_clock: bool
@@ -47,13 +51,13 @@ class ClockFault(NamedTuple):
 
 
 class PeerClocks:
-    """`heard` after every message; the questions are about peers that are alive."""
+    """The latest comparison with each peer. Call `heard` for every message, and ask only about live peers."""
 
     def __init__(self) -> None:
         self._seen: dict[NodeId, _Seen] = {}
 
     def heard(self, peer: NodeId, unix_ms: int, now: Instant, dated_unix_ms: int = 0) -> None:
-        """The peer's clock said so a moment ago. `dated_unix_ms`: of a record that it has made, and that was taken here."""
+        """Record the time that a peer has just sent. `dated_unix_ms` is the date of its latest record here."""
         before, ahead_ms, is_wrong = self._current(peer, now), unix_ms - now.unix_ms, False
         differs_since, has_own_clock = None, self.has_own_clock(peer)
         if abs(ahead_ms) > WRONG_MS:
@@ -72,16 +76,16 @@ class PeerClocks:
         return peer in self._seen and self._seen[peer].has_own_clock
 
     def is_compared(self, peers: Sequence[NodeId], now: Instant) -> bool:
-        """Whether any of them has told its time since this machine's clock was set."""
+        """Tell whether any of these peers has sent its time since this machine's clock was last set."""
         return any(self._current(peer, now) for peer in peers)
 
     def ahead_ms(self, peer: NodeId, now: Instant) -> int:
-        """How far the peer's clock is ahead of ours; 0 while that is no more than usual, or not known."""
+        """Return how far a peer's clock is ahead of this node's; 0 if that is unknown or within `WRONG_MS`."""
         seen = self._current(peer, now)
         return seen.ahead_ms if seen is not None and abs(seen.ahead_ms) > WRONG_MS else 0
 
     def fault(self, peers: Sequence[NodeId], now: Instant) -> ClockFault | None:
-        """What is wrong with this machine's clock, as far as these peers can tell."""
+        """Return what is wrong with this machine's clock by the vote of these peers, or None."""
         seen = {peer: found for peer in peers if (found := self._current(peer, now))}
         if now.unix_ms >= EARLIEST_MS:  # machines that have lost their date do not outvote one that has it
             seen = {peer: found for peer, found in seen.items() if now.unix_ms + found.ahead_ms >= EARLIEST_MS}

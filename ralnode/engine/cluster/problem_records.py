@@ -1,4 +1,6 @@
-"""How problems travel in a node's record, and how often they are updated. Pure."""
+"""Merges, shortens and encodes the problems in a node's record. `Throttle` limits how often the node publishes changes
+to them.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +19,11 @@ _KIND_BYTES_MAX: Final = 32
 _TEXT_BYTES_MAX: Final = 300
 _UNKNOWN: Final = Problem("unknown", is_lower_bound=True)
 _SETTLING_SECONDS: Final = 4.0
-"""Every saved file waits for two seconds. Peers hear only of a wait that lasts."""
+"""How long files must have been waiting before peers hear of it. Every newly saved file waits for two seconds."""
 _KINDS_SECONDS: Final = 1.0
-"""Between two records when a problem begins or ends."""
+"""The least time between two records when a problem begins or ends."""
 _DETAILS_SECONDS: Final = 10.0
-"""Between two records when only counts and texts change."""
+"""The least time between two records when only counts and texts change."""
 
 
 def merge(found: Iterable[Problem]) -> Problems:

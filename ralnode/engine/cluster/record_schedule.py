@@ -1,4 +1,6 @@
-"""When to bring this node's record up to date and when to spread how far its state has got. Pure."""
+"""`RecordSchedule` times two things for the engine: when to rewrite this node's record, and when to announce its new
+version through gossip. It also decides which changes of disk usage deserve a new record.
+"""
 
 from __future__ import annotations
 
@@ -9,20 +11,25 @@ from ralnode.api import Instant, NodeInfo, Usage, limits
 
 _NEVER: Final = float("inf")
 _USED_HYSTERESIS_BYTES: Final = 64 * limits.MIB
-"""The record follows the bytes used only in steps of this, a 64th of the capacity or an 8th of what it says, …"""
+"""The record follows the used bytes in steps: the least of this, a 64th of the capacity, and an 8th of the published
+figure.
+"""
 _USED_STEP_BYTES_MIN: Final = limits.MIB
-"""… but at least of this: the store's own tables grow and shrink by less."""
+"""The floor for that 8th. The store's own tables grow and shrink by less."""
 _DISK_STEPS: Final = 64
-"""Free bytes of the disk are told in steps of this part of it: others write there all the time. …"""
+"""The record follows the disk's free bytes in steps of this fraction of the disk, since other programs write there all
+the time.
+"""
 _FREE_STEPS: Final = 8
-"""… As it fills up in smaller ones, of this part of what is free, but not below _USED_HYSTERESIS_BYTES."""
+"""On a fuller disk the step is this fraction of the free bytes, but at least `_USED_HYSTERESIS_BYTES`."""
 _PATIENT_FROM_NODES: Final = 50
-"""All nodes ask for each news: with more nodes than this, each announces news less often."""
+"""In a cluster with more nodes than this the intervals grow, since every node fetches every announced change."""
 
 
 class RecordSchedule:
-    """Two timers: the record at most every few seconds, news of versions at most every second, more rarely in a large
-    cluster. A delay that is asked for is kept."""
+    """The two timers. A request uses the configured interval, stretched in a large cluster, unless it names a delay.
+    The earliest request wins.
+    """
 
     def __init__(
         self, record_interval_seconds: float, announce_interval_seconds: float, count_nodes: Callable[[], int]
@@ -54,7 +61,7 @@ class RecordSchedule:
         self._announce_at = min(self._announce_at, now.seconds + delay)
 
     def is_due(self, version: int, now: Instant) -> bool:
-        """Whether to announce that this node's records have got so far; counts as done."""
+        """Tell whether to announce this version now. A true answer counts as the announcement."""
         if now.seconds < self._announce_at:
             return False
         self._announce_at = _NEVER
@@ -70,7 +77,9 @@ class RecordSchedule:
 
 
 def published_free_bytes(told: NodeInfo, usage: Usage) -> int:
-    """What the record says of the disk's free bytes: as before until they have moved by a step."""
+    """Return the disk's free bytes for the record. The published figure stays until the real one has moved by a
+    step.
+    """
     moved = abs(usage.disk_free_bytes - told.disk_free_bytes)
     fine = max(_USED_HYSTERESIS_BYTES, usage.disk_free_bytes // _FREE_STEPS)
     return usage.disk_free_bytes if moved > min(usage.disk_total_bytes // _DISK_STEPS, fine) else told.disk_free_bytes

@@ -1,4 +1,6 @@
-"""What two catalogues tell each other first: the number of the record that each has of every node. Pure."""
+"""The digest of node records that anti-entropy compares, and its encoding. It maps each node to the number of its
+record that the sender has.
+"""
 
 from __future__ import annotations
 
@@ -23,14 +25,14 @@ class PackedDigest(dict[NodeId, int]):
 
 
 def pack_digest(digest: Digest) -> bytes:
-    """40 bytes a node, sorted. One byte string: 10,000 nodes decode in milliseconds."""
+    """Encode a digest as one sorted byte string of 40 bytes a node. Even 10,000 nodes decode in milliseconds."""
     if isinstance(digest, PackedDigest):
         return digest.packed
     return b"".join(_ENTRY.pack(*each) for each in sorted(digest.items()))
 
 
 def unpack_digest(data: bytes) -> Digest:
-    """Raises ValueError: wrong length, too many, not sorted, numbers beyond 63 bits."""
+    """Decode a digest. Raise ValueError if its length is wrong, it is unsorted, or a number exceeds 63 bits."""
     if len(data) % _ENTRY.size or len(data) > AUTHORS_MAX * _ENTRY.size:
         raise ValueError("the digest has a wrong length")
     digest: dict[NodeId, int] = {}

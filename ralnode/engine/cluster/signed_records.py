@@ -1,9 +1,9 @@
-"""Signed records: what a node says of itself. Bytes in, checked values out.
+"""Encodes, signs, verifies and decodes node records, for `NodeRecords`.
 
-A record travels as `[payload, signature]` and the payload is the DAG-CBOR array `[version, author, number, clock, …fields]`. The
-first four elements keep their place in every later version, so that a record which this version cannot read is still verified,
-stored and forwarded. Elements after the known ones are ignored. The received bytes are what is verified, kept and sent on: nothing
-is ever encoded again.
+A record travels as `[payload, signature]`, and the payload is the DAG-CBOR array `[version, author, number, clock,
+…fields]`. The first four elements keep their place in every later version, so a record that this release cannot read is
+still verified, stored and forwarded. Unknown trailing elements are ignored. The received bytes are verified, stored and
+forwarded as they are, and never encoded again.
 """
 
 from __future__ import annotations
@@ -31,22 +31,24 @@ ROOT_BYTES_MAX: Final = 128
 ADDRESSES_MAX: Final = 16
 PLAN_DIGEST_BYTES_MAX: Final = 16
 SHORT_TEXT_BYTES_MAX: Final = 256
-"""Zones, versions, planner names, addresses, states."""
+"""The limit for zones, versions, planner names, hosts and activities."""
 FORGOTTEN_MAX: Final = 32
 UNREACHABLE_MAX: Final = 8
 """A node that cannot reach more peers than this has a fault of its own."""
 _SUMS_MAX: Final = 16
 _FILES_MAX: Final = 20
 _ABSENCE_MS_MAX: Final = ABSENCE_DAYS_MAX * 86_400_000 + CLOCK_AHEAD_MS_MAX
-"""After the time of the record, which is that of a machine whose clock may be a little off."""
+"""The latest end of an announced absence, counted from the record's date, with a margin for a slightly wrong clock."""
 
 
 class Sharing(NamedTuple):
-    """When a user has said who may read the files, and what. The latest counts; of two at the same time the stricter."""
+    """A user's choice of who may read the files, and its clock value. The latest choice wins, and the stricter one wins
+    a tie.
+    """
 
     clock: int = 0
     members_only: bool = True
-    """Else every machine on the LAN may."""
+    """Whether only members may read. Otherwise every machine on the LAN may."""
 
 
 NOTHING_SAID: Final = Sharing()
@@ -54,8 +56,9 @@ NOTHING_SAID: Final = Sharing()
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A node about itself; which dead nodes its users have forgotten: what those said of themselves before that time does not
-    count any more; and the latest `Sharing` that it knows, whoever said it."""
+    """The content of a node record: the node's own description, the dead nodes that its users have forgotten (each with
+    the clock value of that decision), the latest `Sharing` that it knows, and its features.
+    """
 
     info: NodeInfo
     clock: int
@@ -71,7 +74,7 @@ class Signed:
 
     author: NodeId
     number: int
-    """Of two records the one with the higher number counts."""
+    """The record's number. Of two records of one node, the higher number wins."""
     clock: int
     envelope: bytes
     record: Record | None
@@ -100,7 +103,7 @@ def sign(identity: Identity, number: int, record: Record) -> Signed:
 
 
 def verify(identity: Identity, envelope: bytes) -> Signed:
-    """Opens a peer's bytes. Raises RecordRefusedError: malformed or badly signed."""
+    """Decode a peer's record. Raise RecordRefusedError if it is malformed or badly signed."""
     payload, signature = _split(envelope)
     signed = _open_payload(payload, envelope)
     if not identity.verify(signed.author, signature, SIGNED_PREFIX + payload):
@@ -109,7 +112,7 @@ def verify(identity: Identity, envelope: bytes) -> Signed:
 
 
 def trust(envelope: bytes) -> Signed:
-    """Opens bytes that `verify` has accepted before (they come from this node's own disk)."""
+    """Decode a record from this node's own disk without checking its signature, which `verify` did before."""
     return _open_payload(_split(envelope)[0], envelope)
 
 
@@ -137,7 +140,7 @@ def _open_payload(payload: bytes, envelope: bytes) -> Signed:
 
 
 def _read(version: int, author: NodeId, clock: int, items: list[Any]) -> tuple[Record | None, str]:
-    """The fields, or None and why not. An authentic record that we cannot read must not stop those after it."""
+    """Return the record, or None and the reason. An authentic but unreadable record must not stop those after it."""
     if version != VERSION:
         return None, f"made by another version of ralnode (version {version})"
     try:
@@ -238,7 +241,7 @@ def _read_forgotten(value: Any) -> tuple[NodeId, int]:
 
 
 def _read_sharing(value: Any, clock: int) -> Sharing:
-    """Nobody knows a decision before it is made, and none from the future may hold for ever."""
+    """Read a choice of readers. It may not be dated after its record, or a date in the future would win for ever."""
     decided, members_only = fields.array(value, "who may read", 2)[:2]
     return Sharing(fields.integer(decided, "when that was said", clock), fields.boolean(members_only, "members only"))
 
@@ -263,7 +266,9 @@ def _read_report(value: Any) -> Report:
 
 
 def _read_absence(value: Any, clock: int) -> int:
-    """0 for a longer one than may be announced: the others should not wait for ever for a node with a wrong clock."""
+    """Read the end of an announced absence, or 0 if it is too late. Peers must not wait for ever for a node with a
+    wrong clock.
+    """
     until_ms = fields.integer(value, "the end of an absence")
     return until_ms if until_ms <= unix_ms_of(clock) + _ABSENCE_MS_MAX else 0
 

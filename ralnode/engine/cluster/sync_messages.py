@@ -1,7 +1,7 @@
-"""The body of a sync request or answer: one DAG-CBOR array `[version, type, …]`, strictly bounded.
+"""The encoding of anti-entropy messages: one DAG-CBOR array `[version, type, …]` with strict size limits.
 
-Questions about blocks go the same way (engine/replication/have.py). Unknown trailing elements are ignored, so that fields can be added. What
-the parts mean is the catalogue's and the gossip's business; here they are only framed.
+Have requests use the same framing (engine/replication/have.py). Unknown trailing elements are ignored, so that fields
+can be added. `NodeRecords` and the gossip plugin interpret the parts.
 """
 
 from __future__ import annotations
@@ -20,26 +20,25 @@ TYPE_SYNC: Final = 1
 
 @dataclass(frozen=True, slots=True)
 class SyncBody:
-    """The same shape in both directions; records may travel in either."""
+    """An anti-entropy request or response. Both have the same fields, and both may carry records."""
 
     digest: Digest = field(default_factory=dict)
     records: tuple[bytes, ...] = ()
-    """Bounded here, and opened only by the catalogue."""
+    """The signed node records, which only `NodeRecords` decodes."""
     gossip: bytes = b""
     """`Gossip.exchange()`, at most SYNC_BYTES_MAX / 4."""
     unix_ms: int = 0
     """The sender's wall clock when it wrote this: it shows whose clock is wrong."""
     run: int = 0
-    """A number drawn at the sender's start. Two that answer at the same time with one key and other numbers are two
-    machines, one of them on a copy of the other's disk."""
+    """A number drawn at the sender's start. Two numbers in use at the same time under one key reveal a clone."""
     run_seconds: int = 0
-    """How long ago that start was, by the monotonic clock: the other one may be years off."""
+    """The time since that start by the monotonic clock, since the wall clock may be years off."""
     names: bytes = b""
-    """Equal where two tables of names are."""
+    """The vector digest of the sender's namespace."""
 
 
 def encode_sync(body: SyncBody) -> bytes:
-    """Raises ValueError if it is larger than limits.SYNC_BYTES_MAX: the caller put too much into it."""
+    """Encode a message. Raise ValueError if it exceeds `SYNC_BYTES_MAX`."""
     times = [body.unix_ms, body.run, body.run_seconds]
     data = dagcbor.encode(
         [VERSION, TYPE_SYNC, pack_digest(body.digest), list(body.records), body.gossip, *times, body.names]
@@ -50,8 +49,9 @@ def encode_sync(body: SyncBody) -> bytes:
 
 
 def decode_sync(data: bytes, mine: Callable[[], Digest] = dict) -> SyncBody:
-    """Raises ValueError on anything that is not a sync body of a known version. `mine`: what is known here, asked for only if
-    needed; if the same bytes come, this very object is in the result, which saves reading them."""
+    """Decode a message, or raise ValueError. `mine` returns this node's digest. If the message has the same digest, the
+    result holds that very object, which saves decoding it.
+    """
     if len(data) > SYNC_BYTES_MAX:
         raise ValueError(f"the sync body has {len(data)} bytes; at most {SYNC_BYTES_MAX} are allowed")
     items = fields.array(dagcbor.decode(data), "the sync body", 2)

@@ -1,8 +1,9 @@
-"""Whom to exchange state with, and when: soon after news, a random live peer every few seconds, hinted addresses when
-they are new, and lost nodes again and again, so that a partition of any length heals. Pure.
+"""`SyncScheduler` decides with whom `AntiEntropy` exchanges state, and when.
 
-In a large cluster every node hears of all news at once. They are spread over time here, and dropped when what
-was new has come with another exchange by then.
+It picks a peer soon after that peer announces a change (*news*), a random live peer every few seconds, and new hinted
+addresses. It retries lost nodes for ever, so that a partition of any length heals. In a large cluster all nodes hear an
+announcement at once, so their exchanges are spread over time, and dropped if another exchange has brought the change by
+then.
 """
 
 from __future__ import annotations
@@ -21,20 +22,21 @@ T = TypeVar("T")
 
 _IN_FLIGHT_MAX: Final = 8
 _GAP_SECONDS: Final = 0.2
-"""Between two exchanges with one peer, so that a burst of news is one exchange."""
+"""The least time between two exchanges with one peer, so that a burst of changes takes one exchange."""
 _SPREAD_FROM_NODES: Final = 8
 _SPREAD_SECONDS_PER_NODE: Final = 0.05
 """A node asks, and is asked by, at most 20 others a second because of news."""
 _RECORDS_SECONDS_PER_NODE: Final = 0.004
-"""Between two exchanges that news have led to: each costs as much as there are nodes, and brings the news
-of nearly all of them."""
+"""The pause, for each live peer, between two exchanges caused by news. An exchange's cost grows with the cluster, and
+it brings the changes of nearly all nodes.
+"""
 _REJOIN_AT_ONCE: Final = (2, 6)
 """Half of the lost nodes in each round, within these bounds: two rounds find a node again among a dozen."""
 _NEVER: Final = float("inf")
 
 
 class PeerDirectory(Protocol):
-    """Who is there."""
+    """The part of `Membership` that the scheduler reads."""
 
     def live_others(self) -> Sequence[NodeId]: ...
 
@@ -66,7 +68,7 @@ class SyncScheduler:
         self._soon: dict[NodeId, float] = {}
         """Nodes with news, and when to ask them."""
         self._queue: list[tuple[float, NodeId]] = []
-        """The same as a heap; entries that are not in `_soon` any more are skipped, those under way come back later."""
+        """`_soon` as a heap. Entries that have left `_soon` are skipped, and those under way are pushed again later."""
         self._in_flight: set[Key] = set()
         self._hints = AddressHints(self._in_flight)
         self._last: dict[NodeId, float] = {}
@@ -87,11 +89,11 @@ class SyncScheduler:
     # --- what happened ----------------------------------------------------------------------------------------------
 
     def hinted(self, address: Address, now_seconds: float) -> None:
-        """Somebody says that a node is there."""
+        """Note an address at which a node may listen."""
         self._hints.hinted(address, now_seconds)
 
     def news_at(self, node: NodeId, now_seconds: float, *, at_once: bool = False) -> None:
-        """That node has something we lack. `at_once`: it has just begun to send it."""
+        """Schedule an exchange with a node that has state which this node lacks. `at_once` skips the random delay."""
         if node == self.me:
             return
         spread = 0.0 if at_once else self._spread_seconds
@@ -110,13 +112,15 @@ class SyncScheduler:
             self._hints.failed(address, now_seconds)
 
     def repeat(self, peer: Peer) -> None:
-        """The exchange continues with another message (the caller sends it)."""
+        """Mark an exchange as under way again, because the caller sends a follow-up message."""
         self._in_flight.add(_key(peer))
 
     # --- whose turn it is -------------------------------------------------------------------------------------------
 
     def due(self, now_seconds: float, has_news: Callable[[NodeId], bool]) -> list[Peer]:
-        """Marks what it returns as under way. `has_news`: whether an exchange with that node would bring something."""
+        """Return the peers to call now, and mark them as under way. `has_news` tells whether a node still has state
+        that this node lacks.
+        """
         peers = self._news(now_seconds, has_news)
         if now_seconds >= self._hints.next_at:
             peers += self._untried_hints(now_seconds)
@@ -190,7 +194,7 @@ class SyncScheduler:
         return self._per_node(_SPREAD_SECONDS_PER_NODE)
 
     def _per_node(self, seconds: float) -> float:
-        """For each live peer; nothing in a small cluster."""
+        """Return `seconds` times the number of live peers, or 0 in a small cluster."""
         count = len(self._roster.live_others())
         return count * seconds if count >= _SPREAD_FROM_NODES else 0.0
 

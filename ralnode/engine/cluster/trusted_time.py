@@ -1,8 +1,8 @@
-"""How much time has certainly passed, whatever the wall clock says. Pure.
+"""`TrustedTime` tells `ClockGuard` how much time has certainly passed, whatever the wall clock says.
 
-A node expects its wall clock to advance with its monotonic clock. When the wall clock is further on, the difference is a
-*gap*: the machine was off or asleep, or its clock is wrong, and the node cannot tell which. No time passes for the trash
-during a gap. Gaps end when another machine or the owner confirms the time.
+A node expects its wall clock to advance with its monotonic clock. When the wall clock is further on, the difference is
+a *gap*: the machine was off or asleep, or its clock is wrong, and the node cannot tell which. No time passes for the
+trash during a gap. Gaps end when another machine or the owner confirms the time.
 """
 
 from __future__ import annotations

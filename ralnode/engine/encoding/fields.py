@@ -1,4 +1,6 @@
-"""Strict readers for the elements of decoded arrays: each returns the value or raises ValueError naming the field."""
+"""Checks the type and range of values decoded from untrusted input. Each function returns the value, or raises a
+ValueError that calls the field `what`.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,7 @@ def binary(value: Any, what: str, high: int, low: int = 0) -> bytes:
 
 
 def text(value: Any, what: str, high: int) -> str:
-    """At most `high` bytes of UTF-8 without control characters."""
+    """Return a text of at most `high` bytes of UTF-8 without control characters."""
     if type(value) is not str or len(value.encode("utf-8", "surrogatepass")) > high:
         raise ValueError(f"{what} is not text of at most {high} bytes")
     if not value.isascii() or not value.isprintable():
