@@ -1,35 +1,27 @@
 """Gathers what a backup holds, from a running node or, offline, from its data folder."""
 
 from __future__ import annotations
+
+import stat
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
+
 from ralnode import __version__
-from ralnode.api import LocalError
-from ralnode.api import NotFoundError
-from ralnode.api import RefusedError
+from ralnode.api import LocalError, NotFoundError, RefusedError
 from ralnode.compat.format1.catalogue import read_catalogue
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import PluginSet
 from ralnode.dag import cid
-from ralnode.engine.cluster.node_records import NodeRecords
-from ralnode.engine.cluster.node_records import PREFIX
-from ralnode.identity.identity import KEY_FILE
-from ralnode.identity.identity import NodeIdentity
-from ralnode.identity.identity import SECRET_FILE
+from ralnode.engine.cluster.node_records import PREFIX, NodeRecords
+from ralnode.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity
 from ralnode.namespace.integrity.repair_state import has_gaps
-from ralnode.namespace.model.table import FILE
-from ralnode.namespace.model.table import MEMORY
+from ralnode.namespace.model.table import FILE, MEMORY
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.merge import file_count
 from ralnode.node.offline_store import store_alone
-from ralnode_backup.archive import Contents
-from ralnode_backup.archive import FILES_MAX
-from ralnode_backup.archive import FILE_BYTES_MAX
-from ralnode_backup.archive import Manifest
-from ralnode_backup.archive import NAME
-import stat
-import time
+from ralnode_backup.archive import FILE_BYTES_MAX, FILES_MAX, NAME, Contents, Manifest
 
 
 @dataclass(frozen=True, slots=True)

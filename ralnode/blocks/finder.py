@@ -7,44 +7,40 @@ that fails or is silent (hedged_read.py).
 """
 
 from __future__ import annotations
-from collections.abc import Mapping
-from collections.abc import Sequence
+
+import asyncio
+import itertools
+from collections.abc import Mapping, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
-from dataclasses import replace
-from ralnode.api import BlockKey
-from ralnode.api import Held
-from ralnode.api import Keys
-from ralnode.api import LocalError
-from ralnode.api import NodeId
-from ralnode.api import Peer
-from ralnode.api import PeerError
-from ralnode.api import Source
-from ralnode.api import Storage
-from ralnode.api import StorageError
-from ralnode.api import Transport
-from ralnode.api import UnavailableError
+from dataclasses import dataclass, replace
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import (
+    BlockKey,
+    Held,
+    Keys,
+    LocalError,
+    NodeId,
+    Peer,
+    PeerError,
+    Source,
+    Storage,
+    StorageError,
+    Transport,
+    UnavailableError,
+)
 from ralnode.blocks.circuit_breaker import current_patience
-from ralnode.blocks.hedged_read import Blocks
-from ralnode.blocks.hedged_read import FromOthers
-from ralnode.blocks.hedged_read import FromStore
-from ralnode.blocks.hedged_read import HedgedRead
+from ralnode.blocks.hedged_read import Blocks, FromOthers, FromStore, HedgedRead
 from ralnode.blocks.peer_streams import with_limits
 from ralnode.core.batcher import Batcher
-from ralnode.core.limits import AVOIDED_SECONDS
-from ralnode.core.limits import SILENCE_SECONDS_MAX
+from ralnode.core.limits import AVOIDED_SECONDS, SILENCE_SECONDS_MAX
 from ralnode.dag import cid as cids
 from ralnode.engine.health.headline import listed
 from ralnode.engine.pool_view import PoolView
-from ralnode.engine.replication.have import HaveRequest
-from ralnode.engine.replication.have import HaveResponse
-from ralnode.engine.replication.have import decode_response
-from ralnode.engine.replication.have import encode_request
+from ralnode.engine.replication.have import HaveRequest, HaveResponse, decode_response, encode_request
 from ralnode.namespace.service.folder_dags import FolderDags
-from typing import Final
-import asyncio
-import itertools
-import numpy as np
 
 _ASKED_AT_ONCE_MAX: Final = 16
 """Of the live peers, when the plan does not say who has a block. In a larger cluster the others follow if these do not."""

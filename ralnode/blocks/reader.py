@@ -1,60 +1,34 @@
 """Reading files and folders of the cluster: by name, by CID, by a path below either; whole or a range, verified, in order."""
 
 from __future__ import annotations
-from collections.abc import AsyncGenerator
-from collections.abc import AsyncIterator
-from collections.abc import Callable
-from collections.abc import Iterator
-from collections.abc import Sequence
-from contextlib import aclosing
-from contextlib import contextmanager
+
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from contextlib import aclosing, contextmanager
 from functools import partial
-from ralnode.api import Facts
-from ralnode.api import Instant
-from ralnode.api import Listed
-from ralnode.api import NotFoundError
-from ralnode.api import Reading
-from ralnode.api import Root
-from ralnode.api import Source
-from ralnode.api import UnavailableError
-from ralnode.api import UsageError
-from ralnode.api.filenames import escape_typed
-from ralnode.api.filenames import unescape_name
+from typing import Final
+
+from ralnode.api import Facts, Instant, Listed, NotFoundError, Reading, Root, Source, UnavailableError, UsageError
+from ralnode.api.filenames import escape_typed, unescape_name
 from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
 from ralnode.blocks.fallbacks import Fallbacks
-from ralnode.blocks.finder import BlockFinder
-from ralnode.blocks.finder import Wanted
+from ralnode.blocks.finder import BlockFinder, Wanted
 from ralnode.blocks.recent_files import RecentFiles
 from ralnode.blocks.replica_counts import Copies
 from ralnode.core.config.parsing import suggest
 from ralnode.dag import cid as cids
-from ralnode.dag.drive import Get
-from ralnode.dag.drive import drive
-from ralnode.dag.drive import read_file
-from ralnode.dag.drive import stream
-from ralnode.dag.errors import DagError
-from ralnode.dag.errors import MissingBlockError
-from ralnode.dag.errors import PathError
+from ralnode.dag.drive import Get, drive, read_file, stream
+from ralnode.dag.errors import DagError, MissingBlockError, PathError
 from ralnode.dag.listing import list_directory
-from ralnode.dag.path import Resolved
-from ralnode.dag.path import resolve
+from ralnode.dag.path import Resolved, resolve
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.modes import mode_of
-from ralnode.namespace.model.rows import Kind
-from ralnode.namespace.model.rows import Row
-from ralnode.namespace.model.rows import decode_facts
-from ralnode.namespace.model.rows import folders_above
-from ralnode.namespace.model.rows import split
-from ralnode.namespace.query.queries import DirEntry
-from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.model.rows import Kind, Row, decode_facts, folders_above, split
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.query.times import parse_time
 from ralnode.namespace.service.database import NamespaceDb
-from ralnode.namespace.service.path_resolver import dag_path
-from ralnode.namespace.service.path_resolver import resolve_in_dag
-from ralnode.namespace.service.path_resolver import resolve_path
-from typing import Final
+from ralnode.namespace.service.path_resolver import dag_path, resolve_in_dag, resolve_path
 
 _PAGE: Final = 1000
 _FAR_READS_MAX: Final = 4

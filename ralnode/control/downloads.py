@@ -3,28 +3,20 @@ memory.
 """
 
 from __future__ import annotations
-from collections.abc import AsyncIterator
-from collections.abc import Mapping
-from dataclasses import dataclass
-from dataclasses import replace
+
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import dataclass, replace
 from functools import partial
-from ralnode.api import Listed
-from ralnode.api import Reading
-from ralnode.api import UnavailableError
-from ralnode.api import UsageError
+
+from ralnode.api import Listed, Reading, UnavailableError, UsageError
 from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
 from ralnode.blocks.circuit_breaker import bulk_read
 from ralnode.control.commands.registry import run
-from ralnode.control.protocol.frames import Entry
-from ralnode.control.protocol.frames import Frame
-from ralnode.control.protocol.frames import MEDIA_TYPE
-from ralnode.control.protocol.frames import Tag
+from ralnode.control.protocol.frames import MEDIA_TYPE, Entry, Frame, Tag
 from ralnode.control.protocol.jsonable import to_jsonable
-from ralnode.control.streams import Answer
-from ralnode.control.streams import NDJSON
-from ralnode.control.tree_frames import TreeWriter
-from ralnode.control.tree_frames import entry_of
+from ralnode.control.streams import NDJSON, Answer
+from ralnode.control.tree_frames import TreeWriter, entry_of
 from ralnode.core.config.parsing import parse_query
 from ralnode.dag import cid
 from ralnode.files.tree.name_finder import line_of

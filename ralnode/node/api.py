@@ -55,7 +55,6 @@ from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Row, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
-from ralnode.namespace.service.peer_sync import is_request
 from ralnode.namespace.write.add_rules import NewFile, Place, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.download import download

@@ -6,69 +6,67 @@ meet this class: they come through api.py and the commands.
 """
 
 from __future__ import annotations
-from collections.abc import Awaitable
-from collections.abc import Callable
-from collections.abc import Mapping
-from collections.abc import Sequence
+
+import asyncio
+import random
+import secrets
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
-from ralnode.api import Address
-from ralnode.api import BlockKey
-from ralnode.api import ClusterStatus
-from ralnode.api import ConfigError
-from ralnode.api import Context
-from ralnode.api import Discovery
-from ralnode.api import EventLine
-from ralnode.api import Gateway
-from ralnode.api import GatewayStatus
-from ralnode.api import GaugingGossip
-from ralnode.api import Gossip
-from ralnode.api import Health
-from ralnode.api import Hint
-from ralnode.api import ListsHeld
-from ralnode.api import LocalError
-from ralnode.api import Metric
-from ralnode.api import NodeApi
-from ralnode.api import NodeId
-from ralnode.api import NodeInfo
-from ralnode.api import PeerService
-from ralnode.api import Planner
-from ralnode.api import READERS_SENTENCES
-from ralnode.api import Readers
-from ralnode.api import RefusedError
-from ralnode.api import Settings
-from ralnode.api import Storage
-from ralnode.api import Transport
-from ralnode.api import Ui
+from typing import Any, TypeVar, cast
+
+from ralnode.api import (
+    READERS_SENTENCES,
+    Address,
+    BlockKey,
+    ClusterStatus,
+    ConfigError,
+    Context,
+    Discovery,
+    EventLine,
+    Gateway,
+    GatewayStatus,
+    GaugingGossip,
+    Gossip,
+    Health,
+    Hint,
+    ListsHeld,
+    LocalError,
+    Metric,
+    NodeApi,
+    NodeId,
+    NodeInfo,
+    PeerService,
+    Planner,
+    Readers,
+    RefusedError,
+    Settings,
+    Storage,
+    Transport,
+    Ui,
+)
 from ralnode.api.quantities import format_size
 from ralnode.api.roles.storage import RecoveringStorage
 from ralnode.api.roles.transport import CopyingTransport
 from ralnode.blocks.bandwidth import BandwidthLimit
-from ralnode.blocks.capacity import fitting
-from ralnode.blocks.capacity import room_bytes
+from ralnode.blocks.capacity import fitting, room_bytes
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.fetch import Fetches
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.gc_guard import GcGuard
 from ralnode.blocks.guarded_transport import GuardedTransport
-from ralnode.blocks.inventory import Inventory
-from ralnode.blocks.inventory import LostBlocks
+from ralnode.blocks.inventory import Inventory, LostBlocks
 from ralnode.blocks.list_cache import ListCache
-from ralnode.blocks.recoveries import Recoveries
-from ralnode.blocks.recoveries import missed_blocks
+from ralnode.blocks.recoveries import Recoveries, missed_blocks
 from ralnode.blocks.scrub import VerifyJob
 from ralnode.compat.format1.readd import make_way
 from ralnode.compat.format1.upgrade import Format1Upgrade
 from ralnode.compat.node.memo import Memo
 from ralnode.core import limits
 from ralnode.core.clock import clock
-from ralnode.core.config.addresses import addresses_of
-from ralnode.core.config.addresses import gateways_of
-from ralnode.core.config.addresses import reachable_port
-from ralnode.core.config.derived import engine_options
-from ralnode.core.config.derived import info_of
-from ralnode.core.config.derived import settings_of
+from ralnode.core.config.addresses import addresses_of, gateways_of, reachable_port
+from ralnode.core.config.derived import engine_options, info_of, settings_of
 from ralnode.core.config.effective import Config
 from ralnode.core.loop.core_loop import CoreLoop
 from ralnode.core.loop.inbox import Inbox
@@ -78,41 +76,33 @@ from ralnode.core.loop.state_saver import Saver
 from ralnode.core.loop.tasks import Tasks
 from ralnode.core.loop.udp import UdpEndpoint
 from ralnode.core.loop.usage import UsageWatch
-from ralnode.core.plugins.construction import Named
-from ralnode.core.plugins.construction import build_one
-from ralnode.core.plugins.construction import check_certificate
-from ralnode.core.plugins.construction import check_options
-from ralnode.core.plugins.construction import role_name
-from ralnode.core.plugins.host import Offer
-from ralnode.core.plugins.host import PluginSet
+from ralnode.core.plugins.construction import Named, build_one, check_certificate, check_options, role_name
+from ralnode.core.plugins.host import Offer, PluginSet
 from ralnode.core.plugins.roles import MISSING_ROLE_EFFECT
-from ralnode.core.plugins.selection import Chosen
-from ralnode.core.plugins.selection import check_tables
-from ralnode.core.plugins.selection import choose
+from ralnode.core.plugins.selection import Chosen, check_tables, choose
 from ralnode.core.process.logs import logger
 from ralnode.core.process.memory import HeapTrimmer
-from ralnode.core.process.sd_notify import Notifier
-from ralnode.core.process.sd_notify import StoreProbe
+from ralnode.core.process.sd_notify import Notifier, StoreProbe
 from ralnode.core.supervision.background import BackgroundService
 from ralnode.core.supervision.services import OptionalServices
-from ralnode.core.supervision.supervisor import bounded
-from ralnode.core.supervision.supervisor import guarded_start
-from ralnode.core.supervision.supervisor import run_essential
+from ralnode.core.supervision.supervisor import bounded, guarded_start, run_essential
 from ralnode.engine.cluster.fault_boundary import PeerFaultBoundary
 from ralnode.engine.cluster.features import PATH_POLICY
 from ralnode.engine.encoding.fields import INT_MAX
 from ralnode.engine.engine import Engine
-from ralnode.engine.events import Effect
-from ralnode.engine.events import Event
-from ralnode.engine.events import FeatureActivated
-from ralnode.engine.events import Loaded
-from ralnode.engine.events import NamesChanged
-from ralnode.engine.events import NodeChanged
-from ralnode.engine.events import NodeForgotten
-from ralnode.engine.events import PeerHinted
-from ralnode.engine.events import ReadersChosen
-from ralnode.engine.events import Stopping
-from ralnode.engine.events import TimeConfirmed
+from ralnode.engine.events import (
+    Effect,
+    Event,
+    FeatureActivated,
+    Loaded,
+    NamesChanged,
+    NodeChanged,
+    NodeForgotten,
+    PeerHinted,
+    ReadersChosen,
+    Stopping,
+    TimeConfirmed,
+)
 from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
@@ -129,14 +119,11 @@ from ralnode.files.tree.policies import PathPolicies
 from ralnode.files.tree.trash import Trash
 from ralnode.files.write.destination import Destinations
 from ralnode.files.write.transaction import WritePath
-from ralnode.identity.data_dir import DataDir
-from ralnode.identity.data_dir import NODE_FILE
+from ralnode.identity.data_dir import NODE_FILE, DataDir
 from ralnode.identity.data_dir_record import DataDirRecord
-from ralnode.identity.identity import NodeIdentity
-from ralnode.identity.identity import open_identity
+from ralnode.identity.identity import NodeIdentity, open_identity
 from ralnode.identity.join_source import find_join_code
-from ralnode.identity.last_start import check_data_dir
-from ralnode.identity.last_start import record_start
+from ralnode.identity.last_start import check_data_dir, record_start
 from ralnode.identity.rotation import Rotation
 from ralnode.namespace.integrity.salvage import open_table
 from ralnode.namespace.model.content_refs import START
@@ -149,21 +136,13 @@ from ralnode.namespace.service.peer_sync import NamespaceSync
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.write.add_rules import Outcome
 from ralnode.namespace.write.batch import WriteRules
-from ralnode.node.effects import Dispatcher
-from ralnode.node.effects import LEVELS
+from ralnode.node.effects import LEVELS, Dispatcher
 from ralnode.node.extensions import Extensions
-from ralnode.node.metrics import cluster
-from ralnode.node.metrics import process
+from ralnode.node.metrics import cluster, process
 from ralnode.node.metrics.meters import Meters
 from ralnode.node.metrics.rates import Rates
 from ralnode.node.metrics.table import sample
 from ralnode.node.problems import ProblemReporter
-from typing import Any
-from typing import TypeVar
-from typing import cast
-import asyncio
-import random
-import secrets
 
 T = TypeVar("T")
 

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from named_files import MakeMachine
-from tests.control.conftest import FILM, listed
 
 from ralnode.api import RefusedError, UsageError
 from ralnode.control.commands.registry import Origin, dispatch, run
@@ -16,6 +15,7 @@ from ralnode.control.protocol.jsonable import from_jsonable
 from ralnode.control.protocol.params import PageParams
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.events import BlocksListed
+from tests.control.conftest import FILM, listed
 
 if TYPE_CHECKING:
     from tests.control.conftest import ControlNode, Wire

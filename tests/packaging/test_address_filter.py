@@ -1,11 +1,13 @@
 """Errors name the units' address filter, and the command that lifts it."""
 
+import socket
+from unittest.mock import Mock
+
+import pytest
+
 from ralnode.api import UnavailableError
 from ralnode.api.httpaddress import GatewayAddress
 from ralnode.internal.http_client import BlockingClient
-from unittest.mock import Mock
-import pytest
-import socket
 
 LIFT = "sudo systemctl set-property ralnode@disk-2 IPAddressAllow=any"
 

@@ -1,21 +1,19 @@
 """Nodes that have only a clock, a `ClockGuard` and a table of names, so that months pass in milliseconds."""
 
 from itertools import permutations
+from types import SimpleNamespace
+
 from name_tables import content
-from ralnode.api import Instant
-from ralnode.api import Liveness
-from ralnode.api import NodeInfo
-from ralnode.api import PeerError
+
+from ralnode.api import Instant, Liveness, NodeInfo, PeerError
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.clock_guard import ClockGuard
 from ralnode.engine.cluster.sync_messages import SyncBody
 from ralnode.namespace.model import retention
-from ralnode.namespace.model.rows import DAY_MS
-from ralnode.namespace.model.rows import HOUR_MS
+from ralnode.namespace.model.rows import DAY_MS, HOUR_MS
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.model.trash_expiry import TrashExpiry
 from ralnode.namespace.store import NamespaceStore
-from types import SimpleNamespace
 
 START_MS = 1_800_000_000_000
 YEAR_MS = 365 * DAY_MS
@@ -55,7 +53,10 @@ class LabNode:
         """Start, or start again as after a power cut."""
         self._started_ms, self._start_count = self.lab.true_ms, self._start_count + 1
         self.info = NodeInfo(self.id, self.name, 1, host=self.host, started_unix_ms=self.now.unix_ms)
-        self.names, self.files = NamespaceStore(self.table, self.id, self.name, self._start_count.to_bytes(4)), ContentSet()
+        self.names, self.files = (
+            NamespaceStore(self.table, self.id, self.name, self._start_count.to_bytes(4)),
+            ContentSet(),
+        )
         self.files.take(self.names.everything())
         self.live, self._expiry = set(), TrashExpiry()
         self.guard = new_guard(self.info, self.files, self.records, lambda: sorted(self.live))

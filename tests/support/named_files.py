@@ -1,25 +1,22 @@
 """The table of names of some nodes, each in its own thread, without the rest of the node."""
 
 from __future__ import annotations
-from collections.abc import AsyncIterator
-from collections.abc import Callable
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from dataclasses import field
-from pathlib import Path
-from ralnode.api import Instant
-from ralnode.api import NodeId
-from ralnode.engine.blockmap.content_set import ContentSet
-from ralnode.engine.events import ContentsChanged
-from ralnode.engine.events import Event
-from ralnode.engine.events import NamesChanged
-from ralnode.namespace.model.rows import Content
-from ralnode.namespace.model.rows import Kind
-from ralnode.namespace.service.database import NamespaceDb
-from ralnode.namespace.store import NamespaceStore
+
 import asyncio
 import hashlib
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
 import pytest
+
+from ralnode.api import Instant, NodeId
+from ralnode.engine.blockmap.content_set import ContentSet
+from ralnode.engine.events import ContentsChanged, Event, NamesChanged
+from ralnode.namespace.model.rows import Content, Kind
+from ralnode.namespace.service.database import NamespaceDb
+from ralnode.namespace.store import NamespaceStore
 
 START = Instant(1000.0, 1_800_000_000_000)
 

@@ -1,14 +1,16 @@
 """Translate control requests of 5bd0c8b into today's."""
 
 from __future__ import annotations
+
 from collections.abc import Mapping
 from functools import partial
+from typing import Any
+
 from ralnode.api import UsageError
 from ralnode.compat.node.roots import resolve_source
 from ralnode.namespace.model.rows import Kind
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.node.node import Node
-from typing import Any
 
 
 async def translate_request(node: Node, name: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:

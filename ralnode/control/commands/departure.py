@@ -3,29 +3,24 @@ releases no replica before others hold it.
 """
 
 from __future__ import annotations
+
+import asyncio
+import time
 from dataclasses import asdict
-from ralnode.api import Liveness
-from ralnode.api import NodeId
-from ralnode.api import NodeInfo
-from ralnode.api import RefusedError
-from ralnode.api import UnavailableError
+from typing import Final
+
+from ralnode.api import Liveness, NodeId, NodeInfo, RefusedError, UnavailableError
 from ralnode.api.quantities import format_size
 from ralnode.blocks.capacity import refusal
 from ralnode.control.commands.lookup import find_node
 from ralnode.control.protocol import answers
-from ralnode.control.protocol.params import CapacityParams
-from ralnode.control.protocol.params import DrainParams
-from ralnode.control.protocol.params import ReplaceParams
-from ralnode.control.protocol.wire import decode_answer
-from ralnode.control.protocol.wire import encode
+from ralnode.control.protocol.params import CapacityParams, DrainParams, ReplaceParams
+from ralnode.control.protocol.wire import decode_answer, encode
 from ralnode.dag import cid
 from ralnode.engine.blockmap.block_rows import COPY
 from ralnode.engine.placement.space_offer import lacking_bytes
 from ralnode.engine.pool_view import PoolView
 from ralnode.node.node import Node
-from typing import Final
-import asyncio
-import time
 
 _PLAN_WAIT_SECONDS: Final = 10.0
 """How long `replace` waits for the old machine to plan with a new one that has only just joined."""

@@ -1,16 +1,14 @@
 """Finds the node that a user means by a name or peer id, for the handlers of control commands."""
 
 from __future__ import annotations
+
 from collections.abc import Sequence
-from ralnode.api import Liveness
-from ralnode.api import NodeInfo
-from ralnode.api import NotFoundError
-from ralnode.api import RefusedError
-from ralnode.api import UsageError
+from typing import Final
+
+from ralnode.api import Liveness, NodeInfo, NotFoundError, RefusedError, UsageError
 from ralnode.core.config.parsing import suggest
 from ralnode.dag import cid
 from ralnode.engine.pool_view import PoolView
-from typing import Final
 
 _WORD_SHOWN_MAX: Final = 200
 

@@ -3,24 +3,22 @@ the plan's inputs.
 """
 
 from __future__ import annotations
+
+import asyncio
 from dataclasses import replace
-from ralnode.api import Entry
-from ralnode.api import ExplainingPlanner
-from ralnode.api import UnavailableError
-from ralnode.api import UsageError
+
+import numpy as np
+
+from ralnode.api import Entry, ExplainingPlanner, UnavailableError, UsageError
 from ralnode.api.measures import host_rooms
 from ralnode.control.protocol import answers
-from ralnode.control.protocol.params import Nothing
-from ralnode.control.protocol.params import WhyParams
+from ralnode.control.protocol.params import Nothing, WhyParams
 from ralnode.dag import cid
-from ralnode.engine.blockmap.block_rows import COPY
-from ralnode.engine.blockmap.block_rows import Rows
+from ralnode.engine.blockmap.block_rows import COPY, Rows
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.placement.plan_scheduler import ActivePlan
 from ralnode.engine.pool_view import PoolView
 from ralnode.node.node import Node
-import asyncio
-import numpy as np
 
 
 async def plan(node: Node, _params: Nothing) -> answers.PlanAnswer:

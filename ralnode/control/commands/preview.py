@@ -3,15 +3,12 @@ It changes nothing. Clients send it to the node that would be changed, since onl
 """
 
 from __future__ import annotations
-from ralnode.api import RefusedError
-from ralnode.api import Usage
-from ralnode.api import UsageError
+
+from ralnode.api import RefusedError, Usage, UsageError
 from ralnode.api.policy_text import undo_sentence
-from ralnode.api.quantities import format_duration
-from ralnode.api.quantities import format_size
+from ralnode.api.quantities import format_duration, format_size
 from ralnode.blocks.capacity import refusal as capacity_refusal
-from ralnode.control.commands.departure import lacking_room
-from ralnode.control.commands.departure import live_nodes
+from ralnode.control.commands.departure import lacking_room, live_nodes
 from ralnode.control.commands.lookup import find_dead_node
 from ralnode.control.protocol.answers import ChangePreview
 from ralnode.control.protocol.params import PreviewParams

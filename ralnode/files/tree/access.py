@@ -1,10 +1,11 @@
 """`NamespaceAccess`: transactions on rows, and the readers of their blocks. The parts of `NodeTree` share it."""
 
 from __future__ import annotations
-from collections.abc import Awaitable
-from collections.abc import Callable
-from collections.abc import Sequence
+
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from typing import TypeVar
+
 from ralnode.api import Instant
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.reader import Reader
@@ -17,12 +18,10 @@ from ralnode.files.tree.replacement_guard import ReplacementGuard
 from ralnode.files.write.checks import WriteChecks
 from ralnode.files.write.sync import wait_until_known
 from ralnode.namespace.model.rows import Row
-from ralnode.namespace.query.queries import DirEntry
-from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.sync_paths import synced_path
-from typing import TypeVar
 
 T = TypeVar("T")
 

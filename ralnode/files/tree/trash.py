@@ -1,29 +1,25 @@
 """`Trash`: applies the rules of namespace/model/retention.py as time passes, copies are confirmed, and room runs out."""
 
 from __future__ import annotations
-from collections.abc import Awaitable
-from collections.abc import Callable
-from collections.abc import Mapping
-from collections.abc import Sequence
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from ralnode.api import Instant
-from ralnode.api import Liveness
-from ralnode.api import RalnodeError
-from ralnode.api import Root
+from typing import Final
+
+import numpy as np
+
+from ralnode.api import Instant, Liveness, RalnodeError, Root
 from ralnode.api.measures import host_rooms
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.engine.placement.space_offer import storable_bytes
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model import retention
-from ralnode.namespace.model.rows import Content
-from ralnode.namespace.model.rows import Kind
+from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.model.trash_expiry import TrashExpiry
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.write.batch import WriteBatch
-from typing import Final
-import asyncio
-import numpy as np
 
 _LOOK_SECONDS: Final = 15.0
 _RELEASE_SECONDS: Final = 10.0

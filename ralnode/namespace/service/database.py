@@ -1,65 +1,42 @@
 """`NamespaceDb`: the table of names in a thread of its own. The engine hears of every change in the order in which they became durable."""
 
 from __future__ import annotations
-from collections.abc import Awaitable
-from collections.abc import Callable
-from collections.abc import Coroutine
-from collections.abc import Iterator
-from collections.abc import Mapping
-from collections.abc import Sequence
-from contextlib import ExitStack
-from contextlib import closing
-from contextlib import contextmanager
-from contextlib import suppress
+
+import asyncio
+import os
+import secrets
+import sqlite3
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from ralnode.api import Instant
-from ralnode.api import LocalError
-from ralnode.api import PeerError
-from ralnode.api import RalnodeError
-from ralnode.api import UnavailableError
-from ralnode.api import UsageError
-from ralnode.api.ballast import BALLAST_FILES
-from ralnode.api.ballast import Ballast
+from typing import Any, Final, NamedTuple, TypeVar, cast
+from weakref import WeakSet
+
+from ralnode.api import Instant, LocalError, PeerError, RalnodeError, UnavailableError, UsageError
+from ralnode.api.ballast import BALLAST_FILES, Ballast
 from ralnode.api.database import database_error
 from ralnode.api.disk_errors import describe
 from ralnode.api.workers import Workers
 from ralnode.engine.blockmap.content_set import ContentSet
 from ralnode.engine.cluster.trusted_time import Ages
-from ralnode.engine.events import Event
-from ralnode.engine.events import Listed
-from ralnode.engine.events import NamesChanged
-from ralnode.identity.disk.monitor import FileMonitor
-from ralnode.identity.disk.monitor import FolderMonitor
+from ralnode.engine.events import Event, Listed, NamesChanged
+from ralnode.identity.disk.monitor import FileMonitor, FolderMonitor
 from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.integrity.durability import rewrite_header
 from ralnode.namespace.integrity.readability import require_readable
-from ralnode.namespace.integrity.salvage import UNCHECKED_FILE
-from ralnode.namespace.integrity.salvage import open_table
-from ralnode.namespace.integrity.verification import check_all
-from ralnode.namespace.integrity.verification import damage_in
-from ralnode.namespace.model.content_refs import Position
-from ralnode.namespace.model.content_refs import START
+from ralnode.namespace.integrity.salvage import UNCHECKED_FILE, open_table
+from ralnode.namespace.integrity.verification import check_all, damage_in
+from ralnode.namespace.model.content_refs import START, Position
 from ralnode.namespace.model.quota import too_many_rows
-from ralnode.namespace.model.table import FILE
-from ralnode.namespace.model.table import Table
+from ralnode.namespace.model.table import FILE, Table
 from ralnode.namespace.model.trash_expiry import ExpiryTask
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.change_feed import ChangeFeed
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.delta_spool import DeltaSpool
 from ralnode.namespace.write.batch import WriteBatch
-from typing import Any
-from typing import Final
-from typing import NamedTuple
-from typing import TypeVar
-from typing import cast
-from weakref import WeakSet
-import asyncio
-import os
-import secrets
-import sqlite3
 
 T = TypeVar("T")
 _READER: Final = "names read"

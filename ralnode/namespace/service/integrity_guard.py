@@ -1,27 +1,21 @@
 """`IntegrityGuard`: repairs the table of names when damage shows, compares it with the peers', and reports what is missing."""
 
 from __future__ import annotations
-from collections.abc import Awaitable
-from collections.abc import Callable
-from collections.abc import Iterator
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
-from ralnode.api import LocalError
-from ralnode.api import NodeId
-from ralnode.api import RalnodeError
-from ralnode.api.problems import NAMES_DAMAGED
-from ralnode.api.problems import NAMES_DIFFERED
-from ralnode.api.problems import NAMES_MISSING
-from ralnode.api.problems import NAMES_TOO_LARGE
-from ralnode.api.problems import Problem
+from typing import Final
+
+from ralnode.api import LocalError, NodeId, RalnodeError
+from ralnode.api.problems import NAMES_DAMAGED, NAMES_DIFFERED, NAMES_MISSING, NAMES_TOO_LARGE, Problem
 from ralnode.api.quantities import format_size
 from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.quota import capacity_needed
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.service.peer_sync import NamespaceSync
-from typing import Final
-import asyncio
-import time
 
 _LOOK_SECONDS: Final = 5.0
 """Between two looks for peers that have started since their names were compared."""

@@ -1,16 +1,14 @@
 """Real nodes that start like those of a large pool: contents are loaded beside reads, and block lists come from a file."""
 
-from home_nodes import Home
-from home_nodes import add
-from home_nodes import know_each_other
-from home_nodes import until
-from home_nodes import whole
-from ralnode.api import Health
-from ralnode.api import RefusedError
-from ralnode.api import limits
-from ralnode.blocks import dag_index
-from ralnode.blocks import list_cache
-from ralnode.blocks import list_file
+import asyncio
+import random
+
+import pytest
+from home_nodes import Home, add, know_each_other, until, whole
+from tables import shrink_limits
+
+from ralnode.api import Health, RefusedError, limits
+from ralnode.blocks import dag_index, list_cache, list_file
 from ralnode.dag import cid
 from ralnode.dag.profile import Profile
 from ralnode.engine import engine
@@ -20,10 +18,6 @@ from ralnode.namespace.integrity.checksums import DamagedError
 from ralnode.namespace.service import change_feed
 from ralnode.namespace.store import NamespaceStore
 from ralnode.node import node as node_module
-from tables import shrink_limits
-import asyncio
-import pytest
-import random
 
 pytestmark = pytest.mark.slow
 COUNT, BLOCKS = 40, 4
