@@ -47,7 +47,7 @@ from ralnode.core.config.effective import Config
 from ralnode.core.limits import CHANGES_SECONDS_MIN
 from ralnode.core.plugins.host import PluginSet
 from ralnode.dag import cid
-from ralnode.engine.replication.have import is_request
+from ralnode.engine.replication import have
 from ralnode.files.ingest import Added, AddOptions, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals
 from ralnode.files.ingest.model import FILE, UploadEntry
@@ -55,6 +55,7 @@ from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Row, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
+from ralnode.namespace.service import peer_sync
 from ralnode.namespace.write.add_rules import NewFile, Place, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.download import download
@@ -318,12 +319,12 @@ class Peers:
         self._node = node
 
     async def answer_sync(self, peer: NodeId, seen_at: Address, body: bytes) -> bytes:
-        if is_request(body):
+        if peer_sync.is_request(body):
             if not self._node.is_open:
                 raise UnavailableError("this node is still starting; try again in a moment")
             return await self._node.namespace_sync.answer(peer, body)
         answered = await self._node.exchanges.answer(peer, seen_at, body)
-        return self._node.folders.vouch(body, answered) if is_request(body) else answered
+        return self._node.folders.vouch(body, answered) if have.is_request(body) else answered
 
     async def answer_command(self, peer: NodeId, body: bytes) -> bytes:
         if not self._node.is_open:
