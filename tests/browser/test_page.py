@@ -44,6 +44,16 @@ def text(page: Any, selector: str) -> str:
     return " ".join(page.locator(selector).inner_text().split())
 
 
+def navigate(control: Any) -> None:
+    """Click a link or button, and wait until the next page has loaded.
+
+    A click returns as soon as the response begins. `count` and `all_inner_texts` do not wait, so they could otherwise
+    see a page that is only half parsed.
+    """
+    control.click()
+    control.page.wait_for_load_state()
+
+
 def differences(page: Any, address: str) -> list[str]:
     """What the three tabs say otherwise than the status."""
     page.goto(f"{address}/files")
@@ -80,25 +90,25 @@ def test_every_part_is_there_without_scripts(chromium: Any, cluster: Any, signed
     context = watch.follow(chromium.new_context(storage_state=signed_in, java_script_enabled=False))
     page = context.new_page()
     page.goto(cluster.address)
-    page.get_by_role("link", name="Details").click()
+    navigate(page.get_by_role("link", name="Details"))
     headings = page.locator("h2").all_inner_texts()
     assert headings == ["Copies", "Files that need attention", "Free space", "Planner", "Events"]
-    page.get_by_role("link", name="Machines").click()
+    navigate(page.get_by_role("link", name="Machines"))
     assert page.locator("h2").all_inner_texts() == ["Your machines", "Who can read your files"]
     assert page.locator("h1").inner_text() == cluster.status()["sentence"]
-    page.get_by_role("link", name="Files", exact=True).click()
+    navigate(page.get_by_role("link", name="Files", exact=True))
     page.fill("#q", "LETTERS")
     page.click(".search button")
     page.wait_for_url("**q=LETTERS**")
     assert page.locator(".file .name").all_inner_texts() == ["letters.tar"]
-    page.get_by_role("link", name="letters.tar", exact=True).click()
+    navigate(page.get_by_role("link", name="letters.tar", exact=True))
     page.click("summary")
-    page.get_by_role("link", name="Why is a block where it is?").click()
+    navigate(page.get_by_role("link", name="Why is a block where it is?"))
     page.fill("#why-index", "1")
-    page.click(".ask button")
+    navigate(page.locator(".ask button"))
     page.locator(".why", has_text="Stored on").wait_for()
     page.fill("#why-index", "999999")
-    page.click(".ask button")
+    navigate(page.locator(".ask button"))
     page.locator(".problem", has_text="there is no block 999999").wait_for()
     context.close()
 
@@ -111,7 +121,7 @@ def test_a_file_is_added_without_scripts(
     page = context.new_page()
     page.goto(f"{cluster.address}/files")
     page.set_input_files("#add-files", tmp_path / "plain form.bin")
-    page.click("#add button")
+    navigate(page.locator("#add button"))
     page.locator(".flash", has_text="plain form.bin").wait_for()
     page.locator(".file .name", has_text="plain form.bin").wait_for()
     context.close()
@@ -123,7 +133,7 @@ def test_a_dropped_file_with_a_script_for_a_name_is_added_and_comes_back_the_sam
     transfer = page.evaluate_handle(SCRIPT_MAKES_FILE, [EVIL, EVIL_BYTES])
     page.dispatch_event("#add", "drop", {"dataTransfer": transfer})
     page.locator(".uploads .done", has_text="1 added").wait_for()
-    page.locator(".file .name", has_text=EVIL).click()  # live: the page was not loaded anew
+    navigate(page.locator(".file .name", has_text=EVIL))  # live: the page was not loaded anew
     with page.expect_download() as download:
         page.get_by_role("link", name="Download", exact=True).click()
     data = Path(download.value.path()).read_bytes()
@@ -132,7 +142,7 @@ def test_a_dropped_file_with_a_script_for_a_name_is_added_and_comes_back_the_sam
 
 
 def test_the_page_of_a_file_shows_which_machines_have_it(page: Any, cluster: Any) -> None:
-    page.get_by_role("link", name="holiday.mp4", exact=True).click()
+    navigate(page.get_by_role("link", name="holiday.mp4", exact=True))
     page.click("summary")
     found = cluster.first.client.command("show", {"path": "holiday.mp4"})["holders"]
     assert sorted(page.locator(".map .on").all_inner_texts()) == sorted(
@@ -147,8 +157,8 @@ def test_a_file_is_dropped_into_a_folder_with_an_odd_name(page: Any, cluster: An
         query = urlencode({"folder": f"album/{ODD}", "name": name})
         page.request.put(f"{cluster.address}/actions/upload?{query}", data=b"x", headers={"Origin": cluster.address})
     page.reload()
-    page.get_by_role("link", name="album", exact=True).click()
-    page.get_by_role("link", name=ODD, exact=True).click()
+    navigate(page.get_by_role("link", name="album", exact=True))
+    navigate(page.get_by_role("link", name=ODD, exact=True))
     page.locator(".crumbs b", has_text=ODD).wait_for()
     transfer = page.evaluate_handle(SCRIPT_MAKES_FILE, ["photo 11 #1?.jpg", 1000])
     page.dispatch_event("#add", "drop", {"dataTransfer": transfer})
@@ -166,14 +176,14 @@ def test_a_whole_folder_is_added_and_what_is_ticked_is_deleted(page: Any, cluste
         (tmp_path / name).write_text(name)
     page.set_input_files("#add-folder", tmp_path / "trip")
     page.locator(".uploads .done", has_text="3 added").wait_for()
-    page.get_by_role("link", name="trip", exact=True).click()
-    page.get_by_role("link", name="day 1", exact=True).click()
+    navigate(page.get_by_role("link", name="trip", exact=True))
+    navigate(page.get_by_role("link", name="day 1", exact=True))
     assert not page.locator("#picked").is_visible()
     page.check("input[value='a.txt']")
-    page.get_by_role("button", name="Delete").click()
+    navigate(page.get_by_role("button", name="Delete"))
     page.locator(".flash", has_text="Deleted a.txt.").wait_for()
     assert page.locator(".file .name").all_inner_texts() == ["b.txt"]
-    page.get_by_role("link", name="b.txt", exact=True).click()
+    navigate(page.get_by_role("link", name="b.txt", exact=True))
     assert page.locator("pre").inner_text() == "trip/day 1/b.txt"
 
 
@@ -249,10 +259,10 @@ def confirm(page: Any, typed: str = "") -> None:
     page.locator("main .lines li").first.wait_for()
     if typed:
         page.fill("#typed", "another name")
-        page.click("main form button")
+        navigate(page.locator("main form button"))
         page.locator(".problem").wait_for()
         page.fill("#typed", typed)
-    page.click("main form button")
+    navigate(page.locator("main form button"))
     page.locator(".flashes").wait_for()
 
 
@@ -262,44 +272,44 @@ def card(page: Any, name: str) -> Any:
 
 def manage(page: Any, name: str) -> Any:
     """The page of another machine, as this one shows it."""
-    page.get_by_role("link", name="Machines", exact=True).first.click()
-    page.get_by_role("link", name=name, exact=True).click()
+    navigate(page.get_by_role("link", name="Machines", exact=True).first)
+    navigate(page.get_by_role("link", name=name, exact=True))
     return page.locator("article")
 
 
 def test_another_nodes_capacity_is_changed_from_here(page: Any, cluster: Any) -> None:
     machine = manage(page, "closet")
     machine.locator("input[name=capacity]").fill("140 MB")
-    machine.get_by_role("button", name="Change").click()
+    navigate(machine.get_by_role("button", name="Change"))
     confirm(page)
     assert cluster.demo.nodes[2].client.command("capacity")["capacity_bytes"] == 140_000_000
 
 
 def test_another_node_is_drained_to_its_end_and_taken_back(page: Any) -> None:
-    manage(page, "closet").get_by_role("link", name="Drain", exact=True).click()
+    navigate(manage(page, "closet").get_by_role("link", name="Drain", exact=True))
     confirm(page)
     page.locator(".repairs", has_text="You can switch off closet").wait_for()
     card(page, "closet").locator(".state", has_text="drained").wait_for()
-    manage(page, "closet").get_by_role("link", name="Stop draining").click()
+    navigate(manage(page, "closet").get_by_role("link", name="Stop draining"))
     confirm(page)
     card(page, "closet").locator(".state", has_not_text="drain").wait_for()
 
 
 def test_another_nodes_blocks_are_checked(page: Any, cluster: Any) -> None:
-    manage(page, "cellar").get_by_role("link", name="Start").click()
+    navigate(manage(page, "cellar").get_by_role("link", name="Start"))
     confirm(page)
     page.locator(".flash", has_text="check of cellar").wait_for()
     assert cluster.demo.nodes[1].client.command("verify", {"action": "progress"})["bad_count"] == 0
 
 
 def test_a_deleted_file_comes_back_and_then_goes_for_good(page: Any, cluster: Any) -> None:
-    page.get_by_role("link", name="letters.tar", exact=True).click()
-    page.get_by_role("link", name="Delete", exact=True).click()
+    navigate(page.get_by_role("link", name="letters.tar", exact=True))
+    navigate(page.get_by_role("link", name="Delete", exact=True))
     confirm(page)
     page.locator(".flash", has_text="Deleted letters.tar. It is in the trash.").wait_for()
     assert "letters.tar" not in [entry["name"] for entry in cluster.status()["entries"]]
     page.goto(f"{cluster.address}/trash")
-    page.locator(".file", has_text="letters.tar").get_by_role("button", name="Bring back").click()
+    navigate(page.locator(".file", has_text="letters.tar").get_by_role("button", name="Bring back"))
     page.locator(".flash", has_text="Brought back letters.tar.").wait_for()
     assert "letters.tar" in [entry["name"] for entry in cluster.status()["entries"]]
     page.goto(f"{cluster.address}/actions/remove?path=letters.tar&now=yes")
@@ -314,9 +324,9 @@ def test_a_deleted_file_comes_back_and_then_goes_for_good(page: Any, cluster: An
 
 
 def test_a_file_is_renamed(page: Any) -> None:
-    page.get_by_role("link", name="holiday.mp4", exact=True).click()
+    navigate(page.get_by_role("link", name="holiday.mp4", exact=True))
     page.fill("#new", f"{ODD}.mp4")
-    page.get_by_role("button", name="Rename").click()
+    navigate(page.get_by_role("button", name="Rename"))
     page.locator(".crumbs b", has_text=f"{ODD}.mp4").wait_for()
 
 
@@ -334,7 +344,7 @@ def test_a_killed_node_goes_grey_and_its_copies_are_replaced(page: Any, cluster:
 
 
 def test_another_node_is_stopped(page: Any) -> None:
-    manage(page, "cellar").get_by_role("link", name="Stop", exact=True).click()
+    navigate(manage(page, "cellar").get_by_role("link", name="Stop", exact=True))
     confirm(page, "cellar")
     page.locator(".node.down h3", has_text="cellar").wait_for()
 
