@@ -51,12 +51,14 @@ async def test_in_lists_a_small_picture_that_is_not_decoded_stands_for_itself(we
 @pytest.mark.parametrize(
     ("text", "digest"),
     [
-        (b"ralnode", "4c900f2c593ace33be491c593c3f63ab"),
-        (b"ralnode join ral1" + b"abcdefgh" * 18, "e18dfebca0a36b1c55a51918ccd7f3ef"),
+        (b"ralnode invite", "2f753e5ba1c9dbc92dbbb1c3afa78079"),
+        (b"ralnode join ral1" + b"a" * 163, "18af14fcf0fc73a292a332f275a6b031"),
     ],
 )
 def test_a_qr_code_is_the_one_of_the_norm(text: bytes, digest: str) -> None:
-    """The digests are of what the Python package qrcode 8.2 draws with mask 0."""
+    """The digests are of what the Python package qrcode 8.2 draws with mask 0.
+
+    Both texts fill their codes, because encoders differ in the padding that follows a shorter text."""
     drawn = bytes(is_dark for row in qr.matrix(text) for is_dark in row)
     assert hashlib.sha256(drawn).hexdigest()[:32] == digest
 
