@@ -1,6 +1,8 @@
-"""Finds the blocks that no node online has, by asking one peer after the other about those not found yet. Pure.
+"""`BlockCensus` finds the blocks that no live node has. It sends have requests to one peer after another, each time for
+the blocks not found yet. `LossDetector` decides when a census runs and which blocks it covers.
 
-Reports name only a few files, and the plan knows nothing of cache or of copies that are still to be made. Only asking is exact.
+Only asking is exact: node reports name just a few files, and the plan knows nothing of cached blocks or of replicas
+that are still to be made.
 """
 
 from __future__ import annotations
@@ -17,44 +19,49 @@ from ralnode.engine.replication.have import HaveRequest, HaveResponse
 
 _NEVER: Final = float("inf")
 _GAP_SECONDS: Final = 0.5
+"""The shortest pause between two censuses."""
 _STEP_SECONDS: Final = 0.001
-"""Between two parts of a large pool: others may use the event loop."""
+"""The pause between two parts of a large pool, which lets other work use the event loop."""
 _REPEAT_SECONDS: Final = 10.0
-"""While blocks are lost: somebody may add their files again."""
+"""The interval between censuses while blocks are lost, since somebody may add their files again."""
 _REST_FACTOR: Final = 4
-"""In a large pool the next survey waits so many times as long as the last one took."""
+"""The next census waits this many times as long as the last one took, which matters in a large pool."""
 
 
 @dataclass(slots=True)
 class _Run:
+    """The state of the census in progress."""
+
     began: float
     parts: Iterator[tuple[Keys, bool]]
-    """Of the blocks to look for, as `BlockTable.keys_where` gives them."""
+    """The keys to look for, in parts, each with a flag for the last part (as from `BlockTable.keys_where`)."""
     is_last: bool = False
     silent: set[NodeId | None] = field(default_factory=set)
-    """Peers that have given no answer: they are not asked about further parts."""
+    """The peers that failed to answer. They are not asked about further parts."""
     lost: list[Keys] = field(default_factory=list)
-    """Of each part that is done."""
+    """The keys that no peer has, for each finished part."""
     peers: list[Peer] = field(default_factory=list)
-    """Still to be asked about this part; the last one is being asked."""
+    """The peers still to be asked about the current part. The last in the list is being asked."""
     open: Keys | None = None
-    """What that peer is still to be asked about, ascending. None between two parts."""
+    """The keys still to be sent to the current peer, ascending. None between two parts."""
     lacking: list[Keys] = field(default_factory=list)
-    """What it has said that it lacks."""
+    """The keys that the current peer does not have."""
     question: HaveRequest | None = None
 
 
 class BlockCensus:
+    """A state machine that runs one census at a time, with one request in flight."""
+
     def __init__(self) -> None:
         self.lost: Keys = NO_KEYS
-        """Ascending; replaced, never changed."""
+        """The keys that the last census found nowhere, ascending. The array is replaced, never changed in place."""
         self.is_exact = True
-        """Whether `lost` is all, as far as anything suggests."""
+        """False while there is reason to think that more blocks are lost than `lost` names."""
         self._run: _Run | None = None
         self._due_at = _NEVER
         self._rested_at = 0.0
         self._has_news = False
-        """Of a loss since the last survey began."""
+        """True if a possible loss was reported after the last census began."""
 
     def wake_at(self, now_seconds: float) -> float:
         if self._run is not None:
@@ -62,6 +69,7 @@ class BlockCensus:
         return self._due_at if self._due_at > now_seconds else _NEVER
 
     def again(self, now_seconds: float, *, may_be_worse: bool = False) -> None:
+        """Schedule a census. `may_be_worse` marks the present result as inexact until that census ends."""
         self._due_at = min(self._due_at, max(now_seconds, self._rested_at))
         if may_be_worse:
             self.is_exact, self._has_news = False, True
@@ -73,7 +81,9 @@ class BlockCensus:
             self.again(now_seconds, may_be_worse=True)
 
     def answered(self, question: HaveRequest, answer: HaveResponse | None, now_seconds: float) -> None:
-        """Take a peer's answer. One that gives none can send nothing either; one that is still starting is waited for."""
+        """Take a peer's response. A peer that gave none counts as having no blocks. If the peer is still starting, the
+        census begins again later.
+        """
         run = self._run
         if run is None or run.open is None or question is not run.question:
             return
@@ -90,7 +100,9 @@ class BlockCensus:
     def schedule(
         self, suspects: Callable[[], Iterator[tuple[Keys, bool]]], live: Sequence[Peer], now_seconds: float
     ) -> list[tuple[Peer, HaveRequest]]:
-        """Return the next question. `suspects` gives the blocks to look for, as `BlockTable.keys_where` does."""
+        """Advance the census, and return the next request if one is due. `suspects` yields the keys to look for, as
+        `BlockTable.keys_where` does.
+        """
         if self._run is None and now_seconds >= self._due_at:
             self._run, self._due_at = _Run(now_seconds, suspects()), _NEVER
             self._has_news = False

@@ -1,5 +1,6 @@
-"""The status in one sentence, for people who do not know what a block is. It says only what is known, and
-what is waited for. Pure."""
+"""`sentence` words the headline of the status, for people who do not know what a block is. The headline states only
+what is known and what the pool is waiting for. `HealthAssessor` (pool_status.py) supplies the inputs.
+"""
 
 from __future__ import annotations
 
@@ -13,42 +14,47 @@ from ralnode.engine.health.unreadable_contents import Damage
 
 @dataclass(frozen=True, slots=True)
 class HeadlineInputs:
-    """What the sentence is made from. Machines are given by name."""
+    """The facts from which the headline is made. Machines are given by name."""
 
     health: Health
     entries: Sequence[EntryStatus]
     missing_bytes: int = 0
-    """Still to be copied."""
+    """The bytes still to be copied."""
     unplaced_bytes: int = 0
-    """Copies for which no machine has room."""
+    """The bytes of replicas for which no machine has room."""
     seconds_left: float | None = None
     machine_count: int = 1
-    """Those that are here to stay."""
+    """The number of live machines in the plan, at least 1."""
     checking: Activity | None = None
     damage: Damage = field(default_factory=Damage)
     unreadable_count: int = 0
     is_count_exact: bool = True
     away: Sequence[str] = ()
-    """They are off, and have copies."""
+    """The offline machines to which the plan still gives replicas."""
     repair_in_seconds: float = 0.0
-    """Until those copies are made again elsewhere."""
+    """The time until the replicas of the first `away` machine are made again elsewhere."""
     leaving: Sequence[str] = ()
+    """The machines that are still draining."""
     drained: Sequence[str] = ()
-    """These have left, but for being switched off."""
+    """The machines that have finished draining and can be switched off."""
     offline: Sequence[str] = ()
-    """All that are off and may come back."""
+    """All machines that are offline and may come back."""
     taking: Sequence[str] = ()
-    """They do not have all yet that the plan gives them."""
+    """The machines that do not have their whole share yet."""
     full_disks: Sequence[str] = ()
-    """Other programs have filled their disks."""
+    """The machines whose disks other programs have filled."""
     is_one_host: bool = False
-    """The pool has several nodes, all on one machine."""
+    """True if the pool has several nodes, all on one machine."""
     is_crowded: bool = False
     has_trash: bool = False
 
 
 def sentence(inputs: HeadlineInputs, awaited: Sequence[str] = (), unanswered: Sequence[str] = ()) -> str:
-    """`awaited`: it is not known yet what these machines have; `unanswered`: they have copies, and do not answer at the moment."""
+    """Return the headline for the pool's health.
+
+    `awaited` names the machines that have not reported yet what they have. `unanswered` names machines that hold
+    replicas and do not answer at the moment.
+    """
     entries, health = inputs.entries, inputs.health
     if not entries and inputs.has_trash:
         return "No files but those in the trash: see `ralnode ls --deleted`."
@@ -77,7 +83,7 @@ def sentence(inputs: HeadlineInputs, awaited: Sequence[str] = (), unanswered: Se
 
 
 def _where(kinds: Set[int], *, is_one_host: bool) -> str:
-    """`kinds`: the numbers of copies that files ask for."""
+    """Say on how many machines the files are stored. `kinds` are the numbers of copies that files ask for."""
     if is_one_host and max(kinds) > 1:
         often = "as often as you chose" if len(kinds) > 1 else "twice" if kinds == {2} else f"{max(kinds)} times"
         return f"{often}, but on one machine only"
@@ -112,7 +118,7 @@ def _no_room(inputs: HeadlineInputs) -> str:
 
 
 def _too_few(inputs: HeadlineInputs, concerned: Sequence[EntryStatus]) -> str:
-    """Nothing can be copied until another machine is on."""
+    """Word the headline for a pool in which nothing can be copied until another machine is online."""
     count, copies = inputs.machine_count, max(entry.most_copies for entry in concerned)
     switch_on = f"Switch on {listed(inputs.offline, 'or')}, or add a machine." if inputs.offline else ""
     if count > 1:
@@ -170,7 +176,7 @@ def _way(inputs: HeadlineInputs) -> str:
 
 
 def _files(entries: Sequence[EntryStatus]) -> str:
-    """`1 file`, `3 folders`, `6 files and folders`."""
+    """Count entries in words, such as `1 file`, `3 folders` or `6 files and folders`."""
     folder_count = sum(entry.is_folder for entry in entries)
     if len(entries) == 1:
         return "1 folder" if folder_count else "1 file"
@@ -187,6 +193,6 @@ def _named(entries: Sequence[EntryStatus]) -> str:
 
 
 def listed(names: Sequence[str], word: str) -> str:
-    """`a`, `a or b`, `a, b or c`, `a, b, c or 4 others`."""
+    """Join at least one name with `word`, as in `a`, `a or b`, `a, b or c` and `a, b, c or 4 others`."""
     shown = [*names[:3], f"{len(names) - 3} others"] if len(names) > 4 else list(names)
     return shown[0] if len(shown) == 1 else f"{', '.join(shown[:-1])} {word} {shown[-1]}"

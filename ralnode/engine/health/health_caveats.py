@@ -1,4 +1,7 @@
-"""Reasons why the nodes' reports cannot show that all copies exist, each as a sentence for the status. Pure."""
+"""`find_caveat` detects cases in which the nodes' reports cannot prove that all replicas exist: different planners,
+nodes of an old release, or plans that keep differing. `HealthAssessor` then shows the health as "checking", with the
+caveat as the headline.
+"""
 
 from __future__ import annotations
 
@@ -11,14 +14,14 @@ from ralnode.engine.health.headline import listed
 from ralnode.engine.health.replica_reports import ReplicaSummary
 
 DISAGREEING_SECONDS: Final = 10.0
-"""Plans differ for a second or two after every change."""
+"""The time for which plans may differ without a caveat. They differ for a second or two after every change."""
 _GREEN: Final = (Health.HEALTHY, Health.FULL, Health.MOVING)
 
 
 def find_caveat(
     health: Health, me: NodeInfo, planned: Sequence[NodeInfo], copies: ReplicaSummary, disagreeing_seconds: float
 ) -> str:
-    """Return why `health` cannot be trusted, or "". `planned`: the live nodes of the plan."""
+    """Return a sentence that says why `health` cannot be trusted, or "". `planned` are the live nodes of the plan."""
     if health not in (*_GREEN, Health.UNCOPIED, Health.CHECKING):
         return ""
     if others := [info for info in planned if info.planner != me.planner]:

@@ -1,4 +1,6 @@
-"""When to look for lost blocks, among which, and what the answer means for the files. Pure."""
+"""`LossDetector` decides when to run a block census and which blocks it covers, and turns the result into the set of
+unreadable contents. The engine tells it about changes of membership, plans, reports and local blocks.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,9 @@ from ralnode.engine.replication.have import HaveRequest
 
 
 class LossDetector:
-    """Asks nobody while the plan names a live node for every block and no node searches in vain."""
+    """Drives the `BlockCensus`. No peer is asked while the plan names a live node for every block and no node searches
+    in vain.
+    """
 
     def __init__(
         self,
@@ -42,7 +46,7 @@ class LossDetector:
         self._shares = LastShares(table)
         self._lost_copies = NO_KEYS
         self._nowhere: dict[NodeId, int] = {}
-        """For how many blocks each live node searches in vain."""
+        """The number of blocks that each live node has searched for in vain."""
         self._damaged: tuple[object, Keys, Damaged] | None = None
 
     def went_offline(self, node: NodeId, now: Instant) -> None:
@@ -57,7 +61,9 @@ class LossDetector:
             self.reported(node, info.report.nowhere_count, now)
 
     def reported(self, node: NodeId, nowhere_count: int, now: Instant) -> None:
-        """Take a live node's report, or this node's own count."""
+        """Note how many blocks a live node, or this node, finds nowhere. Schedule a census if the number has
+        changed.
+        """
         before = self._nowhere.pop(node, 0)
         if nowhere_count:
             self._nowhere[node] = nowhere_count
@@ -65,18 +71,21 @@ class LossDetector:
             self.census.again(now.seconds, may_be_worse=nowhere_count > before)
 
     def lost_copy_count(self) -> int:
-        """Count the copies that were lost here and are being fetched again. To others that looks like a harmless move."""
+        """Count the replicas that were lost here and are being fetched again. Peers cannot tell that from a harmless
+        move.
+        """
         if len(self._lost_copies):
             parts = self._table.lookup_in_parts(self._lost_copies)
             self._lost_copies = np.concatenate([rows.keys[rows.are_missing] for rows in parts])
         return int((~within(self._lost_copies, self.census.lost)).sum())
 
     def blocks_gone(self, keys: Keys, now: Instant) -> None:
-        """Call it before the table is told."""
+        """Note that blocks have vanished from the local store. Call this before the block table is updated."""
         self._lost_copies = extended(self._lost_copies, keys[self._table.held_of(keys) == COPY])
         self.census.again(now.seconds, may_be_worse=True)
 
     def planned(self, now: Instant) -> None:
+        """Schedule a census after a new plan, if any block may be lost."""
         is_anybody_off = self._note_shares()
         if is_anybody_off or self._nowhere or len(self.census.lost) or not self._membership.live_others():
             self.census.again(now.seconds)
@@ -106,7 +115,7 @@ class LossDetector:
         return self._shares.with_any(keys)
 
     def _note_shares(self) -> bool:
-        """Return whether the plan counts on a node that is offline."""
+        """Remember the shares of the plan's offline nodes, and tell whether there are any such nodes."""
         places = self._offline_places()
         for place in places:
             if (info := self._node_records.node_info(self._planning.holders[place])) is not None:
@@ -121,6 +130,9 @@ class LossDetector:
         return self._table.keys_where(self._are_suspect) if self._table.count(ABSENT) else iter([(NO_KEYS, True)])
 
     def _are_suspect(self, rows: Rows) -> Flags:
+        """Flag the blocks to search for: those absent here that have no live owner or were lost before. If this node is
+        alone, or some node searches in vain, flag all absent blocks.
+        """
         are_suspect: Flags = rows.held == ABSENT
         if not self._nowhere and self._membership.live_others():
             has_no_owner = rows.count_owners([-1, *self._offline_places()]) == len(rows.owners)

@@ -1,7 +1,8 @@
-"""From the engine's facts to the status that people read: nodes, files, and how safe they are; its sentence is in headline.py.
+"""`HealthAssessor` judges the health of each top-level file or folder and of the whole pool, and builds the
+`ClusterStatus` that users see. It only reports: no decision of the engine is made here.
 
-The engine hands in `HealthInputs`; nothing here decides anything. What is known of copies comes from the nodes' reports (replica_reports.py) and
-from the plan, which says who has what.
+`StatusBuilder` supplies the `HealthInputs`. Knowledge of replicas comes from the nodes' reports (replica_reports.py)
+and from the plan. headline.py words the result. The pool is called *whole* when every block has all its replicas.
 """
 
 from __future__ import annotations
@@ -40,16 +41,20 @@ from ralnode.engine.health.unreadable_contents import TRACED_BLOCKS_MAX, Damaged
 from ralnode.engine.placement.space_offer import storable_bytes
 
 _COPYING_BYTES_PER_SECOND: Final = 10_000
-"""Less than this is gossip, not copying: no time left can be told from it."""
+"""The least traffic from which the remaining time is estimated. Less than this is gossip, not copying."""
 _CERTAIN_SECONDS: Final = 10.0
-"""Copies without a place for so long have none: when rooms change, the nodes' reports do so one after the other."""
+"""The time for which replicas must lack a place before the status says so. When offers change, the nodes' reports
+follow one after another.
+"""
 CHECKING_FILES: Final = "checking files"
-"""What a node's record says after its start, until it knows which blocks it has."""
+"""The activity in a node's record from its start until it knows which blocks it has."""
 DRAINED: Final = "drained"
 
 
 @dataclass(frozen=True, slots=True)
 class NodeInputs:
+    """One node's record, with this node's observations of it."""
+
     info: NodeInfo
     liveness: Liveness
     last_seen_seconds: float
@@ -60,7 +65,7 @@ class NodeInputs:
 
 @dataclass(frozen=True, slots=True)
 class HealthInputs:
-    """What a status is made from, at one instant."""
+    """Everything from which a status is made, taken at one instant."""
 
     me: NodeId
     group: str
@@ -68,88 +73,97 @@ class HealthInputs:
     now: Instant
     nodes: Sequence[NodeInputs]
     unlisted: Set[str]
-    """Files and folders of which it is not known yet of which blocks they are made."""
+    """The top-level files and folders whose blocks are not all known yet."""
     holders: Sequence[NodeId]
-    """The nodes of the plan in force; empty while there is none."""
+    """The nodes of the active plan. Empty while there is no plan."""
     digest: bytes
     copies: ReplicaSummary
     usage: Usage
     events: Sequence[EventLine]
     node_text: Callable[[NodeId], str]
-    """Peer id as people see it."""
+    """A function that formats a node id for people."""
     root_text: Callable[[Root], str]
     machines: Machines
     damaged: Damaged
     is_damage_exact: bool = True
     rates: Mapping[NodeId, tuple[float, float]] = field(default_factory=dict)
-    """Bytes per second (received from, sent to) each node; under my own id the sums."""
+    """The bytes per second received from and sent to each peer. This node's own id maps to the totals."""
     default_copies: int = 2
     plan_changes: tuple[PlanChange, ...] = ()
     checking: Activity | None = None
-    """How far this node is with that after its start."""
+    """The progress of the check of local blocks that follows this node's start."""
     names_from: Sequence[str] = ()
-    """While this node knows no names at all: the machines that have some."""
+    """The machines that have a namespace, as long as this node's is still empty."""
     is_settling: bool = False
-    """This node has just started: others may answer any moment."""
+    """True just after this node's start, when peers may answer at any moment."""
     alarm: str = ""
-    """What makes this whole node unfit to tell the truth or to take changes; sentences."""
+    """Sentences that say why this node cannot judge the pool or accept changes, or ""."""
     disagreeing_seconds: float = 0.0
-    """For how long some live node has had another plan."""
+    """The time for which some live node has had a different plan."""
 
 
 @dataclass(frozen=True, slots=True)
 class _OfflineImpact:
-    """What planned machines that are off mean for the files."""
+    """The offline nodes of the plan, and the files that they affect."""
 
     nodes: tuple[NodeInfo, ...] = ()
     thinned: Set[str] = frozenset()
-    """Files and folders with fewer copies until these are back."""
+    """The top-level files and folders that have fewer replicas while those nodes are offline."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Unreadable:
+    """The top-level entries that contain unreadable files, and the number of such files."""
+
     entries: Set[str]
     file_count: int
 
 
 @dataclass(frozen=True, slots=True)
 class _Shortfall:
-    """What the nodes report to lack, and how certain that is."""
+    """The top-level entries that lack replicas, and the evidence about the cause."""
 
     missing: Set[str]
     nowhere: Set[str]
-    """Of these, some blocks are on no node that can be reached."""
+    """The entries with blocks that no reachable node has."""
     is_unsure: bool
-    """Not everybody has said what it has."""
+    """True if some node has not reported yet, or if replicas cannot be counted."""
     is_lossy: bool
-    """Machines have gone since all was well, and not all of their copies are known to be elsewhere."""
+    """True if nodes have died or been forgotten since the pool was last whole."""
     is_after_restart: bool
-    """A node that lacks blocks has restarted since all was well."""
+    """True if a node that lacks blocks has restarted since the pool was last whole."""
 
 
 class HealthAssessor:
-    """Makes a ClusterStatus. Remembers which files have had all their copies: what lacks some now has lost them."""
+    """Builds the `ClusterStatus`. It remembers when the pool was last whole, to tell lost replicas from those not made
+    yet.
+    """
 
     def __init__(self, table: BlockTable, files: ContentSet) -> None:
         self._table = table
         self._files = files
         self._whole_turn = 0
-        """Everything that has not changed since had all its copies."""
+        """The `ContentSet.turn` at which the pool was last whole. Entries unchanged since then once had all their
+        replicas.
+        """
         self._whole_digest = b""
-        """Of the plan at that time."""
+        """The digest of the plan when the pool was last whole."""
         self._whole_holders: Sequence[NodeId] = ()
-        """The nodes that the plan had then."""
+        """The nodes of the plan when the pool was last whole."""
         self._whole_machine_count = 0
-        """On how many machines they were."""
+        """The number of machines on which `_whole_holders` ran."""
         self._whole_starts: Mapping[NodeId, int] = {}
-        """When they had started. One that has restarted since may have come back without its copies."""
+        """The start times of `_whole_holders`. A node that has restarted since may have come back without its
+        replicas.
+        """
         self._away: tuple[object, _OfflineImpact] = (None, _OfflineImpact())
         self._damaged: tuple[Damaged, _Unreadable] | None = None
         self._lacks_room_since: float | None = None
 
     def make(self, facts: HealthInputs) -> ClusterStatus:
+        """Build the status, and remember the present state if the pool is whole."""
         planned = [node.info for node in facts.nodes if node.info.id in facts.holders and node.liveness in LIVE]
-        if facts.machines.count(self._whole_holders) < self._whole_machine_count:  # what was whole counted disks
+        if facts.machines.count(self._whole_holders) < self._whole_machine_count:  # disks were counted as machines
             self._whole_holders, self._whole_machine_count = (), 0
         if facts.copies.is_whole and facts.digest and self._table.is_planned and not facts.unlisted:
             self._whole_turn = self._files.turn
@@ -236,6 +250,7 @@ class HealthAssessor:
         )
 
     def _health(self, facts: HealthInputs, away: _OfflineImpact, entry: Entry, lacking: _Shortfall) -> Health:
+        """Judge one top-level entry."""
         name, copies, wanted = entry.name, facts.copies, max((entry.copies, *entry.other_copies))
         was_whole = self._files.changed_at(name) <= self._whole_turn and wanted <= self._whole_machine_count
         if name in lacking.nowhere:
@@ -264,7 +279,7 @@ class HealthAssessor:
         return Health.TOO_FEW_MACHINES if wanted > facts.machines.count(facts.holders) else Health.HEALTHY
 
     def _has_lost_nodes(self, facts: HealthInputs) -> bool:
-        """Whether nodes that had copies when all was well are dead now, or were forgotten."""
+        """Tell whether a node of the last whole plan has since died or been forgotten."""
         if facts.copies.is_whole:
             return False
         staying = {node.info.id for node in facts.nodes if node.liveness is not Liveness.DEAD or node.info.draining}
@@ -273,7 +288,9 @@ class HealthAssessor:
     # --- machines that are off --------------------------------------------------------------------------------------
 
     def _look_at_absent(self, facts: HealthInputs) -> _OfflineImpact:
-        """Worked out again when another machine is off, or another plan in force."""
+        """Return the impact of offline nodes. It is cached until those nodes, the plan or the number of blocks
+        change.
+        """
         infos = {node.info.id: node for node in facts.nodes}
         off = tuple(infos[node].info for node in facts.holders if node in infos and infos[node].liveness not in LIVE)
         stamp = (tuple(info.id for info in off), facts.digest, len(self._table))
@@ -290,7 +307,7 @@ class HealthAssessor:
         return _OfflineImpact(off, self._files.entries_at(thinned))
 
     def _unreadable(self, facts: HealthInputs) -> _Unreadable:
-        """Until the survey has ended, the few files that reports name count too."""
+        """Return the unreadable entries. Until the block census is exact, the few files that reports name count too."""
         if self._damaged is None or self._damaged[0] is not facts.damaged:
             self._damaged = (facts.damaged, self._count(facts.damaged.numbers))
         known = self._damaged[1]
@@ -312,6 +329,7 @@ class HealthAssessor:
         entries: Sequence[EntryStatus],
         seconds_left: float | None,
     ) -> HeadlineInputs:
+        """Gather the inputs of the headline."""
         staying = [node for node in facts.nodes if node.liveness in LIVE and node.info.id in facts.holders]
         gone = [node.info for node in facts.nodes if node.liveness is Liveness.DEAD]
         repairs = [node.repair_in_seconds or 0.0 for node in facts.nodes if node.info in away.nodes]
@@ -396,13 +414,14 @@ def shown_addresses(infos: Sequence[NodeInfo]) -> dict[NodeId, str]:
 
 
 def _awaited(facts: HealthInputs) -> list[str]:
-    """Planned machines that are there, and have not said yet what they lack."""
+    """Name the live nodes of the plan that have not reported on any plan yet."""
     infos = {node.info.id: node for node in facts.nodes}
     silent = [infos[node] for node in facts.copies.disagreeing if node in infos]
     return [node.info.name for node in silent if node.liveness in LIVE and not node.info.report.digest]
 
 
 def _overall(entries: Sequence[EntryStatus], facts: HealthInputs) -> Health:
+    """Return the worst health of any entry. A healthy pool counts as full when every live node is over 95 % full."""
     worst = max((entry.health for entry in entries), key=list(Health).index, default=Health.HEALTHY)
     if worst is not Health.HEALTHY:
         return worst
@@ -422,7 +441,7 @@ def _storable(facts: HealthInputs, nodes: Sequence[NodeStatus]) -> int:
 
 
 def _seconds_left(missing_bytes: int, nodes: Sequence[NodeStatus], bytes_per_second: float) -> float | None:
-    """Until the copies are made, by this node's traffic; None before copying has begun, when nothing can be told of it."""
+    """Estimate from this node's traffic how long copying will take. Return None unless copying is under way."""
     is_copying = any(node.liveness is Liveness.ALIVE and node.activity == "downloading" for node in nodes)
     if not missing_bytes or not is_copying or bytes_per_second < _COPYING_BYTES_PER_SECOND:
         return None

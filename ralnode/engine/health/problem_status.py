@@ -1,4 +1,6 @@
-"""What the problems that nodes report do to the pool's health and headline. Pure."""
+"""`with_problems` folds the problems that nodes report, such as a failing disk, into the pool's health and headline.
+`StatusBuilder` applies it to the status that `HealthAssessor` has made from replica counts.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,9 @@ _HEADLINES_MAX: Final = 2
 
 
 def with_problems(status: ClusterStatus) -> ClusterStatus:
-    """Let the nodes' problems change health and headline. An offline node's last report stands."""
+    """Return the status with its health and headline adjusted for the nodes' problems. An offline node's last report
+    still counts.
+    """
     found = [(node, problem) for node in status.nodes for problem in node.problems]
     if not found:
         return status

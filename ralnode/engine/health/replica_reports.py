@@ -1,7 +1,8 @@
-"""Whether every block has its copies, from what the nodes report of themselves. Nobody tells others which blocks it has. Pure.
+"""`ReplicaReports` builds the report that this node publishes in its record, and works out from all nodes' reports
+whether every block has its replicas. Reports hold counts and checksums, never lists of blocks.
 
-All is well exactly when every planned node has made the same plan and misses nothing of it, and the sums of the nodes come to
-that of all blocks: then each copy of each block is on the node that the plan names, whatever the planner.
+The pool is whole exactly when every planned node has computed the same plan and lacks nothing of its share, and the
+nodes' checksums add up to those of all blocks (engine/placement/plan_totals.py). That holds for any planner.
 """
 
 from __future__ import annotations
@@ -20,34 +21,38 @@ from ralnode.engine.blockmap.root_numbers import NO_NUMBERS, Numbers
 from ralnode.engine.placement.plan_totals import add_sums
 
 FULL: Final = "full"
+"""The activity of a node that has no room for its share. Its missing blocks count as unplaced, and its plan may lag
+behind.
+"""
 DISK_FULL: Final = "disk full"
-"""What a node says of itself that has no room for what the plan gives it, the latter when other data fill its disk. What it lacks
-then has no place, and it may be unable to plan for new files."""
+"""The activity that replaces `FULL` when other data has filled the disk."""
 FILES_MAX: Final = 20
-"""Named in one report: 36 bytes each."""
+"""The most files that one report names. Each takes 36 bytes."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaSummary:
-    """What the reports come to, as this node reckons it."""
+    """The state of the pool's replicas, as this node derives it from the reports."""
 
     disagreeing: tuple[NodeId, ...] = ()
-    """Planned nodes whose plan is another one, or not made yet."""
+    """The planned nodes that have a different plan, or none yet."""
     missing_bytes: int = 0
-    """Still to be copied."""
+    """The bytes still to be copied."""
     unplaced_bytes: int = 0
-    """Copies that found no room in the plan."""
+    """The bytes of replicas for which the plan or a full node has no room."""
     missing_files: frozenset[Root] = frozenset()
     nowhere_files: frozenset[Root] = frozenset()
-    """Of these some blocks are on no node that can be reached."""
+    """The contents with blocks that no reachable node has."""
     are_all_named: bool = True
-    """Whether `missing_files` are all that lack blocks."""
+    """True if `missing_files` is complete, because no report reached `FILES_MAX`."""
     is_nowhere: bool = False
-    """Whether there are such blocks, named or not."""
+    """True if some block is on no reachable node, whether or not a report names its file."""
     is_counted: bool = True
-    """False when a node of release 0.1.0 runs a planner without ranks: then nobody knows whether all copies are planned."""
+    """False when a node of release 0.1.0 runs a planner without ranks. Nobody then knows whether all replicas are
+    planned.
+    """
     is_crowded: bool = False
-    """See `Totals.is_crowded`."""
+    """True if some block lacks a replica because the planner gives it to several nodes of one machine."""
 
     @property
     def is_whole(self) -> bool:
@@ -61,15 +66,19 @@ def _none(numbers: Numbers) -> Flags:
 
 
 class ReplicaReports:
-    """Makes this node's report, and reads everybody's."""
+    """Builds this node's report, and sums up the reports of all nodes."""
 
     def __init__(self, table: BlockTable, are_trash: Callable[[Numbers], Flags] = _none) -> None:
         self._are_trash = are_trash
         self._table = table
 
     def mine(self, digest: bytes, nowhere: Keys = NO_KEYS, unreadable: Numbers = NO_NUMBERS) -> Report:
-        """`digest`: of the plan in force; `nowhere`: keys of missing blocks that nobody reachable has; `unreadable`: files of which
-        nobody reachable has the interior nodes. Trash that nobody has is left out: no file waits for it."""
+        """Build this node's report on the plan with this `digest`.
+
+        `nowhere` are the keys of missing blocks that no reachable node has. `unreadable` are the numbers of contents
+        whose interior nodes no reachable node has. Lost blocks that only the trash needs are left out, since no file
+        waits for them.
+        """
         table, figures = self._table, self._table.figures()
         files = unreadable[~self._are_trash(unreadable)][:FILES_MAX].tolist() if len(unreadable) else []
         nowhere_count, trash_bytes, trash = len(files), 0, [NO_KEYS]
@@ -96,7 +105,7 @@ class ReplicaReports:
         )
 
     def read(self, planned: Iterable[NodeId], infos: Mapping[NodeId, NodeInfo], digest: bytes) -> ReplicaSummary:
-        """`planned`: the nodes of the plan in force here, and `digest` what it was made from."""
+        """Sum up the reports of the `planned` nodes. `digest` identifies this node's active plan."""
         planned = list(planned)
         reports = {node: infos[node].report for node in planned if node in infos}
         disagreeing = tuple(

@@ -45,6 +45,8 @@ _LOST: Final = "The list of files was lost on this machine. It comes back from a
 
 
 class StatusBuilder:
+    """Reads the engine's parts to build a `ClusterStatus` on request."""
+
     def __init__(
         self,
         options: EngineOptions,
@@ -141,6 +143,7 @@ class StatusBuilder:
         return status
 
     def _on_one_kernel(self) -> Sequence[NodeInfo]:
+        """Return the live nodes that share a computer but count as separate machines."""
         return same_kernel(info for info in self._roster.nodes() if self._membership.liveness(info.id) in LIVE)
 
     def _alarm(self, now: Instant) -> str:

@@ -1,4 +1,7 @@
-"""Which files cannot be read now, and which offline nodes would bring each of them back. Pure."""
+"""`Damaged` maps each content that cannot be read now to the offline nodes that would bring it back. `LossDetector`
+builds it from the result of the block census and from `LastShares`, which remembers what nodes held when they went
+offline.
+"""
 
 from __future__ import annotations
 
@@ -15,19 +18,21 @@ from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct, within
 from ralnode.engine.blockmap.root_numbers import NO_NUMBERS, Numbers
 
 TRACED_BLOCKS_MAX: Final = 1_000_000
-"""In a larger pool it is not worked out what an offline node has: that would hold up the event loop, and take 8 bytes a block."""
+"""The most blocks of a pool in which an offline node's share is worked out. More would hold up the event loop, and take
+8 bytes for each block.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """What unreadable files wait for."""
+    """The machines that must come back for unreadable files to be readable again."""
 
     machines: tuple[str, ...] = ()
-    """Names of offline nodes; none if no known node has the missing blocks."""
+    """The names of offline nodes. Empty if no known node has the missing blocks."""
     needs_all: bool = False
-    """Else any one of them is enough."""
+    """True if all of the machines are needed, False if any one is enough."""
     is_certain: bool = True
-    """Else it is not known what they have."""
+    """False if the machines are a guess, because it is not known which blocks they have."""
 
 
 class Damaged(Mapping[Root, Damage]):
@@ -40,12 +45,13 @@ class Damaged(Mapping[Root, Damage]):
         unlisted: Numbers = NO_NUMBERS,
         offline: Sequence[tuple[NodeInfo, Keys | None]] = (),
     ) -> None:
-        """`lost`: blocks that no peer has. `unlisted`: contents whose interior nodes none has. `offline`: nodes, each with
-        the blocks that it is known to have."""
+        """Find the affected contents. `lost` are the blocks that no peer has, and `unlisted` the contents whose
+        interior nodes no peer has. `offline` pairs each offline node with its share, if that is known.
+        """
         self._table, self._lost, self._has_unlisted, self._offline = table, lost, bool(len(unlisted)), offline
         self._knows_shares = any(share is not None for _, share in offline)
         self.numbers = distinct(unlisted)
-        """Of the contents, ascending; they hold until the files change."""
+        """The numbers of the unreadable contents, ascending. They are valid until the files change."""
         if len(lost):
             self._lost = lost if not (are_here := table.held_of(lost) != ABSENT).any() else lost[~are_here]
             files = table.files_with(table.lookup_in_parts(self._lost))
@@ -62,14 +68,14 @@ class Damaged(Mapping[Root, Damage]):
         return bool(self.numbers.searchsorted(number, "right") > self.numbers.searchsorted(number))
 
     def __getitem__(self, root: Root) -> Damage:
-        """Also for a content that has gone since."""
+        """Return the machines that a content waits for. An unknown root gets a guess, not a `KeyError`."""
         if root not in self._table or not self._knows_shares:
             return self._guess()
         leaves = self._table.leaves_of(root)
         return self._remedy(leaves[within(leaves, self._lost)])
 
     def overall(self) -> Damage:
-        """Return what brings back all of them."""
+        """Return the machines that would bring back all unreadable contents."""
         if self._has_unlisted or not self._knows_shares:
             return self._guess()
         return self._remedy(self._lost[self._table.has(self._lost)])
@@ -88,7 +94,9 @@ class Damaged(Mapping[Root, Damage]):
 
 
 class LastShares:
-    """What nodes had when they went offline. The plan forgets that when it gives their share to others."""
+    """The shares that nodes had when they went offline. The plan forgets a share when it gives the blocks to other
+    nodes.
+    """
 
     def __init__(self, table: BlockTable) -> None:
         self._table = table

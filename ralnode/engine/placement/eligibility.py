@@ -1,9 +1,9 @@
-"""Which nodes the planner reckons with: membership in minutes, beside gossip's liveness in seconds.
+"""`Eligibility` decides which nodes take part in a plan. `PlanScheduler` asks it before each plan.
 
-A node leaves the placement view by draining or leaving, or some time after it died: `grace_seconds` while every block
-has two copies left, `grace_last_copy_seconds` when one may have only one. An announced absence moves nothing. A
-reboot shorter than the grace therefore moves no byte. A node that replaces another is planned with the other's id, and so
-takes over its very share. Pure.
+Gossip reports a death within seconds, but a dead node keeps its share for a grace period, so that a reboot moves no
+data. The period is `grace_seconds`, or `grace_last_copy_seconds` when some block may have only one replica left. An
+announced absence extends it. A node that drains or leaves is dropped at once. A node that replaces another is planned
+under the other's id, and so takes over exactly its share.
 """
 
 from __future__ import annotations
@@ -16,17 +16,21 @@ from ralnode.api import Instant, Liveness, NodeId, NodeInfo, PlanNode
 from ralnode.engine.cluster.hosts import with_hosts
 
 _START_SECONDS: Final = 30.0
+"""The part of the shorter grace period that is always granted again after this node restarts."""
 
 
 @dataclass(slots=True)
 class _Absence:
     since: float
+    """The monotonic time, in seconds, from which the grace period counts."""
     is_over: bool = False
-    """The node has left the plan, and stays out until it is back: once its copies are made elsewhere the grace is long again."""
+    """True once the node has been dropped from plans. It stays out until it returns, even though the longer grace
+    period applies again when its replicas have been made elsewhere.
+    """
 
 
 class Eligibility:
-    """Knows since when each node is dead and decides who is in."""
+    """Tracks how long each node has been absent, and selects the nodes to plan with."""
 
     def __init__(self, me: NodeId, grace_seconds: float, grace_last_copy_seconds: float) -> None:
         self.me = me
@@ -35,15 +39,17 @@ class Eligibility:
         self._absent: dict[NodeId, _Absence] = {}
 
     def observe(self, node: NodeId, liveness: Liveness, now: Instant) -> None:
-        """Suspicion is not absence; a node not heard of since our own start counts as absent from then on."""
+        """Record a node's liveness. A suspect node is not absent; a node not heard from since this node started is."""
         if liveness in (Liveness.ALIVE, Liveness.SUSPECT):
             self._absent.pop(node, None)
         elif node != self.me:
             self._absent.setdefault(node, _Absence(now.seconds))
 
     def waited(self, now: Instant) -> Mapping[NodeId, int]:
-        """For how many seconds each has been absent, in steps of ten up to the grace, which says that it is out; `resume` takes it
-        after a restart."""
+        """Return how long each node has been absent, for `resume` to take after a restart.
+
+        The seconds are rounded down to tens. The full grace period means that the node has been dropped.
+        """
         waited = {}
         for node, absence in self._absent.items():
             seconds = min(self.grace_seconds - 10, now.seconds - absence.since)
@@ -51,7 +57,9 @@ class Eligibility:
         return waited
 
     def resume(self, waited: Mapping[NodeId, int], now: Instant) -> None:
-        """A restart does not make the others wait anew. Some time is left in any case: all machines may be starting."""
+        """Restore the absences that `waited` returned, so that a restart does not begin the grace periods anew. Nodes
+        that were not dropped yet keep some time, because all machines may be starting together.
+        """
         most_seconds = max(0.0, self.grace_last_copy_seconds - _START_SECONDS)
         for node, absence in self._absent.items():
             seconds = waited.get(node, 0)
@@ -59,7 +67,9 @@ class Eligibility:
             absence.since = now.seconds - min(seconds, most_seconds)
 
     def repair_at(self, info: NodeInfo, now: Instant, *, is_urgent: bool) -> float | None:
-        """Monotonic seconds at which a dead node's share moves on; None while it is alive, and when it was drained."""
+        """Return the monotonic time at which an absent node's share moves to others, or None if it is present or
+        draining.
+        """
         absence = self._absent.get(info.id)
         if absence is None or info.draining:
             return None
@@ -75,8 +85,11 @@ class Eligibility:
     def nodes(
         self, infos: Iterable[NodeInfo], has_left: Callable[[NodeId], bool], now: Instant, *, is_urgent: bool
     ) -> tuple[tuple[PlanNode, ...], tuple[NodeId, ...], float]:
-        """(the planner's nodes, sorted by id; who each of them is; the monotonic time at which the next will drop out, inf: none).
-        `is_urgent`: a last copy may be all that is left of a block."""
+        """Return the planner's nodes sorted by id, the real id of each, and the monotonic time at which the next node
+        drops out (infinite if none will).
+
+        `is_urgent` means that some block may have only one replica left, so the shorter grace period applies.
+        """
         chosen: dict[NodeId, tuple[PlanNode, NodeInfo]] = {}
         next_change = float("inf")
         for info in infos:

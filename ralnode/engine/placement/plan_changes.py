@@ -1,4 +1,6 @@
-"""What each new plan moves on this node, and what made it necessary: for people to read. Pure."""
+"""`PlanChanges` keeps a short history of plans for the status: why each plan was needed, and what it moves on this
+node. The reasons come from comparing the nodes and top-level files of two consecutive plans.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ _T = TypeVar("_T")
 
 
 class Moves(NamedTuple):
-    """The blocks that a plan newly gives this node, and those that it no longer does."""
+    """The blocks that a plan adds to this node's share, and the blocks that it takes away."""
 
     gained_count: int
     gained_bytes: int
@@ -24,7 +26,7 @@ class Moves(NamedTuple):
 
 
 class PlanChanges:
-    """Keeps the last ones."""
+    """The history of the last `KEPT_MAX` changes of plan."""
 
     def __init__(
         self, planner: str, node_name: Callable[[NodeId], str], liveness: Callable[[NodeId], Liveness]
@@ -35,10 +37,10 @@ class PlanChanges:
         self._before: tuple[ActivePlan, Mapping[str, Entry], Figures] | None = None
         self._kept: deque[PlanChange] = deque(maxlen=KEPT_MAX)
         self.moves: deque[Moves] = deque(maxlen=KEPT_MAX)
-        """One for each of `all`."""
+        """The moves of each change, in the same order as `all`."""
 
     def all(self) -> tuple[PlanChange, ...]:
-        """The newest last."""
+        """Return the changes, oldest first."""
         return tuple(self._kept)
 
     def taken_over(
@@ -49,7 +51,11 @@ class PlanChanges:
         now: Instant,
         gained: tuple[int, int] = (0, 0),
     ) -> None:
-        """`files`: what is at the top of the pool now; `figures`: with the new plan; `gained`: (blocks, bytes)."""
+        """Record that a plan has come into force, unless its digest equals that of the previous plan.
+
+        `files` are the pool's top-level entries, `figures` are this node's totals under the new plan, and `gained` is
+        the number of blocks and of bytes added to its share.
+        """
         before = self._before
         self._before = (made, files, figures)
         if before is not None and before[0].digest == made.digest:
@@ -81,7 +87,8 @@ class PlanChanges:
         old = dict(zip(before.holders, before.view.nodes, strict=True))
         new = dict(zip(after.holders, after.view.nodes, strict=True))
         for node in _only_in(new, old):
-            # One that is off may count again: its absence matters less once a last copy has been made a second time.
+            # An offline node can re-enter the plan: the longer grace period applies once last replicas have been
+            # copied.
             is_off = self._liveness(node) is Liveness.DEAD
             yield f"{self._node_name(node)} {'is offline, but expected back' if is_off else 'has come'}"
         for node in _only_in(old, new):

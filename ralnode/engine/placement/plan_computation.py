@@ -1,7 +1,9 @@
-"""Calls a planner for a snapshot of the block table. Pure, but slow: for the planner's thread.
+"""`place` runs a planner on a snapshot of the block table. It does no IO but is slow, so the shell calls it in the
+planner's thread when the engine emits `ComputePlan`.
 
-A large pool is placed by a *rule* (`ScalingPlanner`) where that does as well as a plan for all blocks: then only the blocks
-that have come since the last plan are placed. Whether it does depends on the nodes and the files alone, so all nodes choose alike.
+A `ScalingPlanner` can supply a *rule*, which places each block independently of the others. While the rule stays the
+same, only blocks added since the last plan need placing. A rule is used only if it does as well as a plan for all
+blocks. That depends on the nodes and files alone, so every node makes the same choice.
 """
 
 from __future__ import annotations
@@ -22,44 +24,49 @@ from ralnode.engine.placement.replica_ranks import ranked
 from ralnode.engine.placement.space_offer import lacking_bytes
 
 _DEMAND_BITS: Final = 8
-"""A rule is made for sizes that are rounded up to about 1/256 of the pool."""
+"""The precision of the sizes for which a rule is made: they are rounded up to about 1/256 of the pool's content."""
 _RULE_NODES_MAX: Final = 127
+"""The most nodes for which a rule is used, since its owners are stored as signed bytes."""
 
 Call = Callable[[Planner, View], Plan]
-"""Runs a planner, and raises if its answer is no plan."""
+"""A function that runs a planner, and raises if the result is not a valid plan."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """Equal rules for equal nodes place every block alike."""
+    """A planner that places each block independently. Equal rules for equal nodes place every block alike."""
 
     planner: Planner
     width: int
-    """Columns of owners."""
+    """The number of owner columns, which is the most replicas that any block gets."""
     demand: Demand = field(compare=False)
 
 
 class Task(NamedTuple):
-    """What to plan for, beside the nodes."""
+    """The inputs of a plan other than the nodes."""
 
     snapshot: Snapshot
     may_use_rule: bool = False
     rule: Rule | None = None
-    """Of the plan in force, if that was made for the same nodes."""
+    """The rule of the active plan, if that plan was made for the same nodes."""
 
 
 class Outcome(NamedTuple):
+    """A computed plan, divided into the shards of the block table."""
+
     placed: Sequence[Placed]
     totals: Totals
     given: Sequence[int]
-    """The places of the nodes that get blocks."""
+    """The positions in the view of the nodes that get blocks."""
     rule: Rule | None = None
     is_whole: bool = True
-    """Else it adds to the plan in force."""
+    """True if the outcome replaces the active plan, False if it only adds new blocks to it."""
 
 
 def place(planner: Planner, view: View, task: Task, call: Call) -> Outcome:
-    """Plan for the task's snapshot. `view.blocks` is filled here unless it has them all. Raises what the planner raises."""
+    """Compute a plan for the task's snapshot, by rule if possible. `view.blocks` is filled from the snapshot if it is
+    incomplete. The planner's exceptions pass through.
+    """
     if task.may_use_rule and (rule := _rule_for(planner, view, task)) is not None:
         outcome = _by_rule(rule, view, task, call)
         if _does_as_well(outcome.totals, view, task.snapshot.demand):
@@ -72,7 +79,7 @@ def place(planner: Planner, view: View, task: Task, call: Call) -> Outcome:
 
 
 def outcome_of(snapshot: Snapshot, view: View, plan: Plan, totals: Totals) -> Outcome:
-    """Return what a plan for all blocks of a snapshot comes to."""
+    """Build the outcome of a plan that covers all blocks of a snapshot."""
     placed, are_given = snapshot.divide(view.blocks, plan), np.full(len(view.nodes) + 1, plan.owners is None)
     for each in placed:
         for owners in each.owners:
@@ -91,7 +98,8 @@ def _rule_for(planner: Planner, view: View, task: Task) -> Rule | None:
     demand = rounded(task.snapshot.demand)
     if task.rule is not None and task.rule.demand == demand:
         return task.rule
-    # By its class: a wrapper that passes attributes on to another planner does not plan as that one's rule does.
+    # Test the class, not the instance: a wrapper that forwards attributes to another planner does not follow that
+    # planner's rule.
     if not issubclass(type(planner), ScalingPlanner) or not 0 < len(view.nodes) <= _RULE_NODES_MAX:
         return None
     found = cast("ScalingPlanner", planner).rule_for(view.nodes, demand)

@@ -1,4 +1,8 @@
-"""When to plan, for which view, and the plan in force. The planner itself runs in the shell (`ComputePlan`). Pure."""
+"""`PlanScheduler` decides when to compute a plan and from which inputs, and holds the active plan.
+
+It does not run the planner. `begin` returns a `ComputePlan` effect, the shell runs the planner in a thread
+(plan_computation.py), and the result comes back through `computed`.
+"""
 
 from __future__ import annotations
 
@@ -18,46 +22,53 @@ from ralnode.engine.placement.plan_computation import Rule, Task
 from ralnode.engine.placement.stalled_nodes import StallDetector
 
 SMALL_POOL_BLOCKS_MAX: Final = 50_000
-"""Planning all of so many blocks takes about as long as adding one file."""
+"""The most blocks of a small pool. Planning this many takes about as long as adding one file."""
 _NEVER: Final = float("inf")
 _REST_FACTOR: Final = 10
+"""After a full plan of a large pool, new files wait this many times as long as that plan took."""
 _REST_SECONDS_MAX: Final = 60.0
-"""Where all blocks of a large pool are planned for, new files wait so many times as long as that took, up to this."""
+"""The upper limit of the wait that `_REST_FACTOR` gives."""
 _RETRY_SECONDS: Final = 60.0
-"""After the planner failed."""
+"""The delay before the next attempt after the planner has failed."""
 _ABSENCE_CHECK_SECONDS: Final = 5.0
-"""While somebody is away the risk is weighed again this often."""
+"""The interval at which eligibility is checked again while a node is absent or stalled."""
 _NOT_PLANNED: Final = bytes(32)
-"""Who a node is in its own view when it gets no share: its id may stand for the node that replaces it."""
+"""The id that this node has in its own view when it gets no share. Its real id may stand for a node that
+replaces it.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class PlanOptions:
     debounce_seconds: float = 1.0
     urgent_seconds: float = 0.1
-    """Instead, for a file that has come or gone, when none was planned for in the last `debounce_seconds`."""
+    """The shorter delay after a file is added or removed, if no plan for files began in the last `debounce_seconds`."""
     needs_files: bool = False
-    """Whether the planner reads `View.files`, which takes time to fill."""
+    """True if the planner reads `View.files`, which takes time to fill."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ActivePlan:
-    """A plan as this node has taken it over, or is making it."""
+    """The inputs and identity of a plan that is in force or being computed. Its assignments are kept in the block
+    table.
+    """
 
     view: View
-    """Its `blocks` are empty in a large pool."""
+    """The planner's input. In a large pool its `blocks` are empty."""
     holders: tuple[NodeId, ...]
-    """Who the nodes of the view are: one that replaces another is planned with the other's id."""
+    """The real id of each node of the view. A node that replaces another appears in the view under the other's id."""
     digest: bytes
-    """Equal on all nodes that plan for the same nodes and files with the same planner."""
+    """A hash of the inputs. It is equal on all nodes that plan for the same nodes and files with the same planner."""
     demand: Demand = field(default_factory=Demand)
     version: int = 0
-    """Of the block table."""
+    """The version of the block table that was planned for."""
     rule: Rule | None = None
 
 
 class PlanScheduler:
-    """Plans again when the view has changed, once things are quiet for `debounce_seconds`."""
+    """Requests a new plan at most `debounce_seconds` after its inputs change, so that a burst of changes costs one
+    plan.
+    """
 
     def __init__(
         self,
@@ -70,7 +81,7 @@ class PlanScheduler:
         files: ContentSet,
     ) -> None:
         self.made: ActivePlan | None = None
-        """In force."""
+        """The plan in force, or None before the first plan."""
         self.epoch = 0
         self.is_busy = False
         self._options = options
@@ -82,10 +93,12 @@ class PlanScheduler:
         self._files = files
         self._making: ActivePlan | None = None
         self._given: frozenset[NodeId] = frozenset()
-        """To whom the plan in force gives blocks."""
+        """The nodes to which the active plan gives blocks."""
         self._due_at = _NEVER
         self._is_for_files = False
-        """The next plan is (also) for a file that has come or gone; the last such one was begun at `_files_at`."""
+        """True if a file was added or removed since the last plan began. The last plan for files began at
+        `_files_at`.
+        """
         self._files_at = -_NEVER
         self._placement_changes_at = _NEVER
         self._put_off_until = self._rested_at = -_NEVER
@@ -101,7 +114,7 @@ class PlanScheduler:
 
     @property
     def holders(self) -> Sequence[NodeId]:
-        """The nodes that the plan in force reckons with, in the order in which owners refer to them."""
+        """Return the nodes of the active plan, in the order by which its owner columns refer to them."""
         return self.made.holders if self.made else ()
 
     @property
@@ -109,17 +122,19 @@ class PlanScheduler:
         return len(self._table) > SMALL_POOL_BLOCKS_MAX
 
     def put_off(self, now: Instant) -> None:
-        """The table is not fit to be planned for at this moment."""
+        """Postpone planning briefly, because the block table is not ready for it."""
         self._put_off_until = now.seconds + self._options.urgent_seconds
 
     def again(self, now: Instant) -> None:
-        """Something that plans depend on may have changed."""
+        """Schedule a plan, because one of its inputs may have changed."""
         self._due_at = min(self._due_at, now.seconds + self._options.debounce_seconds)
 
     def soon(self, now: Instant) -> None:
-        """A user waits for a file: also right after a plan that was made for another reason, such as nodes that have
-        met. Many files are planned for no more often than other changes. Not before the first plan: a node that has
-        just begun knows nobody yet."""
+        """Schedule a plan with the shorter delay, because a user is waiting for a file.
+
+        Plans for files stay `debounce_seconds` apart unless `hurry` was called; a plan made for another reason does not
+        delay them. The first plan is never brought forward, since a node that has just started knows no peers yet.
+        """
         self.again(now)
         self._is_for_files = True
         if self.made is not None:
@@ -135,13 +150,13 @@ class PlanScheduler:
             self.soon(now)
 
     def is_urgent(self) -> bool:
-        """Whether a block may have one copy left while those are away that are."""
+        """Tell whether so many planned nodes are absent that a replicated block may have only one replica left."""
         several = [copies for copies, _ in self._table.demand.size_bytes if copies > 1]
         away_count = sum(self._eligibility.is_absent(node) for node in self.holders)
         return bool(several) and min(several) - away_count <= 1
 
     def nodes(self, infos: Mapping[NodeId, NodeInfo], now: Instant) -> tuple[tuple[PlanNode, ...], tuple[NodeId, ...]]:
-        """The nodes to plan with now, and for each the id of the real node: one that replaces another is planned with its id."""
+        """Return the nodes to plan with and the real id of each, and note when that selection must be checked again."""
         given = self._given if len(self._table) else ()
         idle, look_again_at = self._stalls.among(infos.values(), given, now)
         nodes, holders, changes_at = self._eligibility.nodes(
@@ -189,7 +204,7 @@ class PlanScheduler:
         return [ComputePlan(self.epoch, view, Task(snapshot, may_use_rule, made.rule if made else None))]
 
     def computed(self, event: PlanComputed, now: Instant) -> bool:
-        """Takes the plan over; False when it failed, and then the last one stays in force."""
+        """Put a computed plan into force. Return False if the planner failed; the previous plan then stays in force."""
         if event.epoch != self.epoch:
             return True
         making, outcome, self._making, self.is_busy = self._making, event.outcome, None, False

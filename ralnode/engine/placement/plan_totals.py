@@ -1,4 +1,9 @@
-"""Sums over a plan, by which nodes find that every copy has a place without telling each other their blocks. Pure."""
+"""Checksums over a plan, by which nodes verify that every replica has a place without exchanging lists of blocks.
+
+For each rank (first replica, second replica, ...) a node sums the hashed short keys of its share, and reports the sums
+in its node record. If the sums of all nodes add up to the sums over all blocks, every replica is planned.
+engine/health/replica_reports.py makes that comparison.
+"""
 
 from __future__ import annotations
 
@@ -14,29 +19,29 @@ from ralnode.engine.blockmap.block_rows import UNRANKED
 
 _MIX: Final = np.uint64(0x9E3779B97F4A7C15)
 _SUM_MASK: Final = (1 << 63) - 1
-"""Sums are told in records, whose numbers have 63 bits."""
+"""The mask that keeps a sum within the 63 bits that a number in a node record may have."""
 
 
 class Totals(NamedTuple):
-    """Of a plan as it was made, or of a part of it; see `Report.sums`."""
+    """The checksums and sizes of a plan, or of one shard of it."""
 
     sums: tuple[int, ...]
-    """What it gives this node."""
+    """The checksum of this node's share for each rank, as published in `Report.sums`."""
     whole_sums: tuple[int, ...]
-    """What the sums of all nodes come to when every block has all its copies, or one on every node."""
+    """The total that all nodes' sums reach when every block has all its replicas, or one on every machine."""
     whole_bytes: int
-    """What all those copies take."""
+    """The size of all the replicas that `whole_sums` counts."""
     is_crowded: bool = False
-    """Some blocks lack a copy because the planner gives them to several nodes of one machine."""
+    """True if some block lacks a replica because the planner gives it to several nodes of one machine."""
     loads: tuple[int, ...] = ()
-    """Bytes that it gives each node; only of a plan by a rule."""
+    """The bytes given to each node. Only a plan made by a rule fills this in."""
 
 
 NO_TOTALS: Final = Totals((), (), 0)
 
 
 def totals_of(blocks: Blocks, machine_count: int, plan: Plan) -> Totals:
-    """For whoever runs a planner, in the same thread: with millions of blocks this takes a while."""
+    """Compute a plan's totals. This is slow with millions of blocks, so call it in the planner's thread."""
     mixed, ranks = _mixed(blocks.keys), plan.mine
     most = int(ranks.max(initial=0))
     if 0 < most < UNRANKED:  # copies beyond those asked for do not have to add up
@@ -55,12 +60,12 @@ def add_totals(parts: Sequence[Totals]) -> Totals:
 
 
 def add_sums(each: Iterable[Sequence[int]]) -> tuple[int, ...]:
-    """Rank by rank; nodes may tell of fewer ranks than others."""
+    """Add lists of checksums rank by rank. The lists may differ in length."""
     return tuple(sum(values) & _SUM_MASK for values in zip_longest(*each, fillvalue=0))
 
 
 def _mixed(keys: Keys) -> Keys:
-    """Mix the keys, so that those which differ in a few bits do not stand for each other."""
+    """Hash the keys, so that small differences between keys do not cancel out in a sum."""
     mixed = keys * _MIX
     mixed ^= mixed >> np.uint64(32)
     mixed *= _MIX

@@ -1,6 +1,8 @@
-"""Numbers the copies in the plan of any planner, so that the nodes' reports add up (engine/health/replica_reports.py). Pure, but slow: for the planner's thread.
+"""`ranked` numbers the replicas (first, second, ...) in the plan of a planner that does not rank them by host itself.
+The checksums of plan_totals.py add up only if each block has one replica of each rank.
 
-A plan is a function of the view, so each node can work out the share of every other one.
+A plan is a function of the view, so this node can compute every other node's share. That is slow, and
+plan_computation.py calls it in the planner's thread.
 """
 
 from __future__ import annotations
@@ -17,13 +19,14 @@ from ralnode.engine.blockmap.block_rows import UNRANKED, States
 from ralnode.engine.placement.plan_totals import Totals, totals_of
 
 _SURPLUS: Final = UNRANKED - 1
-"""The rank of a copy on a machine that has one already."""
+"""The rank of a replica that does not count: its machine has one already, or the block has enough."""
 
 
 def ranked(view: View, plan: Plan, plan_for: Callable[[View], Plan] | None) -> tuple[Plan, Totals]:
-    """Return the plan with one copy of each rank, each on another machine, and its totals. Every node keeps its share.
+    """Return the plan with one replica of each rank, each on a different machine, and its totals. No node's share
+    changes.
 
-    `plan_for` runs the planner; None if it promises such ranks itself.
+    `plan_for` runs the planner for another node's view. It is None if the planner promises such ranks itself.
     """
     hosts = host_numbers(view.nodes)
     host_count = len(set(hosts))
@@ -36,6 +39,7 @@ def ranked(view: View, plan: Plan, plan_for: Callable[[View], Plan] | None) -> t
 
 
 def _share(view: View, plan: Plan, place: int, plan_for: Callable[[View], Plan]) -> States:
+    """Return the rank that the node at position `place` has for each block, or 0 where it does not hold the block."""
     node = view.nodes[place].id
     if node != view.me and plan.owners is None:
         return plan_for(replace(view, me=node)).mine.astype(np.uint8)
@@ -48,7 +52,9 @@ def _share(view: View, plan: Plan, place: int, plan_for: Callable[[View], Plan])
 
 
 def _number(view: View, plan: Plan, shares: Sequence[States], hosts: Sequence[int]) -> tuple[Plan, bool]:
-    """Count copies in the order of the planner's ranks. Also tell whether one that is needed is beside another."""
+    """Renumber the replicas in the order of the planner's ranks. Also tell whether some block lacks a replica because
+    two share a machine.
+    """
     wanted = np.minimum(view.blocks.copies, min(len(set(hosts)), _SURPLUS - 1))
     owners = np.full((int(wanted.max(initial=1)), len(wanted)), -1, np.int16)
     counts, is_doubled = np.zeros(len(wanted), np.int16), np.zeros(len(wanted), bool)

@@ -1,4 +1,9 @@
-"""How much room this node offers to plans: what its store can hold, less what it needs beside planned blocks. Pure."""
+"""`SpaceOffer` computes how many bytes this node offers to the planner: the room in its store, less what it needs
+beside planned blocks. The offer is published in the node record, and every change of it moves blocks, so it changes
+reluctantly.
+
+`lacking_bytes` and `storable_bytes` work out what fits into the offers of a whole pool.
+"""
 
 from __future__ import annotations
 
@@ -8,60 +13,71 @@ from typing import Final, NamedTuple
 from ralnode.api import Instant, Usage, limits
 
 SWAP_BYTES_MIN: Final = 4 * limits.MIB
+"""The least space that is held back from the offer. Without room for one spare block, two full nodes could never
+exchange blocks.
+"""
 SWAP_PARTS: Final = 128
-"""At least 4 MiB, or one part in 128 of the room, is not offered: with less than one block to spare two full nodes could never
-exchange what the plan wants them to."""
+"""The divisor of the room that gives the space held back, where that is more than `SWAP_BYTES_MIN`."""
 _KEPT_BITS: Final = 8
-"""Room is rounded down to 8 significant bits (at most 0.8 % lost): small changes must not move blocks."""
+"""The significant bits to which an offer is rounded down (losing at most 0.8 %), so that small changes move no
+blocks.
+"""
 _PATIENCE_SECONDS: Final = 600.0
-"""Other programs may fill the disk for so long before blocks move away because of it."""
+"""The time for which other programs may fill the disk before the offer shrinks and blocks move away."""
 REFUSAL_SECONDS: Final = 10.0
-"""But a node that cannot take what the plan gives it says so after this long: new files are waiting for their copies."""
+"""The time for which the store may refuse planned blocks before the offer is withdrawn. It is short because new files
+are waiting for their replicas.
+"""
 _CLOSED_SECONDS: Final = (20.0, 600.0)
-"""Least and most for which it then offers nothing, if the store refuses although it seems to have room; doubled each time."""
+"""The least and most time for which nothing is offered after the store refused blocks although it seemed to have room.
+The time doubles with each refusal.
+"""
 _FORGIVEN_SECONDS: Final = 3600.0
-"""After so long without a refusal the least applies again."""
+"""The time without a refusal after which the least of `_CLOSED_SECONDS` applies again."""
 
 
 class Intake(NamedTuple):
-    """How a node is doing with what the plan gives it."""
+    """This node's progress in storing its share."""
 
     copy_bytes: int
     free_bytes: int
-    """What its store should still take."""
+    """The bytes that the store should still accept, according to its own figures."""
     is_refusing: bool
     can_be_spared: Callable[[], bool]
-    """Whether the other nodes have room for all copies."""
+    """A function that tells whether the other nodes have room for all replicas."""
 
 
 def quantised(room_bytes: int) -> int:
+    """Round a size down to `_KEPT_BITS` significant bits."""
     shift = max(0, room_bytes.bit_length() - _KEPT_BITS)
     return room_bytes >> shift << shift
 
 
 class SpaceOffer:
-    """What is offered; it follows the store in steps, and other programs' use of the disk with patience."""
+    """This node's offer. It follows the store's room in steps, and other programs' use of the disk with a delay."""
 
     def __init__(self) -> None:
         self.offered_bytes = 0
         self._unlimited_bytes = 0
-        """What the store's figures allowed last."""
+        """The room that the store's figures last allowed, before failures and refusals were considered."""
         self._short_since: float | None = None
         self._refusing: tuple[float, int] | None = None
-        """Since when, and the bytes of copies then."""
+        """The time at which the store began to refuse blocks, and the bytes of replicas that it had then."""
         self._is_limited = False
-        """Less fits than the store's figures say."""
+        """True if a refusal has shown that less fits than the store's figures say."""
         self._closed_until: float | None = None
         self._closed_seconds = _CLOSED_SECONDS[0]
         self._closed_last = float("-inf")
 
     @property
     def is_closed(self) -> bool:
-        """Whether nothing is offered because the store took nothing more."""
+        """Tell whether the offer is withdrawn because the store refused blocks."""
         return self._closed_until is not None
 
     def measured(self, usage: Usage, interior_bytes: int, now: Instant, intake: Intake | None = None) -> int:
-        """`interior_bytes`: of the inner nodes of all files, which every node keeps."""
+        """Update the offer from the store's usage, and return it. `interior_bytes` is the size of all interior DAG
+        nodes, which every node keeps.
+        """
         room = _offer(usage.room_bytes, interior_bytes)
         if usage.disk_total_bytes:
             beside_blocks = usage.capacity_bytes - usage.room_bytes
@@ -78,12 +94,13 @@ class SpaceOffer:
         return self.offered_bytes
 
     def _within_intake(self, room_bytes: int, full_bytes: int, intake: Intake, now_seconds: float) -> int:
-        """After a lasting refusal offer nothing for a while, and then only what is here and what is free.
+        """Limit the offer after a lasting refusal: to nothing for a while, and then to the stored replicas plus the
+        free space.
 
-        A smaller share alone would not help: it still has some of the blocks that cannot be stored.
+        A smaller share alone would not help, because it would still include some of the blocks that cannot be stored.
         """
         fitting_bytes = intake.copy_bytes + max(0, intake.free_bytes)
-        # A store that is full of copies gets room by letting go of those that are planned elsewhere.
+        # A store that is full of replicas is not stuck: it gains room by releasing those that are planned elsewhere.
         is_stuck = intake.is_refusing and (fitting_bytes < room_bytes or intake.free_bytes > 2 * SWAP_BYTES_MIN)
         if not is_stuck or self._refusing is None or intake.copy_bytes > self._refusing[1]:
             self._refusing = (now_seconds, intake.copy_bytes) if is_stuck else None
@@ -103,7 +120,9 @@ class SpaceOffer:
         return min(room_bytes, _offer(fitting_bytes, 0)) if self._is_limited else room_bytes
 
     def _counts(self, on_disk: int, now_seconds: float) -> bool:
-        """Whether what other programs leave of the disk is to be believed: less than before only if it lasts."""
+        """Tell whether the room left on the disk should limit the offer. A decrease counts only after
+        `_PATIENCE_SECONDS`.
+        """
         if on_disk >= quantised(self._unlimited_bytes):
             self._short_since = None
             return True
@@ -113,7 +132,7 @@ class SpaceOffer:
 
 
 def has_failed(usage: Usage) -> bool:
-    """Tell whether the disk refuses writes or reads. Its copies then count for nobody."""
+    """Tell whether the disk refuses writes or reads. Its replicas then do not count."""
     return bool(usage.read_only_reason or usage.unreadable_reason)
 
 
@@ -122,8 +141,11 @@ def _offer(room_bytes: int, interior_bytes: int) -> int:
 
 
 def lacking_bytes(rooms: list[int], block_bytes: int, copy_bytes: int) -> int:
-    """How much of `copy_bytes` (all copies of all blocks, which are `block_bytes` without repeats) finds no place: no machine keeps a
-    block twice."""
+    """Return how many bytes of replicas do not fit into machines with these rooms, given that no machine keeps a block
+    twice.
+
+    `block_bytes` is the size of all distinct blocks, and `copy_bytes` the size of all their replicas.
+    """
     return max(0, copy_bytes - sum(min(room, block_bytes) for room in rooms))
 
 

@@ -1,8 +1,9 @@
-"""Nodes that promise room and take nothing: invented ones, and honest ones that died before they had anything.
+"""`StallDetector` finds nodes that offer space but store nothing, so that `PlanScheduler` can plan without them. Such a
+node may be a fake, or may have died before it got its first block.
 
-A plan gives each node blocks by the room that it offers. One that has taken none of them after the time that a dead one would get
-is left out for a while. Each node counts itself, so one that is merely slow goes on fetching, and counts for everybody with its first
-block. Pure.
+A live node that is given blocks and has stored none after the grace period of a dead node is left out for a while. No
+node leaves itself out, so a node that is merely slow keeps fetching, and counts again for everybody once it has one
+block.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from ralnode.engine.cluster.membership import Membership
 
 _NEVER: Final = float("inf")
 _REST_PARTS: Final = 8
-"""So many times the patience it is left out, until it is given something again."""
+"""The multiple of `patience_seconds` for which a stalled node is left out before it is tried again."""
 
 
 class StallDetector:
@@ -23,15 +24,18 @@ class StallDetector:
         self._membership = membership
         self._patience_seconds = patience_seconds
         self._waited_for: dict[NodeId, float] = {}
-        """Nodes that have nothing of what the plan gives them, and since when."""
+        """The nodes that have nothing of their share, each with the time at which the wait began."""
         self._left_out: dict[NodeId, float] = {}
-        """Until when."""
+        """The stalled nodes, each with the time until which it is left out."""
 
     def among(
         self, infos: Collection[NodeInfo], given: Collection[NodeId], now: Instant
     ) -> tuple[frozenset[NodeId], float]:
-        """Whom to leave out, and the monotonic time at which to look again (inf: when something has changed). `given`: the nodes to
-        which the plan in force gives blocks; none when there are no files."""
+        """Return the nodes to leave out, and the monotonic time of the next check (infinite if only a change calls for
+        one).
+
+        `given` are the nodes to which the active plan gives blocks. It is empty when the pool has no files.
+        """
         empty = {info.id for info in infos if not info.copy_bytes and info.id != self._membership.me}
         dead = frozenset(filter(self._membership.has_died, empty))  # nothing is saved by waiting for their return
         hopeless = {info.id for info in infos if _has_nothing_to_fetch(info.report)}
