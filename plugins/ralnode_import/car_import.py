@@ -18,7 +18,7 @@ from ralnode.dag.errors import DagError
 from ralnode.files.ingest import Added, AddOptions, Progress
 from ralnode.files.ingest.model import Report
 from ralnode.files.ingest.publish import added_by_root
-from ralnode.files.write.sizes import Measurement, WriteSize, given
+from ralnode.files.write.sizes import Measurement, WriteSize, constant_measure
 from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
 
 READ_BYTES: Final = 4 * MIB
@@ -74,7 +74,11 @@ class CarImport:
             raise UsageError(f"the CAR file names {len(roots)} roots; 1 to {ROOTS_MAX} can be added. Nothing was added")
         name = self._options.name if len(roots) == 1 else ""
         named = {root: replace(self._options, name=name or cid.to_text(root)) for root in roots}
-        size = replace(car_bound(self._size_bytes), measure=given(self._measurement)) if self._size_bytes else None
+        size = (
+            replace(car_bound(self._size_bytes), measure=constant_measure(self._measurement))
+            if self._size_bytes
+            else None
+        )
         async with await self._writes.begin(named[roots[0]].place, size, WriteOptions(reserves=True)) as transaction:
             await transaction.put(blocks, partial(self._count, head_bytes))
             async for piece in pieces:

@@ -22,7 +22,7 @@ from ralnode.compat.format1.seeds import Untouched
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence, split_local
 from ralnode.files.ingest.ingest import Ingest
-from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, AddOptions, Item, Made
+from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, AddOptions, IngestedFile, Item
 from ralnode.files.ingest.publish import new_file
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.write.transaction import WritePath
@@ -121,7 +121,7 @@ class Publisher:
         items = [each.item for each in group]
         same = {} if is_small or self.files.can_link else await self._find_stored(items)
         added = await self.node.ingest.add_items([item for item in items if item not in same], options)
-        stored = [*added.files, *(Made(item, same=content) for item, content in same.items())]
+        stored = [*added.files, *(IngestedFile(item, same=content) for item, content in same.items())]
         failures = [_failure(item, error) for item, error in added.failed.items()]
         assert added.transaction is not None
         async with added.transaction as transaction:
@@ -161,7 +161,9 @@ class Publisher:
         origin = AddOptions(origin=machine_mark(me) + text_of(str(self.folder.path))).place.origin
         return Reconciler(batch, me.name, origin, self.folder.to, is_adopting=self.saved.is_adopting).apply(files)
 
-    def _describe(self, group: Sequence[Candidate], stored: Sequence[Made], failures: list[LeftOut]) -> list[LocalFile]:
+    def _describe(
+        self, group: Sequence[Candidate], stored: Sequence[IngestedFile], failures: list[LeftOut]
+    ) -> list[LocalFile]:
         """Join what was read with what the index knows. Moves come first, since they free names. Blocking."""
         index, key, candidates = self.node.file_index, self.folder.index_key, {each.item.path: each for each in group}
         known = index.with_paths(key, [each.path for each in group])

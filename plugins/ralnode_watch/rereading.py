@@ -15,7 +15,7 @@ from ralnode.dag.profile import V1_2025
 from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.model import FILE, Item
 from ralnode.files.write.commit import content_of
-from ralnode.localfs.dag_assembly import Assembly
+from ralnode.localfs.dag_assembly import DagAssembler
 from ralnode.localfs.hashing import JOB_BYTES, Hasher, Span
 from ralnode.namespace.model.rows import Content
 
@@ -34,7 +34,7 @@ def find_unchanged(items: Sequence[Item], index: FileIndex, key: str) -> dict[It
 
 
 def _hash(item: Item) -> Content:
-    hasher, assembly, size = Hasher(V1_2025, link=True), Assembly(V1_2025), item.stamp.size_bytes
+    hasher, assembly, size = Hasher(V1_2025, link=True), DagAssembler(V1_2025), item.stamp.size_bytes
     for start in range(0, size, JOB_BYTES):
         length = min(JOB_BYTES, size - start)
         output = assembly.take(hasher.run([Span(item, start, length, start + length == size)]))

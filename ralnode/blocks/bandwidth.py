@@ -30,7 +30,7 @@ _SLOWING_SECONDS: Final = 3.0
 Batches = AsyncGenerator[Sequence[Block], None]
 
 
-class Pace:
+class Pacer:
     """Gives out turns in one direction, in the order of asking."""
 
     def __init__(
@@ -65,7 +65,7 @@ class Pace:
 class BandwidthLimit:
     """One per node, and none while no limit is set. Each direction has the whole rate."""
 
-    def __init__(self, bytes_per_second: int, make_pace: Callable[[int], Pace] = Pace) -> None:
+    def __init__(self, bytes_per_second: int, make_pace: Callable[[int], Pacer] = Pacer) -> None:
         self._bytes_per_second = bytes_per_second
         self._receiving, self._sending = make_pace(bytes_per_second), make_pace(bytes_per_second)
         self._streams_left = min(_STREAMS_MAX, int(bytes_per_second * _SILENCE_SECONDS_MAX / BLOCK_BYTES_MAX))

@@ -19,12 +19,12 @@ from ralnode.engine.blockmap.key_sets import NO_KEYS, distinct
 from ralnode.engine.events import Listed
 
 T = TypeVar("T")
-FEW: Final = 500
+INLINE_KEYS_MAX: Final = 500
 """Keys that are looked through at once: less than a thread costs."""
 _PORTION: Final = 20_000
 """Keys per question: building the list takes 5 ms of a thread, and other questions to the store come in between."""
 STATES: Final = {Held.NO: ABSENT, Held.CACHED: CACHED, Held.LINKED: LINKED, Held.COPY: COPY}
-NOTHING: Final = np.empty(0, np.uint8)
+NO_STATES: Final = np.empty(0, np.uint8)
 _SINGLE: Final = {state: np.frombuffer(bytes([state]), np.uint8) for state in STATES.values()}
 """Read-only, and shared by all files of one leaf: an array takes 128 bytes."""
 
@@ -32,19 +32,19 @@ _SINGLE: Final = {state: np.frombuffer(bytes([state]), np.uint8) for state in ST
 async def list_files(storage: Storage, files: Sequence[tuple[Root, Dag]]) -> list[Listed]:
     """What is here of each file: one look into the index for all of them."""
     dags = [dag for _, dag in files]
-    count = count_of(dags)
-    keys = await aside(count, partial(_leaves_of, dags))
+    count = count_blocks(dags)
+    keys = await in_thread_if_many(count, partial(_leaves_of, dags))
     states = await states_of(storage, keys)
-    return await aside(count, partial(_listed, files, keys, states))
+    return await in_thread_if_many(count, partial(_listed, files, keys, states))
 
 
-def count_of(dags: Sequence[Dag]) -> int:
+def count_blocks(dags: Sequence[Dag]) -> int:
     return sum(len(dag.leaves) + len(dag.interior) for dag in dags)
 
 
-async def aside(count: int, work: Callable[[], T]) -> T:
+async def in_thread_if_many(count: int, work: Callable[[], T]) -> T:
     """In a thread, if it is about many keys."""
-    return work() if count <= FEW else await asyncio.to_thread(work)
+    return work() if count <= INLINE_KEYS_MAX else await asyncio.to_thread(work)
 
 
 def all_keys(dags: Sequence[Dag]) -> KeyList:
@@ -65,9 +65,9 @@ def _leaves_of(dags: Sequence[Dag]) -> KeyList:
 
 async def states_of(storage: Storage, keys: Sequence[BlockKey]) -> States:
     """An element for each key, in their order."""
-    parts = [NOTHING]
+    parts = [NO_STATES]
     for start in range(0, len(keys), _PORTION):
-        held = await storage.held(await aside(len(keys), partial(_slice, keys, start)))
+        held = await storage.held(await in_thread_if_many(len(keys), partial(_slice, keys, start)))
         parts.append(np.fromiter((STATES[each] for each in held), np.uint8, len(held)))
     return np.concatenate(parts)
 
@@ -75,7 +75,7 @@ async def states_of(storage: Storage, keys: Sequence[BlockKey]) -> States:
 async def all_held(storage: Storage, keys: Sequence[BlockKey]) -> bool:
     """Whether every one of them is in the store."""
     for start in range(0, len(keys), _PORTION):
-        if Held.NO in await storage.held(await aside(len(keys), partial(_slice, keys, start))):
+        if Held.NO in await storage.held(await in_thread_if_many(len(keys), partial(_slice, keys, start))):
             return False
     return True
 
@@ -84,7 +84,7 @@ async def keep_all(storage: Storage, keys: Sequence[BlockKey]) -> Keys:
     """Make copies of the blocks that are cached or staged. Return the short keys of those absent or only linked."""
     others = [NO_KEYS]
     for start in range(0, len(keys), _PORTION):
-        portion = await aside(len(keys), partial(_slice, keys, start))
+        portion = await in_thread_if_many(len(keys), partial(_slice, keys, start))
         others.append(short_keys(await storage.keep(portion)))
     return np.concatenate(others)
 

@@ -1,4 +1,4 @@
-"""`Patience`: bounds how long a read of many files waits for peers that count as alive but do not answer.
+"""`PeerCircuitBreaker`: bounds how long a read of many files waits for peers that count as alive but do not answer.
 
 Without it each file that only such a peer has would cost its own timeout. It holds for one bulk read, including the tasks
 that this starts; other reads ask every live peer.
@@ -24,7 +24,7 @@ Request: TypeAlias = Literal["have", "fetch"]
 """Counted apart: a peer whose disk hangs still answers `have`."""
 
 
-class Patience:
+class PeerCircuitBreaker:
     """Which peers one read has given up on. Times are seconds of one monotonic clock."""
 
     def __init__(self) -> None:
@@ -45,19 +45,19 @@ class Patience:
         return {peer for peer, until in self._skipped_until.items() if until > now}
 
 
-_CURRENT: Final[ContextVar[Patience | None]] = ContextVar("patience", default=None)
+_CURRENT: Final[ContextVar[PeerCircuitBreaker | None]] = ContextVar("patience", default=None)
 
 
 @contextmanager
 def bulk_read() -> Iterator[None]:
-    """Let all reads inside share one `Patience`."""
-    token = _CURRENT.set(Patience())
+    """Let all reads inside share one `PeerCircuitBreaker`."""
+    token = _CURRENT.set(PeerCircuitBreaker())
     try:
         yield
     finally:
         _CURRENT.reset(token)
 
 
-def current_patience() -> Patience:
+def current_breaker() -> PeerCircuitBreaker:
     """Return that of the bulk read under way; outside of one, a new one that skips nobody."""
-    return _CURRENT.get() or Patience()
+    return _CURRENT.get() or PeerCircuitBreaker()

@@ -16,9 +16,9 @@ import numpy as np
 
 from ralnode.api import Block, NotFoundError, Root, Source, Storage
 from ralnode.api.limits import BLOCK_BYTES_MAX, KIB, MIB
-from ralnode.blocks.block_listing import NOTHING, all_held, aside, list_files, states_of
+from ralnode.blocks.block_listing import NO_STATES, all_held, in_thread_if_many, list_files, states_of
 from ralnode.blocks.dag_cache import DagCache
-from ralnode.blocks.read_groups import groups
+from ralnode.blocks.read_groups import read_in_groups
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
 from ralnode.dag.errors import DagError
@@ -85,7 +85,7 @@ class DagIndex:
         flat = [each for each in larger if each.interior_count == 1 and cids.is_hash(each.root)]
         blocks = await self._storage.get_many([cids.to_key(source.root) for source in flat]) if flat else []
         link_count = sum(source.leaf_count for source in flat)
-        plain, dags = await aside(link_count, partial(_read_roots, flat, blocks))
+        plain, dags = await in_thread_if_many(link_count, partial(_read_roots, flat, blocks))
         done = {*plain, *dags}
         absent = {source.root for source, block in zip(flat, blocks, strict=True) if block is None}
         for source in larger:
@@ -94,9 +94,13 @@ class DagIndex:
         states = await states_of(self._storage, [key for keys, _, _ in plain.values() for key in keys])
         return [
             *await self._list_single([source for source in sources if not source.interior_count]),
-            *await aside(link_count, partial(_list_plain, plain, states)),
+            *await in_thread_if_many(link_count, partial(_list_plain, plain, states)),
             *await list_files(self._storage, list(dags.items())),
-            *(Listed(each.root, None, NOTHING) for each in larger if each.root not in dags and each.root not in plain),
+            *(
+                Listed(each.root, None, NO_STATES)
+                for each in larger
+                if each.root not in dags and each.root not in plain
+            ),
         ]
 
     async def _list_single(self, sources: Sequence[Source]) -> list[Listed]:
@@ -122,7 +126,7 @@ class DagIndex:
     async def interior(self, source: Source) -> AsyncIterator[Sequence[Block]]:
         """All interior nodes, depth first, each once. Raises NotFoundError if they are not all here."""
         keys = (await self.dag(source)).interior
-        async with aclosing(groups(self._storage, keys, range(len(keys)), _no_size)) as read:
+        async with aclosing(read_in_groups(self._storage, keys, range(len(keys)), _no_size)) as read:
             async for group in read:
                 if any(data is None for _, data in group):
                     raise NotFoundError(f"an interior node of {cids.to_text(source.root)} is no longer here")
@@ -205,4 +209,4 @@ def bounds_of(source: Source) -> Bounds:
 
 
 def _no_size(_index: int) -> None:
-    """Interior nodes have no size on record; `groups` takes few at a time then."""
+    """Interior nodes have no size on record; `read_in_groups` takes few at a time then."""

@@ -15,7 +15,7 @@ _RETRY_SECONDS: Final = 1.0
 _RETRY_SECONDS_MAX: Final = 10.0
 
 
-async def outlast_outage(storage: Storage, attempt: Callable[[], Awaitable[T]]) -> T:
+async def retry_while_disk_fails(storage: Storage, attempt: Callable[[], Awaitable[T]]) -> T:
     """Repeat a read for as long as it fails and the store reports a fault, which the status then names.
 
     A StorageError that the store's usage does not explain is raised if it comes twice in a row, since nothing else

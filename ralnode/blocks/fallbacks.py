@@ -1,4 +1,4 @@
-"""`Fallbacks`: finds the last whole version of a file that cannot be read, and words how to get it."""
+"""`FallbackVersions`: finds the last whole version of a file that cannot be read, and words how to get it."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from datetime import UTC, datetime
 
 from ralnode.api import Root, UnavailableError
 from ralnode.api.paths import path_argument
-from ralnode.blocks.replica_counts import Copies
+from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.namespace.model.rows import Row
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
 
-class Fallbacks:
+class FallbackVersions:
     """`path` and `root` name the version that was asked for."""
 
-    def __init__(self, db: NamespaceDb, copies: Copies) -> None:
+    def __init__(self, db: NamespaceDb, copies: ReplicaCounter) -> None:
         self._db = db
         self._copies = copies
 

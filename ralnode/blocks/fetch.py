@@ -26,7 +26,7 @@ from ralnode.api.limits import FETCH_TASKS_MAX, PUT_BATCH_BLOCKS
 from ralnode.blocks.bandwidth import BandwidthLimit, Batches
 from ralnode.blocks.guarded_transport import copy_fetcher
 from ralnode.blocks.peer_streams import store_stream, with_limits
-from ralnode.blocks.writer import Budget, GroupWriter
+from ralnode.blocks.writer import GroupWriter, MemoryBudget
 from ralnode.core.limits import COPY_RETRY_SECONDS, GROUP_BYTES
 from ralnode.core.loop.inbox import Inbox
 from ralnode.core.loop.tasks import Tasks
@@ -57,7 +57,7 @@ class Fetches:
         self._stored = stored
         self._copy_retry_seconds = copy_retry_seconds
         self._slots = asyncio.Semaphore(FETCH_TASKS_MAX)
-        self._budget = Budget()
+        self._budget = MemoryBudget()
         self._running: dict[int, asyncio.Task[None]] = {}
         self._outcomes: dict[int, FetchEnded] = {}
 

@@ -31,7 +31,7 @@ from ralnode.api import (
     Transport,
     UnavailableError,
 )
-from ralnode.blocks.circuit_breaker import current_patience
+from ralnode.blocks.circuit_breaker import current_breaker
 from ralnode.blocks.hedged_read import Blocks, FromOthers, FromStore, HedgedRead
 from ralnode.blocks.peer_streams import with_limits
 from ralnode.core.batcher import Batcher
@@ -48,7 +48,7 @@ _ASKED_SECONDS_MAX: Final = 3.0
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class WantedBlocks:
     """Blocks of one file, or of none that is known (`source` None)."""
 
     source: Source | None
@@ -111,7 +111,7 @@ class BlockFinder:
         self._stored_together = Batcher(self._stored)
         self._fetched_together = Batcher(self._files_from_others)
 
-    async def get(self, wanted: Wanted) -> list[bytes]:
+    async def get(self, wanted: WantedBlocks) -> list[bytes]:
         """In the order of the keys. Raises UnavailableError when no live node has one of them."""
         author = self._author_of(wanted.source)
 
@@ -132,10 +132,10 @@ class BlockFinder:
         async def from_others(_keys: Sequence[BlockKey]) -> Blocks:
             return {key: await self._fetched_together.ask(key)}
 
-        return (await self._get(Wanted(None, [key], path=path), from_store, from_others, root=key))[0]
+        return (await self._get(WantedBlocks(None, [key], path=path), from_store, from_others, root=key))[0]
 
     async def _get(
-        self, wanted: Wanted, from_store: FromStore, from_others: FromOthers, root: bytes = b""
+        self, wanted: WantedBlocks, from_store: FromStore, from_others: FromOthers, root: bytes = b""
     ) -> list[bytes]:
         found, failure = await self._hedge.read(wanted.keys, from_store, from_others)
         if missing := [key for key in wanted.keys if found.get(key) is None]:
@@ -203,7 +203,7 @@ class BlockFinder:
         self, peer: Peer, keys: Keys, seen: Mapping[bytes, int] | None, *, is_urgent: bool = False
     ) -> HaveResponse | None:
         """Ask one peer which of these blocks it has; None when it does not answer in time."""
-        patience, asked_at = current_patience(), _now()
+        patience, asked_at = current_breaker(), _now()
         if peer.id in patience.skipped(asked_at):
             return None
         try:
@@ -293,7 +293,7 @@ class BlockFinder:
 
     async def _receive(self, request: _Request, found: dict[BlockKey, bytes]) -> None:
         """Takes what comes; a failure leaves the rest to others."""
-        patience = current_patience()
+        patience = current_breaker()
         if request.peer.id in patience.skipped(_now()):
             return
         stream = with_limits(self._transport.fetch_blocks(request.peer, cids.short_keys(request.keys)))
@@ -320,7 +320,7 @@ class BlockFinder:
 
     # --- words ------------------------------------------------------------------------------------------------------
 
-    def _out_of_reach(self, wanted: Wanted, missing: Sequence[BlockKey]) -> str:
+    def _out_of_reach(self, wanted: WantedBlocks, missing: Sequence[BlockKey]) -> str:
         source, block, what = wanted.source, f"block {cids.to_text(missing[0])}", _cannot_read(wanted, missing)
         if wanted.is_local_only:
             return f"{what}: {block} is not on this node, and no other was to be asked"
@@ -328,7 +328,7 @@ class BlockFinder:
             return (
                 f"{what}: part of it is on a machine that is offline: {listed(names, 'or')}. Switch it on and try again"
             )
-        if skipped := current_patience().skipped(_now()):
+        if skipped := current_breaker().skipped(_now()):
             names = [node.name for node in self._engine.nodes() if node.id in skipped]
             return f"{what}: part of it may be on a machine that does not answer: {listed(names, 'or')}"
         nobody = f"no machine that is online has {block}"
@@ -344,7 +344,7 @@ class BlockFinder:
         return [self._engine.peer(node) for node in self._engine.live() if node != self._engine.me.id]
 
 
-def _cannot_read(wanted: Wanted, missing: Sequence[BlockKey]) -> str:
+def _cannot_read(wanted: WantedBlocks, missing: Sequence[BlockKey]) -> str:
     name = wanted.source.name if wanted.source else f"block {cids.to_text(missing[0])}"
     return f"cannot read {wanted.path or name}"
 

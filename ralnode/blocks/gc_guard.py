@@ -12,7 +12,7 @@ from ralnode.api import Keys
 from ralnode.engine.blockmap.key_sets import Flags, overlap, within
 
 
-class Watch:
+class RemovalWatch:
     """Remembers all that was relied on since it began, also what is over by now."""
 
     def __init__(self, keys: list[Keys], watches: list[list[Keys]]) -> None:
@@ -74,11 +74,11 @@ class GcGuard:
         """Tell which of these blocks nothing relies on. Ask right before they are deleted."""
         return _not_in(keys, self._keys)
 
-    def watch(self) -> Watch:
+    def watch(self) -> RemovalWatch:
         """Begin recording which blocks are relied on, for a removal that is decided now and carried out later."""
         watch = list(self._keys)
         self._watches.append(watch)
-        return Watch(watch, self._watches)
+        return RemovalWatch(watch, self._watches)
 
 
 def _not_in(keys: Keys, those: list[Keys]) -> Flags:

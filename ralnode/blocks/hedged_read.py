@@ -17,7 +17,7 @@ _SLOW_STORE_SECONDS: Final = 0.05
 """If the store was slow recently, the peers are asked after this short wait instead of `silence_seconds`."""
 
 
-class Found(NamedTuple):
+class ReadResult(NamedTuple):
     blocks: Blocks
     failure: StorageError | None = None
     """Why the store could not supply what is missing."""
@@ -30,7 +30,7 @@ class HedgedRead:
         self._silence_seconds = silence_seconds
         self._slow_until = float("-inf")
 
-    async def read(self, keys: Sequence[BlockKey], from_store: FromStore, from_others: FromOthers) -> Found:
+    async def read(self, keys: Sequence[BlockKey], from_store: FromStore, from_others: FromOthers) -> ReadResult:
         """Return the blocks that the store or a peer has. A block that nobody has is absent or None."""
         local = asyncio.create_task(_try_store(from_store, keys))
         remote: asyncio.Task[Blocks] | None = None
@@ -40,7 +40,7 @@ class HedgedRead:
                 remote = asyncio.create_task(from_others(keys))
                 await asyncio.wait([local, remote], return_when=asyncio.FIRST_COMPLETED)
                 if remote.done() and not _lacking(keys, remote.result()):
-                    return Found(remote.result())
+                    return ReadResult(remote.result())
             found = await local
             if lacking := _lacking(keys, found.blocks):
                 found = await _complete(found, lacking, remote or from_others(lacking))
@@ -51,10 +51,10 @@ class HedgedRead:
         if found.failure is not None and 0 < len(lacking := _lacking(keys, found.blocks)) < len(keys):
             # The store fails a request as a whole, but may be able to read the rest.
             again = await _try_store(from_store, lacking)
-            return Found({**found.blocks, **again.blocks}, again.failure)
+            return ReadResult({**found.blocks, **again.blocks}, again.failure)
         return found
 
-    async def _give_head_start(self, local: asyncio.Task[Found]) -> None:
+    async def _give_head_start(self, local: asyncio.Task[ReadResult]) -> None:
         now = asyncio.get_running_loop().time
         was_slow = now() < self._slow_until
         await asyncio.wait([local], timeout=_SLOW_STORE_SECONDS if was_slow else self._silence_seconds)
@@ -62,16 +62,16 @@ class HedgedRead:
             self._slow_until = now() + AVOIDED_SECONDS
 
 
-async def _try_store(from_store: FromStore, keys: Sequence[BlockKey]) -> Found:
+async def _try_store(from_store: FromStore, keys: Sequence[BlockKey]) -> ReadResult:
     try:
-        return Found(dict(zip(keys, await from_store(keys), strict=True)))
+        return ReadResult(dict(zip(keys, await from_store(keys), strict=True)))
     except StorageError as error:
-        return Found({}, error)
+        return ReadResult({}, error)
 
 
-async def _complete(found: Found, lacking: Sequence[BlockKey], answer: Awaitable[Blocks]) -> Found:
+async def _complete(found: ReadResult, lacking: Sequence[BlockKey], answer: Awaitable[Blocks]) -> ReadResult:
     fetched = await answer
-    return Found({**found.blocks, **{key: fetched.get(key) for key in lacking}}, found.failure)
+    return ReadResult({**found.blocks, **{key: fetched.get(key) for key in lacking}}, found.failure)
 
 
 def _lacking(keys: Sequence[BlockKey], blocks: Blocks) -> list[BlockKey]:

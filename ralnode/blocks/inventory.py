@@ -25,8 +25,8 @@ from ralnode.api import (
     Transport,
 )
 from ralnode.blocks.dag_index import DagIndex, portions
-from ralnode.blocks.disk_retry import outlast_outage
-from ralnode.blocks.gc_guard import GcGuard, Watch
+from ralnode.blocks.disk_retry import retry_while_disk_fails
+from ralnode.blocks.gc_guard import GcGuard, RemovalWatch
 from ralnode.blocks.list_cache import RANGE_BLOCKS
 from ralnode.blocks.peer_streams import store_stream, with_limits
 from ralnode.blocks.writer import GroupWriter
@@ -189,7 +189,7 @@ class Inventory:
     async def _list(self, sources: Sequence[Source]) -> None:
         for portion in portions(sources):
             async with self._list_slots:
-                found = await outlast_outage(self._storage, partial(self._dag.list_blocks, portion))
+                found = await retry_while_disk_fails(self._storage, partial(self._dag.list_blocks, portion))
             await self._inbox.put(BlocksListed(tuple(found)))
 
     async def watch(self, lost: LostBlocks) -> None:
@@ -213,7 +213,7 @@ class Inventory:
         """What cannot be kept counts as gone: it is fetched then, and the store says what is wrong with it."""
         kept = _NONE
         try:
-            keys = await outlast_outage(self._storage, partial(self._storage.find, effect.keys))
+            keys = await retry_while_disk_fails(self._storage, partial(self._storage.find, effect.keys))
             gone = set(await self._storage.keep(keys))
             kept = np.unique(cid.short_keys(key for key in keys if key not in gone))
         except StorageError as error:
@@ -235,7 +235,7 @@ class Inventory:
     def begin_let_go(self, effect: ReleaseBlocks) -> None:
         self._tasks.spawn("let go of blocks", self._let_go(effect, self._guard.watch()))
 
-    async def _let_go(self, effect: ReleaseBlocks, watch: Watch) -> None:
+    async def _let_go(self, effect: ReleaseBlocks, watch: RemovalWatch) -> None:
         keys: Keys = _NONE
         found: Sequence[BlockKey] = ()
         try:
@@ -265,7 +265,7 @@ class Inventory:
     def begin_delete(self, effect: DeleteBlocks) -> None:
         self._tasks.spawn("delete blocks", self._delete(effect, self._guard.watch()))
 
-    async def _delete(self, effect: DeleteBlocks, watch: Watch) -> None:
+    async def _delete(self, effect: DeleteBlocks, watch: RemovalWatch) -> None:
         """In portions: what has been added meanwhile stays."""
         count, keys = 0, _NONE
         try:
@@ -288,10 +288,10 @@ class Inventory:
 
     async def _copies(self) -> None:
         if self._held is None:
-            await self._inbox.put(CopiesListed(await outlast_outage(self._storage, self._storage.copies)))
+            await self._inbox.put(CopiesListed(await retry_while_disk_fails(self._storage, self._storage.copies)))
             return
         for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS):
-            keys, held = await outlast_outage(self._storage, partial(self._held.held_between, first, last))
+            keys, held = await retry_while_disk_fails(self._storage, partial(self._held.held_between, first, last))
             await self._inbox.put(CopiesListed(keys[held == COPY]))
 
 

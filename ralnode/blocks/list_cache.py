@@ -14,7 +14,7 @@ import numpy as np
 
 from ralnode.api import Keys, ListsHeld, Root, Storage, StorageError
 from ralnode.blocks import list_file
-from ralnode.blocks.disk_retry import outlast_outage
+from ralnode.blocks.disk_retry import retry_while_disk_fails
 from ralnode.engine.blockmap.block_lists import BlockLists, Leaves
 from ralnode.engine.blockmap.key_sets import key_ranges
 from ralnode.engine.events import BlocksListed, ContentsChanged, Event, HeldListed, ListsRecalled, NamesChanged
@@ -58,7 +58,7 @@ class ListCache:
             self._end, self._saved_count = end, self._saved_count + len(lists.roots)
             tell(ListsRecalled(lists))
         for first, last in key_ranges(self._storage.usage().block_count, RANGE_BLOCKS) if self._saved_count else ():
-            held = await outlast_outage(self._storage, partial(self._held.held_between, first, last))
+            held = await retry_while_disk_fails(self._storage, partial(self._held.held_between, first, last))
             tell(HeldListed(first, last, *held))
 
     def watch(self, events: Sequence[Event]) -> None:

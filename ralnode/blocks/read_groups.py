@@ -24,14 +24,14 @@ Group: TypeAlias = list[tuple[BlockKey, bytes | None]]
 async def find_blocks(storage: Storage, keys: Keys) -> AsyncGenerator[Sequence[Block], None]:
     """The blocks that are here with these short keys, in the order in which they were found."""
     found, mean_bytes = await storage.find(keys), BLOCK_BYTES_MAX
-    async with aclosing(groups(storage, found, range(len(found)), lambda _index: mean_bytes)) as read:
+    async with aclosing(read_in_groups(storage, found, range(len(found)), lambda _index: mean_bytes)) as read:
         async for group in read:
             blocks = [Block(key, data) for key, data in group if data is not None]
             mean_bytes = max(1, sum(len(block.data) for block in blocks) // max(1, len(blocks)))
             yield blocks
 
 
-async def groups(
+async def read_in_groups(
     storage: Storage,
     keys: Sequence[BlockKey],
     indexes: Iterable[SupportsIndex],

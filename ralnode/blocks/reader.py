@@ -11,10 +11,10 @@ from ralnode.api import Facts, Instant, Listed, NotFoundError, Reading, Root, So
 from ralnode.api.filenames import escape_typed, unescape_name
 from ralnode.api.limits import MIB
 from ralnode.api.paths import path_argument
-from ralnode.blocks.fallbacks import Fallbacks
-from ralnode.blocks.finder import BlockFinder, Wanted
+from ralnode.blocks.fallbacks import FallbackVersions
+from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.recent_files import RecentFiles
-from ralnode.blocks.replica_counts import Copies
+from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.core.config.parsing import suggest
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import Get, drive, read_file, stream
@@ -65,7 +65,7 @@ class Reader:
         self._clock = clock
         self._recent = RecentFiles()
         self._ahead = ReadAhead()
-        self.fallbacks = Fallbacks(namespace_db, Copies(engine, finder))
+        self.fallbacks = FallbackVersions(namespace_db, ReplicaCounter(engine, finder))
 
     async def open(self, reference: str) -> Reading:
         """`NAME`, `NAME/path`, `NAME@TIME`, `CID`, `CID/path`; what exists as it is written goes first. Raises NotFoundError, UsageError,
@@ -79,7 +79,7 @@ class Reader:
     async def resolve(self, path: str, *, with_trash: bool = False) -> str:
         """Return the stored spelling of a path that somebody typed."""
         return await resolve_path(
-            self._namespace_db, lambda keys: self._finder.get(Wanted(None, keys)), path, with_trash=with_trash
+            self._namespace_db, lambda keys: self._finder.get(WantedBlocks(None, keys)), path, with_trash=with_trash
         )
 
     async def resolve_new(self, path: str, *, replaces: bool) -> str:
@@ -91,7 +91,7 @@ class Reader:
         """What the table has under this name, or what is in a folder that came by its CID."""
         seen = await self._namespace_db.read(lambda txn: txn.stat(path))
         if seen is not None:
-            return await self.opened(Present(self._namespace_db), seen)
+            return await self.opened(CurrentTree(self._namespace_db), seen)
         for folder in reversed(folders_above(path)):
             above = await self._namespace_db.read(partial(ReadTransaction.stat, path=folder))
             if above is not None:
@@ -110,7 +110,7 @@ class Reader:
             raise NotFoundError(
                 f"nothing is kept of {path!r} from that time. See its versions: ralnode log {path_argument(path)}"
             )
-        past = Past(rows)
+        past = PastTree(rows)
         return await self.opened(past, past.stat(path))
 
     async def _by_cid(self, reference: str) -> Reading:
@@ -135,7 +135,7 @@ class Reader:
         near = suggest(name[:200], [each.name for each in seen]) if seen else ""
         return NotFoundError(f"no file or folder is called {reference[:200]!r}{near} (`ralnode ls` shows all)")
 
-    async def opened(self, tree: Present | Past, seen: DirEntry) -> Reading:
+    async def opened(self, tree: CurrentTree | PastTree, seen: DirEntry) -> Reading:
         row = seen.row
         if row is None or row.content.kind is Kind.FOLDER:
             return FolderReading(self, tree, seen)
@@ -165,7 +165,7 @@ class Reader:
 
     async def _get(self, path: str, root: Root, source: Source | None, keys: Sequence[bytes]) -> list[bytes]:
         async with self.fallbacks.advising(path, root):
-            return await self._finder.get(Wanted(source, keys, path=path))
+            return await self._finder.get(WantedBlocks(source, keys, path=path))
 
     async def dag(self, root: Root, rest: str, reference: str, *, file: str = "") -> DagReading:
         """Open the path `rest` in a DAG. `file` is the path of the file that has this root, if any."""
@@ -189,7 +189,7 @@ class Reader:
         return next((found for form in forms if form and (found := self._engine.files.get(form)) is not None), None)
 
 
-class Present:
+class CurrentTree:
     """The tree as it is now."""
 
     def __init__(self, namespace_db: NamespaceDb) -> None:
@@ -206,7 +206,7 @@ class Present:
             start = page[-1].name + ("0" if page[-1].is_folder else "\x01")  # "0" comes after "/"
 
 
-class Past:
+class PastTree:
     """The tree as it was."""
 
     def __init__(self, rows: Sequence[Row]) -> None:
@@ -235,7 +235,7 @@ class FolderReading:
     mtime_ms = 0
     is_executable = False
 
-    def __init__(self, reader: Reader, tree: Present | Past, seen: DirEntry) -> None:
+    def __init__(self, reader: Reader, tree: CurrentTree | PastTree, seen: DirEntry) -> None:
         self.name = seen.name
         self.mode = mode_of(seen.row)
         self._reader = reader

@@ -10,7 +10,7 @@ import numpy as np
 
 from ralnode.api import BlockKey, Keys, Storage
 from ralnode.blocks.block_listing import states_of
-from ralnode.blocks.disk_retry import outlast_outage
+from ralnode.blocks.disk_retry import retry_while_disk_fails
 from ralnode.blocks.list_cache import RANGE_BLOCKS
 from ralnode.core.clock import clock
 from ralnode.core.limits import LOST_SECONDS
@@ -50,9 +50,11 @@ class Recoveries:
             await asyncio.sleep(2 * LOST_SECONDS if keys else 0)  # the engine must hear of the loss first
             await listed()
             for start in range(0, len(keys), RANGE_BLOCKS):
-                await outlast_outage(storage, partial(_tell_held, storage, inbox, keys[start : start + RANGE_BLOCKS]))
+                await retry_while_disk_fails(
+                    storage, partial(_tell_held, storage, inbox, keys[start : start + RANGE_BLOCKS])
+                )
             if is_rebuilt:
-                await outlast_outage(storage, partial(_compare_all, storage, table, inbox))
+                await retry_while_disk_fails(storage, partial(_compare_all, storage, table, inbox))
 
 
 def missed_blocks(engine: PoolView, keys: Sequence[BlockKey]) -> list[BlockKey]:

@@ -21,7 +21,7 @@ _LOOKS: Final = 20
 """For blocks that no machine says it has: one of them may be busy, or copies on their way."""
 
 
-class Copies:
+class ReplicaCounter:
     def __init__(self, engine: PoolView, finder: BlockFinder) -> None:
         self._engine = engine
         self._finder = finder

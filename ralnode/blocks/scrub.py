@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from ralnode.api import BlockKey, CheckStatus, RalnodeError, RefusedError, Storage, VerifyProgress
-from ralnode.blocks.disk_retry import outlast_outage
+from ralnode.blocks.disk_retry import retry_while_disk_fails
 from ralnode.core.clock import clock
 from ralnode.core.limits import CHECK_BYTES_PER_SECOND, CHECK_LOOK_SECONDS, CHECK_SAVE_SECONDS
 
@@ -78,7 +78,7 @@ class VerifyJob:
 
     async def run(self) -> None:
         """Never returns."""
-        await outlast_outage(self._storage(), self.load)
+        await retry_while_disk_fails(self._storage(), self.load)
         while True:
             self.begin_if_due()
             await asyncio.sleep(CHECK_LOOK_SECONDS)

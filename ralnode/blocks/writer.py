@@ -26,7 +26,7 @@ _ROOM_BYTES_PER_SCALE: Final = 64 * MIB
 """While it commits, a store may need two pages for each block."""
 
 
-class Budget:
+class MemoryBudget:
     """Bytes that writers which share it hold in memory, gathered or not written yet."""
 
     def __init__(self, limit_bytes: int = GROUPS_BYTES_MAX) -> None:
@@ -65,7 +65,7 @@ class GroupWriter:
         beside: Callable[[], Awaitable[None]] | None = None,
         *,
         group_bytes: int = GROUP_BYTES,
-        budget: Budget | None = None,
+        budget: MemoryBudget | None = None,
         staged: bool = False,
         with_room: Callable[[Sequence[Block], Put], Awaitable[None]] | None = None,
         under_way_max: int = GROUPS_UNDER_WAY_MAX,
@@ -79,7 +79,7 @@ class GroupWriter:
         self._notes = notes
         self._beside = beside
         self._group_bytes = group_bytes
-        self._budget = budget or Budget(2 * group_bytes)
+        self._budget = budget or MemoryBudget(2 * group_bytes)
         self._scale = 1
         """By how much the limits of a group in blocks and in time are raised."""
         self._group = _Group()
@@ -161,7 +161,7 @@ class GroupWriter:
         saving = [self._storage.save_state(notes)] if notes else []
         putting = [self._put(group.blocks, drop_content)] if keys else []
         try:
-            await all_of(*saving, *putting, *([self._beside()] if self._beside is not None else []))
+            await await_all(*saving, *putting, *([self._beside()] if self._beside is not None else []))
         finally:
             drop_content()  # if the store has not said that it has written it, it never will
         if self._stored is not None:
@@ -186,7 +186,7 @@ class GroupWriter:
         self._written.set()
 
 
-async def all_of(*work: Awaitable[None]) -> None:
+async def await_all(*work: Awaitable[None]) -> None:
     """Waits for all, whatever happens to one of them, then raises the first failure: nothing goes on behind our back."""
     for outcome in await asyncio.gather(*work, return_exceptions=True):
         if isinstance(outcome, BaseException):

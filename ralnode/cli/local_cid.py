@@ -13,8 +13,8 @@ from typing import Final
 from ralnode.dag.build import Built, make_symlink
 from ralnode.dag.profile import Profile
 from ralnode.dag.tree import TreeBuilder
-from ralnode.files.ingest.model import DIRECTORY, FILE, Item, Made
-from ralnode.localfs.dag_assembly import Assembly
+from ralnode.files.ingest.model import DIRECTORY, FILE, IngestedFile, Item
+from ralnode.localfs.dag_assembly import DagAssembler
 from ralnode.localfs.hashing import JOB_BYTES, JOB_ITEMS, Hasher, Part, Span
 from ralnode.localfs.walk import Selection, resolve, scan
 
@@ -29,7 +29,7 @@ def built_of(
     """Hash a path and return the root of its DAG, calling `advanced` with each count of bytes done. Raise LocalError,
     NotFoundError or UsageError if it cannot be read.
     """
-    assembly, hasher, tree = Assembly(profile), Hasher(profile, link=profile.raw_leaves), _Tree(profile)
+    assembly, hasher, tree = DagAssembler(profile), Hasher(profile, link=profile.raw_leaves), _Tree(profile)
     with ThreadPoolExecutor(_THREADS, thread_name_prefix="hash") as pool:
         waiting: deque[Future[list[Part]]] = deque()
         try:
@@ -53,7 +53,7 @@ class _Tree:
         self._builder = TreeBuilder(profile)
         self._file: Built | None = None
 
-    def take(self, made: Made) -> None:
+    def take(self, made: IngestedFile) -> None:
         item = made.item
         if item.kind == DIRECTORY:
             self._builder.add_directory(item.path)
@@ -68,7 +68,7 @@ class _Tree:
         return self._file or self._builder.finish()[0]
 
 
-def _take(assembly: Assembly, tree: _Tree, parts: Sequence[Part], advanced: Callable[[int], None]) -> None:
+def _take(assembly: DagAssembler, tree: _Tree, parts: Sequence[Part], advanced: Callable[[int], None]) -> None:
     for made in assembly.take(parts).made:
         tree.take(made)
     advanced(sum(part.content_bytes for part in parts))

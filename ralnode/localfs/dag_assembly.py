@@ -1,4 +1,4 @@
-"""`Assembly`: takes hashed parts in their order and makes the DAG of each file: interior blocks, links into files, checkpoints.
+"""`DagAssembler`: takes hashed parts in their order and makes the DAG of each file: interior blocks, links into files, checkpoints.
 
 One call at a time, in a thread unless it `is_quick`. Knows no store: it says what has to be stored, and what may be noted
 once it is.
@@ -16,7 +16,7 @@ from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, FileBuilder, Leaf
 from ralnode.dag.profile import Profile
 from ralnode.dag.walk import Dag
-from ralnode.files.ingest.model import FILE, Item, Made
+from ralnode.files.ingest.model import FILE, IngestedFile, Item
 from ralnode.localfs.hashing import Part
 
 CHECKPOINT_BYTES: Final = 64 * MIB
@@ -43,13 +43,13 @@ class Checkpoint:
 
 
 @dataclass(slots=True)
-class Output:
+class AssemblerOutput:
     """To be stored, and then noted."""
 
     blocks: list[Block] = field(default_factory=list)
     runs: list[LinkedRun] = field(default_factory=list)
     checkpoints: list[Checkpoint] = field(default_factory=list)
-    made: list[Made] = field(default_factory=list)
+    made: list[IngestedFile] = field(default_factory=list)
     file_count: int = 0
     content_bytes: int = 0
     reused_bytes: int = 0
@@ -79,15 +79,15 @@ class _OpenFile:
         """Not handed out yet."""
 
 
-class Assembly:
+class DagAssembler:
     def __init__(self, profile: Profile) -> None:
         self._profile = profile
         self._per_checkpoint = leaves_per_checkpoint(profile)
         self._file: _OpenFile | None = None
         self._failed: Item | None = None
 
-    def take(self, parts: Sequence[Part]) -> Output:
-        output = Output()
+    def take(self, parts: Sequence[Part]) -> AssemblerOutput:
+        output = AssemblerOutput()
         for part in parts:
             self._take(part, output)
         return output
@@ -99,38 +99,38 @@ class Assembly:
             return False
         return all(part.item.kind == FILE and not part.is_last and len(part.leaves) <= _QUICK_LEAVES for part in parts)
 
-    def _take(self, part: Part, output: Output) -> None:
+    def _take(self, part: Part, output: AssemblerOutput) -> None:
         item = part.item
         output.content_bytes += part.content_bytes
         if part.has_failed or item is self._failed:
             self._file, self._failed = None, item
         elif item.kind != FILE:
-            output.made.append(Made(item))
+            output.made.append(IngestedFile(item))
         elif part.same is not None:
             output.reused_bytes += part.content_bytes
             output.file_count += 1
-            output.made.append(Made(item, same=part.same))
+            output.made.append(IngestedFile(item, same=part.same))
         elif part.known is not None:
             output.reused_bytes += part.content_bytes
             output.file_count += 1
-            output.made.append(Made(item, part.known))
+            output.made.append(IngestedFile(item, part.known))
         elif part.is_last and len(part.leaves) == 1 and self._file is None and not part.is_resumed:
             self._single_leaf(part, output)
         else:
             self._leaves(part, output)
 
     @staticmethod
-    def _single_leaf(part: Part, output: Output) -> None:
+    def _single_leaf(part: Part, output: AssemblerOutput) -> None:
         """Finish a file whose only leaf is its root, which needs no builder and no checkpoint."""
         (leaf,) = part.leaves
         dag = Dag(content_bytes=leaf.content_bytes)
         dag.leaves.append(cids.to_key(leaf.cid), leaf.stored_bytes)
         output.blocks += part.blocks
         output.runs += [LinkedRun(part.item, part.slices)] if part.slices else []
-        output.made.append(Made(part.item, Built(*leaf), dag))
+        output.made.append(IngestedFile(part.item, Built(*leaf), dag))
         output.file_count += 1
 
-    def _leaves(self, part: Part, output: Output) -> None:
+    def _leaves(self, part: Part, output: AssemblerOutput) -> None:
         file = self._file
         if file is None or file.item is not part.item:
             file = self._file = _OpenFile(part.item, self._profile)
@@ -147,7 +147,7 @@ class Assembly:
         if part.is_last:
             self._end(file, output)
 
-    def _count(self, file: _OpenFile, leaves: Sequence[Leaf], output: Output) -> None:
+    def _count(self, file: _OpenFile, leaves: Sequence[Leaf], output: AssemblerOutput) -> None:
         """Slices are handed out with the checkpoint that they belong to, so that its blocks are durable before it is."""
         file.waiting += leaves
         file.leaf_count += len(leaves)
@@ -157,17 +157,17 @@ class Assembly:
             del file.waiting[: self._per_checkpoint]
             self._hand_out(file, output)
 
-    def _end(self, file: _OpenFile, output: Output) -> None:
+    def _end(self, file: _OpenFile, output: AssemblerOutput) -> None:
         self._hand_out(file, output)
         built, blocks = file.builder.finish()
         self._interior(file, blocks, output)
         file.dag.content_bytes = built.content_bytes
-        output.made.append(Made(file.item, built, file.dag))
+        output.made.append(IngestedFile(file.item, built, file.dag))
         output.file_count += 1
         self._file = None
 
     @staticmethod
-    def _interior(file: _OpenFile, blocks: Sequence[Block], output: Output) -> None:
+    def _interior(file: _OpenFile, blocks: Sequence[Block], output: AssemblerOutput) -> None:
         output.blocks += blocks
         for block in blocks:
             if block.key not in file.interior:  # zeros lead to the same node again and again
@@ -176,7 +176,7 @@ class Assembly:
                 file.dag.interior_bytes += len(block.data)
 
     @staticmethod
-    def _hand_out(file: _OpenFile, output: Output) -> None:
+    def _hand_out(file: _OpenFile, output: AssemblerOutput) -> None:
         if file.slices:
             output.runs.append(LinkedRun(file.item, file.slices))
             file.slices = []

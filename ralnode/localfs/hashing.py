@@ -103,20 +103,20 @@ class Hasher:
             self._add(part, data if whole else data[start : start + chunk_bytes])
 
     def _hash_file(self, span: Span, part: Part) -> None:
-        with _Opened(span) as file:
+        with _CheckedFile(span) as file:
             for offset, length in self._chunks(span):
                 chunk = os.pread(file.descriptor, length, offset)
                 if len(chunk) != length:
-                    raise changed(span.item)
+                    raise changed_error(span.item)
                 self._add(part, chunk)
 
     def _hash_in_place(self, span: Span, part: Part) -> None:
         """Into one buffer: content that is not kept needs no memory of its own."""
         buffer = bytearray(min(self._profile.chunk_bytes, span.length))
-        with _Opened(span) as file, memoryview(buffer) as view:
+        with _CheckedFile(span) as file, memoryview(buffer) as view:
             for offset, length in self._chunks(span):
                 if os.preadv(file.descriptor, [view[:length]], offset) != length:
-                    raise changed(span.item)
+                    raise changed_error(span.item)
                 key = cids.raw_key(hashlib.sha256(view[:length]).digest())
                 part.leaves.append(Leaf(key, length, length))
                 part.slices.append(FileSlice(key, offset, length))
@@ -133,7 +133,7 @@ class Hasher:
         part.blocks.append(block)
 
 
-class _Opened:
+class _CheckedFile:
     """An open file, checked at the end to be the one that was found, and as it was then."""
 
     def __init__(self, span: Span) -> None:
@@ -141,7 +141,7 @@ class _Opened:
         self._lent = span.lent
         self.descriptor = -1
 
-    def __enter__(self) -> _Opened:
+    def __enter__(self) -> _CheckedFile:
         try:
             self.descriptor = self._open()
             if stat.S_ISREG(os.fstat(self.descriptor).st_mode):
@@ -166,7 +166,7 @@ class _Opened:
         if isinstance(error, OSError):
             raise LocalError(f"cannot read {self._item.display_name}: {error.strerror or error}") from error
         if error is None and not is_same:
-            raise changed(self._item)
+            raise changed_error(self._item)
 
     def _is_same(self) -> bool:
         found, path = os.fstat(self.descriptor), self._item.local_path
@@ -184,7 +184,7 @@ class FileChangedError(LocalError):
     """A file was written to, replaced or removed while it was read."""
 
 
-def changed(item: Item) -> FileChangedError:
+def changed_error(item: Item) -> FileChangedError:
     return FileChangedError(
         f"{item.display_name} changed while it was being read. Nothing was added. Try again when no program writes to it."
     )

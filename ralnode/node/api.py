@@ -39,7 +39,7 @@ from ralnode.api import (
 from ralnode.api.limits import COPIES_MAX, FORBIDDEN_IN_NAMES
 from ralnode.blocks.bandwidth import BandwidthLimit
 from ralnode.blocks.derived import DerivedCache
-from ralnode.blocks.finder import Wanted
+from ralnode.blocks.finder import WantedBlocks
 from ralnode.blocks.read_groups import find_blocks
 from ralnode.control.commands.links import links_of
 from ralnode.control.commands.registry import COMMANDS, Origin, answer, dispatch
@@ -167,7 +167,7 @@ class Api:
     async def block(self, key: BlockKey, *, local_only: bool = False) -> bytes | None:
         """From the store, else from the live peers in turn: a block by itself does not tell its source."""
         try:
-            (data,) = await self._node.finder.get(Wanted(None, [key], is_local_only=local_only))
+            (data,) = await self._node.finder.get(WantedBlocks(None, [key], is_local_only=local_only))
         except UnavailableError:
             return None
         return data
@@ -176,7 +176,7 @@ class Api:
         self, keys: Sequence[BlockKey], *, root: bytes | None = None, local_only: bool = False
     ) -> Sequence[bytes]:
         source = self.find(root) if root is not None else None
-        return await self._node.finder.get(Wanted(source, keys, is_local_only=local_only))
+        return await self._node.finder.get(WantedBlocks(source, keys, is_local_only=local_only))
 
     async def held(self, keys: Sequence[BlockKey]) -> Sequence[bool]:
         return await self._node.finder.are_here(keys)

@@ -106,7 +106,7 @@ from ralnode.engine.events import (
 from ralnode.files.ingest.file_index import FileIndex
 from ralnode.files.ingest.ingest import Ingest
 from ralnode.files.ingest.model import Added
-from ralnode.files.ingest.previous_adds import EarlierAdds
+from ralnode.files.ingest.previous_adds import PreviousAdds
 from ralnode.files.ingest.publish import publish
 from ralnode.files.ingest.resume import forget_old
 from ralnode.files.ingest.staging import Staging
@@ -551,7 +551,7 @@ class Node:
             say=partial(self.say, "info"),
         )  # fmt: skip
         self.file_index = FileIndex(self.data.path, self.data.monitor)
-        before = partial(EarlierAdds, self.file_index, self.namespace_db, self.namespace.copies.whole)
+        before = partial(PreviousAdds, self.file_index, self.namespace_db, self.namespace.copies.whole)
         self.ingest = Ingest(self.writes, before)
         self.staging = Staging(self.writes, lambda root, size_bytes: self.namespace.reader.content(root, 0, size_bytes))
         contents = ContentWriter(self.namespace, self.staging, self.writes, self.trash, self.engine, clock)

@@ -13,7 +13,7 @@ from home_nodes import Home, add, know_each_other, until, whole
 
 from ralnode.api import Block, ConfigError, Health, UnavailableError
 from ralnode.api.limits import BLOCK_BYTES_MAX, MIB
-from ralnode.blocks.bandwidth import BandwidthLimit, Pace
+from ralnode.blocks.bandwidth import BandwidthLimit, Pacer
 from ralnode.core.config.effective import load
 
 RATE = 500_000
@@ -24,7 +24,7 @@ class Clock:
 
     def __init__(self):
         self.now, self._sleepers, self._order = 0.0, [], itertools.count()
-        self.limit = BandwidthLimit(RATE, lambda rate: Pace(rate, lambda: self.now, self._sleep))
+        self.limit = BandwidthLimit(RATE, lambda rate: Pacer(rate, lambda: self.now, self._sleep))
 
     async def _sleep(self, seconds):
         heapq.heappush(self._sleepers, (self.now + seconds, next(self._order), woken := asyncio.Event()))
@@ -125,8 +125,8 @@ async def test_copies_wait_for_the_limit_while_names_and_reads_pass(tmp_path, mo
         taken.append(size_bytes)
         await is_open.wait()
 
-    monkeypatch.setattr(Pace, "take", take)
-    monkeypatch.setattr(Pace, "is_slowing", property(lambda _pace: not is_open.is_set()))
+    monkeypatch.setattr(Pacer, "take", take)
+    monkeypatch.setattr(Pacer, "is_slowing", property(lambda _pace: not is_open.is_set()))
     home, flags = Home(tmp_path), {"attic": {}, "cellar": {}, limited: {"node.bandwidth_limit": "1MB/s"}}
     async with (
         home.node("attic", **flags["attic"], **{"node.host": "a"}) as attic,

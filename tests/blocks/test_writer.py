@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from ralnode.api import Block, BlockKey, Reservation, Storage, StorageError
-from ralnode.blocks.writer import Budget, GroupWriter
+from ralnode.blocks.writer import GroupWriter, MemoryBudget
 from ralnode.core.limits import GROUPS_UNDER_WAY_MAX
 from ralnode.testing.store_under_test import make_block
 
@@ -55,7 +55,7 @@ class Told:
         self.size_bytes += size_bytes
 
 
-def writer_to(store: SlowStore, told: Told, budget: Budget | None = None) -> GroupWriter:
+def writer_to(store: SlowStore, told: Told, budget: MemoryBudget | None = None) -> GroupWriter:
     return GroupWriter(cast(Storage, store), None, told, group_bytes=GROUP_BYTES, budget=budget)
 
 
@@ -75,7 +75,7 @@ async def is_waiting(work: asyncio.Task[Any]) -> bool:
 
 
 async def test_a_disk_that_syncs_slowly_does_not_hold_up_what_comes() -> None:
-    store, told, budget = SlowStore(), Told(), Budget(2 * GROUP_BYTES)
+    store, told, budget = SlowStore(), Told(), MemoryBudget(2 * GROUP_BYTES)
     count = 4 * GROUPS_UNDER_WAY_MAX
     async with writer_to(store, told, budget) as writer:
         await writer.add(blocks(count))
@@ -91,7 +91,7 @@ async def test_a_disk_that_syncs_slowly_does_not_hold_up_what_comes() -> None:
 
 
 async def test_content_in_memory_is_bounded_over_all_writers() -> None:
-    store, told, budget = SlowStore(writes=False, syncs=True), Told(), Budget(2 * GROUP_BYTES)
+    store, told, budget = SlowStore(writes=False, syncs=True), Told(), MemoryBudget(2 * GROUP_BYTES)
     async with writer_to(store, told, budget) as one, writer_to(store, told, budget) as other:
         adding = [asyncio.create_task(writer.add(blocks(20, first))) for writer, first in ((one, 0), (other, 100))]
         assert all([await is_waiting(each) for each in adding])
@@ -103,7 +103,7 @@ async def test_content_in_memory_is_bounded_over_all_writers() -> None:
 
 
 async def test_a_writer_does_not_wait_for_what_others_gather() -> None:
-    store, told, budget = SlowStore(syncs=True), Told(), Budget(GROUP_BYTES)
+    store, told, budget = SlowStore(syncs=True), Told(), MemoryBudget(GROUP_BYTES)
     async with writer_to(store, told, budget) as idle, writer_to(store, told, budget) as busy:
         await idle.add(blocks(3))
         await asyncio.wait_for(busy.add(blocks(40, 100)), 10)
@@ -114,7 +114,7 @@ async def test_a_writer_does_not_wait_for_what_others_gather() -> None:
 
 @pytest.mark.parametrize("writes", [True, False])
 async def test_leaving_waits_for_the_store_and_gives_up_what_was_only_gathered(writes: bool) -> None:
-    store, told, budget = SlowStore(writes=writes), Told(), Budget()
+    store, told, budget = SlowStore(writes=writes), Told(), MemoryBudget()
 
     async def work() -> None:
         async with writer_to(store, told, budget) as writer:
@@ -133,7 +133,7 @@ async def test_leaving_waits_for_the_store_and_gives_up_what_was_only_gathered(w
 
 
 async def test_what_storing_raised_comes_out_and_nothing_is_told() -> None:
-    store, told, budget = SlowStore(), Told(), Budget()
+    store, told, budget = SlowStore(), Told(), MemoryBudget()
     store.error = StorageError("the disk is gone")
     with pytest.raises(StorageError, match="the disk is gone"):
         async with writer_to(store, told, budget) as writer:

@@ -31,23 +31,23 @@ from ralnode.files.ingest.model import (
     FILE,
     Added,
     AddOptions,
+    IngestedFile,
     Item,
-    Made,
     Progress,
     Report,
     Stamp,
     UploadEntry,
     UploadFile,
 )
-from ralnode.files.ingest.part_sources import Hash, Jobs, local_jobs, proven_jobs, uploaded_jobs
+from ralnode.files.ingest.part_sources import Hash, Jobs, linked_jobs, local_jobs, uploaded_jobs
 from ralnode.files.ingest.pipeline import in_order
-from ralnode.files.ingest.previous_adds import EarlierAdds
+from ralnode.files.ingest.previous_adds import PreviousAdds
 from ralnode.files.ingest.resume import Checkpoints
 from ralnode.files.ingest.spooled_files import WHOLE_ENTRIES_MAX, SpooledFiles
-from ralnode.files.write.sizes import Measure, Measurement, WriteSize, given
+from ralnode.files.write.sizes import Measure, Measurement, WriteSize, constant_measure
 from ralnode.files.write.spool import Spool
 from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
-from ralnode.localfs.dag_assembly import CHECKPOINT_BYTES, Assembly, LinkedRun, Output
+from ralnode.localfs.dag_assembly import CHECKPOINT_BYTES, AssemblerOutput, DagAssembler, LinkedRun
 from ralnode.localfs.hashing import Hasher, Part, Span
 from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan
 
@@ -66,7 +66,7 @@ def _silent(_progress: object) -> None:
 
 
 @dataclass(slots=True)
-class _Add:
+class _AddState:
     """One add, and how far it is."""
 
     options: AddOptions
@@ -75,17 +75,17 @@ class _Add:
     report: Report
     progress: Progress
     reused_bytes: int = 0
-    stored: list[Output] = field(default_factory=list)
+    stored: list[AssemblerOutput] = field(default_factory=list)
     """Durable, not noted yet."""
     runs: list[LinkedRun] = field(default_factory=list)
     """Hashed, not linked yet."""
-    made: list[Made] | SpooledFiles = field(default_factory=list)
+    made: list[IngestedFile] | SpooledFiles = field(default_factory=list)
     failed: dict[Item, LocalError] = field(default_factory=dict)
     spool: Spool | None = None
     is_stale: bool = False
     """A block has gone that an earlier add had left."""
 
-    async def parts(self) -> AsyncIterator[list[Made]]:
+    async def parts(self) -> AsyncIterator[list[IngestedFile]]:
         """Yield the entries that have not failed, as many at a time as fit in memory."""
         if isinstance(self.made, SpooledFiles):
             for page in self.made.pages:
@@ -93,7 +93,7 @@ class _Add:
         else:
             yield [made for made in self.made if made.item not in self.failed] if self.failed else self.made
 
-    def count(self, output: Output, transaction: WriteTransaction) -> None:
+    def count(self, output: AssemblerOutput, transaction: WriteTransaction) -> None:
         """Record output that has become durable. What may leave this machine gets no checkpoint."""
         if self.options.link or not transaction.is_spilling:
             self.stored.append(output)
@@ -113,9 +113,9 @@ _BEFORE_SECONDS: Final = 30.0
 class Ingest:
     """One per node. Adds may run beside each other; each takes its own bounded memory."""
 
-    def __init__(self, writes: WritePath, make_before: Callable[[AddOptions], EarlierAdds] | None = None) -> None:
+    def __init__(self, writes: WritePath, make_before: Callable[[AddOptions], PreviousAdds] | None = None) -> None:
         self._make_before = make_before
-        self._before_last: tuple[AddOptions, float, EarlierAdds | None] | None = None
+        self._before_last: tuple[AddOptions, float, PreviousAdds | None] | None = None
         self._writes = writes
         self._storage = writes.storage
         self._measurer = LocalMeasurer(writes.admission)
@@ -169,10 +169,10 @@ class Ingest:
         if spool_folder is not None and announced.entry_count > WHOLE_ENTRIES_MAX:
             spool = await asyncio.to_thread(Spool, spool_folder)
         add = self._begin(replace(options, name=name), announced, report, spool)
-        make = partial(proven_jobs, failed=add.failed) if options.link else uploaded_jobs
+        make = partial(linked_jobs, failed=add.failed) if options.link else uploaded_jobs
         try:
             jobs = make(entries, options.profile, add.checkpoints, self._hashing(add))
-            added = await self._run(add, jobs, given(measurement))
+            added = await self._run(add, jobs, constant_measure(measurement))
         finally:
             self._before_last = None
         if added is None:
@@ -191,17 +191,17 @@ class Ingest:
         return [await checkpoints.here_bytes(_asked_item(file)) for file in files]
 
     async def release(self, files: Sequence[UploadFile], options: AddOptions) -> list[bool]:
-        """Tell which originals may be removed: see `EarlierAdds.release`."""
+        """Tell which originals may be removed: see `PreviousAdds.release`."""
         earlier = self.earlier(options)
         return [False] * len(files) if earlier is None else await earlier.release(list(map(_asked_item, files)))
 
-    def earlier(self, options: AddOptions) -> EarlierAdds | None:
+    def earlier(self, options: AddOptions) -> PreviousAdds | None:
         """Return the index of an explicit add from this machine's disks."""
         return self._make_before(options) if self._make_before and options.origin and options.is_explicit else None
 
     # --- one add, step by step --------------------------------------------------------------------------------------
 
-    def _begin(self, options: AddOptions, totals: Totals, report: Report, spool: Spool | None = None) -> _Add:
+    def _begin(self, options: AddOptions, totals: Totals, report: Report, spool: Spool | None = None) -> _AddState:
         is_large_or_single = spool is not None or totals.entry_count == 1
         bytes_min = _NOTED_BYTES_MIN if is_large_or_single and not options.link else 0
         checkpoints = Checkpoints(
@@ -212,12 +212,12 @@ class Ingest:
             bytes_min=bytes_min if options.notes_small_files else CHECKPOINT_BYTES,
             rereads=options.rereads,
         )
-        add = _Add(options, totals, checkpoints, report, Progress(), spool=spool)
+        add = _AddState(options, totals, checkpoints, report, Progress(), spool=spool)
         if spool is not None:
             add.made = SpooledFiles(spool, add.failed)
         return add
 
-    def _before(self, options: AddOptions) -> EarlierAdds | None:
+    def _before(self, options: AddOptions) -> PreviousAdds | None:
         """A client asks about the files of one folder again and again, 256 at a time."""
         if (
             options.rereads or options.link or not options.is_explicit
@@ -228,7 +228,7 @@ class Ingest:
             last = self._before_last = options, now, self.earlier(options)
         return last[2]
 
-    async def _run(self, add: _Add, jobs: Jobs, measure_source: Measure | None) -> Added | None:
+    async def _run(self, add: _AddState, jobs: Jobs, measure_source: Measure | None) -> Added | None:
         """Store an add in a transaction. Return None if a block that an earlier add had left is gone."""
         is_linked = add.options.link
         size = replace(upper_bound(add.totals, is_linked=is_linked), measure=measure_source)
@@ -248,13 +248,13 @@ class Ingest:
             await transaction.abort()
         return added
 
-    async def _measure(self, add: _Add, items: Sequence[Item]) -> Measurement:
+    async def _measure(self, add: _AddState, items: Sequence[Item]) -> Measurement:
         options = add.options
         copies = (await self._writes.destinations.resolve(options.place)).policy.copies
         jobs_for = partial(local_jobs, profile=options.profile, checkpoints=None, hashing=self._hashing(add))
         return await self._measurer.measure(items, options.profile, copies, jobs_for)
 
-    def _hashing(self, add: _Add) -> Hash:
+    def _hashing(self, add: _AddState) -> Hash:
         options = add.options
         hasher = Hasher(options.profile, link=options.link, failed=add.failed if options.skips_failed else None)
 
@@ -263,14 +263,14 @@ class Ingest:
 
         return begin
 
-    async def _store(self, add: _Add, jobs: Jobs, transaction: WriteTransaction) -> None:
-        assembly = Assembly(add.options.profile)
+    async def _store(self, add: _AddState, jobs: Jobs, transaction: WriteTransaction) -> None:
+        assembly = DagAssembler(add.options.profile)
         async with aclosing(in_order(jobs, _JOBS_AHEAD)) as parts:
             async for each in parts:
                 work = partial(assembly.take, each)
                 await self._write(add, transaction, work() if assembly.is_quick(each) else await self._in_thread(work))
 
-    async def _write(self, add: _Add, transaction: WriteTransaction, output: Output) -> None:
+    async def _write(self, add: _AddState, transaction: WriteTransaction, output: AssemblerOutput) -> None:
         """Move the blocks out of `output`, so that they take no memory once the store has written them."""
         await self._remember(add, output)
         blocks, output.blocks = output.blocks, []
@@ -279,7 +279,7 @@ class Ingest:
         if output.runs and output.checkpoints:  # 64 MiB of content, and hardly a block that would fill a group
             await transaction.flush(waits=False)
 
-    async def _remember(self, add: _Add, output: Output) -> None:
+    async def _remember(self, add: _AddState, output: AssemblerOutput) -> None:
         """Move the finished entries from `output` to the add, but for those that are still to be noted."""
         files = [made if made.built is None or made.dag else await self._with_dag(add, made) for made in output.made]
         output.made = [made for made in output.made if add.checkpoints.is_noted(made.item)]
@@ -288,7 +288,7 @@ class Ingest:
         elif files:
             await self._in_thread(partial(add.made.extend, files))
 
-    async def _with_dag(self, add: _Add, made: Made) -> Made:
+    async def _with_dag(self, add: _AddState, made: IngestedFile) -> IngestedFile:
         """List the blocks of a file that an earlier add has finished."""
         assert made.built is not None
         with suppress(MissingBlockError):
@@ -296,13 +296,13 @@ class Ingest:
         add.is_stale |= made.dag is None or made.dag.content_bytes != made.item.stamp.size_bytes
         return made
 
-    async def _link(self, add: _Add) -> None:
+    async def _link(self, add: _AddState) -> None:
         runs, add.runs = add.runs, []
         add.failed.update(await link_runs(self._storage, runs))
         if add.failed and not add.options.skips_failed:
             raise next(iter(add.failed.values()))
 
-    async def _whole(self, add: _Add, transaction: WriteTransaction) -> Added | None:
+    async def _whole(self, add: _AddState, transaction: WriteTransaction) -> Added | None:
         """None when a block has gone that an earlier add had left."""
         options, made = add.options, add.made
         if isinstance(made, SpooledFiles):
@@ -318,7 +318,7 @@ class Ingest:
         await add.checkpoints.published(files)
         return replace(added, files=files)
 
-    async def _is_held(self, add: _Add, transaction: WriteTransaction) -> bool:
+    async def _is_held(self, add: _AddState, transaction: WriteTransaction) -> bool:
         """Tell whether all blocks are still there, as far as that is not left to the commit."""
         has_left = transaction.is_spilling and not add.options.link  # the commit checks that peers have what has left
         if add.spool is not None and not add.reused_bytes and not has_left:  # all was staged by this add

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Final
 
 from ralnode.api import LocalError, Storage, StorageError
-from ralnode.blocks.writer import all_of
+from ralnode.blocks.writer import await_all
 from ralnode.files.ingest.model import Item
 from ralnode.localfs.dag_assembly import LinkedRun
-from ralnode.localfs.hashing import changed
+from ralnode.localfs.hashing import changed_error
 from ralnode.localfs.walk import stamp_of
 
 _LINKS_AHEAD: Final = 32
@@ -33,8 +33,10 @@ async def link_runs(storage: Storage, runs: Sequence[LinkedRun]) -> dict[Item, L
 
     if not runs:
         return {}
-    await all_of(*(work() for _ in range(min(_LINKS_AHEAD, len(runs)))))
-    return await asyncio.to_thread(lambda: {run.item: changed(run.item) for run in runs if not _is_unchanged(run.item)})
+    await await_all(*(work() for _ in range(min(_LINKS_AHEAD, len(runs)))))
+    return await asyncio.to_thread(
+        lambda: {run.item: changed_error(run.item) for run in runs if not _is_unchanged(run.item)}
+    )
 
 
 def _is_unchanged(item: Item) -> bool:

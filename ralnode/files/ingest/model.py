@@ -17,7 +17,7 @@ from ralnode.namespace.model.add_target import Place
 if TYPE_CHECKING:  # the command line imports this module, and must start quickly
     from ralnode.dag.build import Built
     from ralnode.dag.walk import Dag
-    from ralnode.files.ingest.previous_adds import EarlierAdds
+    from ralnode.files.ingest.previous_adds import PreviousAdds
     from ralnode.files.write.transaction import WriteTransaction
     from ralnode.namespace.model.rows import Content
 
@@ -226,7 +226,7 @@ Report: TypeAlias = Callable[[Progress], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Made:
+class IngestedFile:
     """What has become of an item: a file has its root and its blocks, others have neither."""
 
     item: Item
@@ -236,16 +236,16 @@ class Made:
     """Instead: it has not changed since it was added last."""
 
 
-class Sums(NamedTuple):
+class EntryTotals(NamedTuple):
     """Of the entries of an add; folders are no files."""
 
     file_count: int = 0
     size_bytes: int = 0
     leaf_count: int = 0
 
-    def plus(self, files: Sequence[Made]) -> Sums:
+    def plus(self, files: Sequence[IngestedFile]) -> EntryTotals:
         leaves = (made.same.leaf_count if made.same else len(made.dag.leaves) if made.dag else 0 for made in files)
-        return Sums(
+        return EntryTotals(
             self.file_count + sum(made.item.kind != DIRECTORY for made in files),
             self.size_bytes + sum(made.item.stamp.size_bytes for made in files),
             self.leaf_count + sum(leaves),
@@ -256,7 +256,7 @@ class Sums(NamedTuple):
 class Added:
     """All blocks are in the store, staged or in the user's file; publishing makes copies of them."""
 
-    files: Sequence[Made]
+    files: Sequence[IngestedFile]
     place: Place
     reused_bytes: int = 0
     """Of content that did not have to be read again."""
@@ -265,14 +265,14 @@ class Added:
     """Holds the blocks until they are published."""
     failed: Mapping[Item, LocalError] = field(default_factory=dict)
     """Files that could not be read whole, and are not among `files`."""
-    earlier: EarlierAdds | None = None
+    earlier: PreviousAdds | None = None
     """Tells other files from new versions, and indexes what is published."""
-    forget_notes: Callable[[Sequence[Made]], Awaitable[None]] | None = None
+    forget_notes: Callable[[Sequence[IngestedFile]], Awaitable[None]] | None = None
     """For each page of a spooled add, once that is published."""
 
     @property
-    def sums(self) -> Sums:
-        return getattr(self.files, "sums", None) or Sums().plus(self.files)
+    def sums(self) -> EntryTotals:
+        return getattr(self.files, "sums", None) or EntryTotals().plus(self.files)
 
     @property
     def size_bytes(self) -> int:

@@ -64,7 +64,7 @@ async def local_jobs(items: Iterator[Item], profile: Profile, checkpoints: Check
         yield job
 
 
-async def proven_jobs(
+async def linked_jobs(
     entries: AsyncIterator[UploadEntry],
     profile: Profile,
     checkpoints: Checkpoints,

@@ -22,7 +22,7 @@ import numpy as np
 from ralnode.api import LocalError, Root
 from ralnode.api.filenames import escape_path
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, split_local
-from ralnode.files.ingest.model import DIRECTORY, FILE, Added, AddOptions, Item, Made
+from ralnode.files.ingest.model import DIRECTORY, FILE, Added, AddOptions, IngestedFile, Item
 from ralnode.namespace.model.add_target import Outcome, Place
 from ralnode.namespace.model.rows import NEVER, Content
 from ralnode.namespace.query.queries import ReadTransaction
@@ -41,7 +41,7 @@ _ASKED_ENTRIES: Final = 900
 _PAGE_ENTRIES: Final = 5000
 
 
-class EarlierAdds:
+class PreviousAdds:
     """The index of one origin and destination. Its entries hold `Item.lineage` in place of a birth time."""
 
     def __init__(
@@ -130,7 +130,7 @@ class EarlierAdds:
                 self._key, (), [entry.path for entry in self._entries() if self._is_refilled(entry.path)]
             )
 
-    def newcomers(self, files: Sequence[Made]) -> dict[str, int]:
+    def newcomers(self, files: Sequence[IngestedFile]) -> dict[str, int]:
         """Return `Place.newcomers` for some files, after `compare`. Blocking."""
         is_indexed = bool(self._state)
         try:
@@ -145,7 +145,9 @@ class EarlierAdds:
             if item.lineage and lineages.get(b"/".join(item.path)) != item.lineage
         }
 
-    def record(self, pages: Iterable[tuple[Sequence[Made], Outcome]], place: Place, *, is_last: bool = True) -> None:
+    def record(
+        self, pages: Iterable[tuple[Sequence[IngestedFile], Outcome]], place: Place, *, is_last: bool = True
+    ) -> None:
         """Index files that were published; at last forget files and places that are gone. Blocking; a failure is only logged."""
         now, is_same_cut = int(time.time()), self._state.get("profile") == self._profile
         try:
@@ -177,7 +179,7 @@ class EarlierAdds:
             if self._is_refilled(path) or not (is_same_cut and place.leaves_out(escape_path(path)))
         ]
 
-    def _indexed(self, files: Iterable[Made]) -> Iterator[tuple[Item, IndexEntry]]:
+    def _indexed(self, files: Iterable[IngestedFile]) -> Iterator[tuple[Item, IndexEntry]]:
         """Yield the items that the index had before this add, each with its entry."""
         items = (made.item for made in files)
         while self._state and (page := {b"/".join(item.path): item for item in islice(items, _ASKED_ENTRIES)}):
@@ -219,7 +221,7 @@ def _unchanged(item: Item, files: _Stored) -> Content | None:
     return found[1] if found and (found[0].stamp, abs(found[0].birth_ns)) == (item.stamp, item.lineage) else None
 
 
-def _entries_of(files: Sequence[Made], place: Place, outcome: Outcome) -> Iterator[IndexEntry]:
+def _entries_of(files: Sequence[IngestedFile], place: Place, outcome: Outcome) -> Iterator[IndexEntry]:
     """Yield the entries of an add. The lineage is negated where another file has kept the name in the pool."""
     for made in files:
         item = made.item

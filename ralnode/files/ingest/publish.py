@@ -15,8 +15,8 @@ from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
 from ralnode.dag.node import FsNode
 from ralnode.dag.walk import Dag
-from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, Item, Made, Stamp
-from ralnode.files.ingest.spooled_files import Part, SpooledFiles
+from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, IngestedFile, Item, Stamp
+from ralnode.files.ingest.spooled_files import SpooledFiles, SpooledPart
 from ralnode.files.write.commit import content_of
 from ralnode.files.write.transaction import WritePath, WriteTransaction
 from ralnode.namespace.model.modes import inherit_mode, with_folder_mode
@@ -35,10 +35,12 @@ def added_by_root(root: Root, dag: Dag, options: AddOptions, top: FsNode | None 
     built = Built(root, dag.leaves.total_bytes + dag.interior_bytes, dag.content_bytes)
     place = replace(options, name=options.name or cids.to_text(root)).place
     stamp = Stamp(dag.content_bytes, top.mtime_ms * 1_000_000 if top else 0)
-    return Added([Made(Item((), kind, stamp, is_executable=bool(top and top.is_executable)), built, dag)], place)
+    return Added(
+        [IngestedFile(Item((), kind, stamp, is_executable=bool(top and top.is_executable)), built, dag)], place
+    )
 
 
-def new_files(files: Sequence[Made]) -> list[NewFile]:
+def new_files(files: Sequence[IngestedFile]) -> list[NewFile]:
     """Folders only where nothing is in them: the others are there by what they hold."""
     filled = {made.item.path[:depth] for made in files for depth in range(len(made.item.path))}
     return [
@@ -48,7 +50,7 @@ def new_files(files: Sequence[Made]) -> list[NewFile]:
     ]
 
 
-def new_file(made: Made, path: str) -> NewFile:
+def new_file(made: IngestedFile, path: str) -> NewFile:
     """Describe a stored item as its row will. Raises RefusedError for content that is inlined in its CID."""
     facts = encode_facts(made.item.facts)
     if made.same is not None:
@@ -77,7 +79,7 @@ async def publish(
         for added in adds:
             await prepare(added)
         if isinstance(files := adds[0].files, SpooledFiles) and len(files) > 1:
-            large = _InParts(writes, adds[0], files, transaction)
+            large = _SpooledPublisher(writes, adds[0], files, transaction)
         else:
             large, named = None, [await asyncio.to_thread(_named, added) for added in adds]
     if large is not None:
@@ -108,7 +110,7 @@ def _named(added: Added) -> tuple[list[NewFile], Place]:
     return new_files(added.files), replace(added.place, newcomers=added.earlier.newcomers(added.files))
 
 
-class _InParts:
+class _SpooledPublisher:
     """Publishes a spooled add; see `LargeAdd`."""
 
     def __init__(self, writes: WritePath, added: Added, files: SpooledFiles, transaction: WriteTransaction) -> None:
@@ -149,7 +151,7 @@ class _InParts:
             await asyncio.to_thread(self._added.earlier.compare, self._added)
             await asyncio.to_thread(self._added.earlier.forget_refilled)
 
-    async def _write(self, part: Part, not_kept: Keys) -> None:
+    async def _write(self, part: SpooledPart, not_kept: Keys) -> None:
         """Publish a part in one change, with one of its pages in memory at a time."""
         files, top = self._files, self._added.place.path
         dags = (files.dags_of(page) for page in part.pages)
@@ -159,7 +161,7 @@ class _InParts:
         self._published_count += sum(file_count for _, file_count in written)
         await self._record(part, [outcome for outcome, _ in written])
 
-    def _write_pages(self, part: Part, batch: WriteBatch) -> list[tuple[Outcome, int]]:
+    def _write_pages(self, part: SpooledPart, batch: WriteBatch) -> list[tuple[Outcome, int]]:
         """Return what came of each page, and the number of its files."""
         earlier, written = self._added.earlier, []
         for made in map(self._files.files_of, part.pages):
@@ -168,7 +170,7 @@ class _InParts:
             written.append((outcome, sum(each.item.kind != DIRECTORY for each in made)))
         return written
 
-    async def _record(self, part: Part, outcomes: Sequence[Outcome]) -> None:
+    async def _record(self, part: SpooledPart, outcomes: Sequence[Outcome]) -> None:
         """Put the files of a published part into the index of local files, and drop the notes for resuming them."""
         added, files = self._added, self._files
         if added.earlier is not None:
@@ -194,7 +196,7 @@ def _inherit_mode(batch: WriteBatch, added: Added, files: list[NewFile]) -> list
     return [replace(file, facts=inherit_mode(file.facts, before)) for file in files]
 
 
-def _set_folder_modes(batch: WriteBatch, top: str, files: Sequence[Made]) -> None:
+def _set_folder_modes(batch: WriteBatch, top: str, files: Sequence[IngestedFile]) -> None:
     for item in (made.item for made in files if made.item.kind == DIRECTORY and made.item.mode is not None):
         if batch.table.exists(path := f"{top}/{item.pool_path}".rstrip("/")):
             batch.set_folder_mode(path, item.mode)

@@ -24,9 +24,9 @@ from ralnode.dag import cid
 from ralnode.dag.build import Built, Leaf
 from ralnode.dag.profile import Profile
 from ralnode.engine.encoding import dagcbor
-from ralnode.files.ingest.model import Item, Made, Stamp
-from ralnode.files.ingest.previous_adds import EarlierAdds
-from ralnode.localfs.dag_assembly import Checkpoint, Output, leaves_per_checkpoint
+from ralnode.files.ingest.model import IngestedFile, Item, Stamp
+from ralnode.files.ingest.previous_adds import PreviousAdds
+from ralnode.localfs.dag_assembly import AssemblerOutput, Checkpoint, leaves_per_checkpoint
 
 FILE_PREFIX: Final = b"ingest/file/"
 HEAD_PREFIX: Final = b"ingest/head/"
@@ -39,7 +39,7 @@ _SIZES: Final = struct.Struct(">II")
 
 
 @dataclass(frozen=True, slots=True)
-class Finished:
+class FinishedFile:
     stamp: Stamp
     built: Built
 
@@ -51,7 +51,7 @@ class Checkpoints:
         self,
         storage: Storage,
         profile: Profile,
-        before: EarlierAdds | None = None,
+        before: PreviousAdds | None = None,
         *,
         link: bool,
         bytes_min: int = 0,
@@ -111,7 +111,7 @@ class Checkpoints:
             return item.stamp.size_bytes
         return sum(leaf.content_bytes for leaf in await self.leaves(item))
 
-    async def notes(self, outputs: Sequence[Output]) -> dict[bytes, bytes | None]:
+    async def notes(self, outputs: Sequence[AssemblerOutput]) -> dict[bytes, bytes | None]:
         """Documents to save, now that all of this is durable."""
         if not any(output.finished or output.checkpoints for output in outputs):
             return {}
@@ -121,7 +121,7 @@ class Checkpoints:
                 documents |= await self._parts_to_drop(item)
         return documents
 
-    async def published(self, files: Sequence[Made]) -> None:
+    async def published(self, files: Sequence[IngestedFile]) -> None:
         """Drop the notes of files that are whole now. Those of linked files stay, so that adding them again is cheap."""
         if self._link:
             return
@@ -143,7 +143,7 @@ class Checkpoints:
         await self._storage.save_state(documents)
         self._folder, self._known = None, {}
 
-    def _documents(self, outputs: Sequence[Output]) -> dict[bytes, bytes | None]:
+    def _documents(self, outputs: Sequence[AssemblerOutput]) -> dict[bytes, bytes | None]:
         documents: dict[bytes, bytes | None] = {}
         whole = {id(item) for output in outputs for item, _ in output.finished}
         for output in outputs:
@@ -228,11 +228,11 @@ def decode_part(document: bytes) -> list[Leaf]:
         return []
 
 
-def decode_finished(document: bytes) -> Finished | None:
+def decode_finished(document: bytes) -> FinishedFile | None:
     """None for a document that is spoilt or of another version."""
     try:
         version, size, mtime, inode, ctime, cid, tsize, content = dagcbor.decode(document)
-        found = Finished(Stamp(size, mtime, inode, ctime), Built(cid, tsize, content))
+        found = FinishedFile(Stamp(size, mtime, inode, ctime), Built(cid, tsize, content))
     except (ValueError, TypeError):
         return None
     return found if version == _VERSION else None

@@ -18,7 +18,7 @@ from ralnode.api import Root
 from ralnode.dag.build import Built
 from ralnode.dag.keys import KEY_BYTES, KeyList
 from ralnode.dag.walk import Dag
-from ralnode.files.ingest.model import DIRECTORY, Item, Made, Stamp, Sums
+from ralnode.files.ingest.model import DIRECTORY, EntryTotals, IngestedFile, Item, Stamp
 from ralnode.files.write.spool import Record, Spool
 from ralnode.namespace.model.rows import Content, Kind
 
@@ -42,7 +42,7 @@ class Page(NamedTuple):
 
 
 @dataclass(slots=True)
-class Part:
+class SpooledPart:
     pages: list[Page] = field(default_factory=list)
     entry_count: int = 0
     block_count: int = 0
@@ -52,20 +52,20 @@ class Part:
         return 8 * self.entry_count <= PART_ENTRIES and 8 * self.block_count <= _PART_BLOCKS
 
 
-class SpooledFiles(Sequence[Made]):
+class SpooledFiles(Sequence[IngestedFile]):
     """Depth first, in parts of pages. A folder shares its page with the first thing in it. Methods block, and raise as `Spool`."""
 
     def __init__(self, spool: Spool, failed: Container[Item]) -> None:
         """What is among `failed` by the time it is read is left out."""
-        self.parts = [Part()]
-        self.sums = Sums()
+        self.parts = [SpooledPart()]
+        self.sums = EntryTotals()
         self._spool = spool
         self._failed = failed
-        self._folders: list[Made] = []
+        self._folders: list[IngestedFile] = []
         """Not written yet, since something in them may follow."""
         self._count = self._page_count = 0
 
-    def extend(self, files: Sequence[Made], *, is_last: bool = False) -> None:
+    def extend(self, files: Sequence[IngestedFile], *, is_last: bool = False) -> None:
         files = [*self._folders, *files]
         end = len(files)
         while not is_last and end and _is_open(files, end - 1):
@@ -79,9 +79,9 @@ class SpooledFiles(Sequence[Made]):
             part.entry_count += last.entry_count
             part.block_count += last.block_count
 
-    def _append(self, files: Sequence[Made]) -> None:
+    def _append(self, files: Sequence[IngestedFile]) -> None:
         if self.parts[-1].entry_count >= PART_ENTRIES or self.parts[-1].block_count >= _PART_BLOCKS:
-            self.parts.append(Part())
+            self.parts.append(SpooledPart())
         part, keys = self.parts[-1], list[bytes]()
         if not part.pages or self._page_count >= PAGE_ENTRIES:
             part.pages.append(Page([], []))
@@ -101,20 +101,20 @@ class SpooledFiles(Sequence[Made]):
 
     def recount(self) -> None:
         """Take files that have failed after they were spooled out of the sums."""
-        self.sums, self._count = Sums(), 0
+        self.sums, self._count = EntryTotals(), 0
         for files in map(self.files_of, self.pages):
             self.sums, self._count = self.sums.plus(files), self._count + len(files)
 
-    def files_of(self, page: Page) -> list[Made]:
+    def files_of(self, page: Page) -> list[IngestedFile]:
         files = [made for rows, keys in zip(*page, strict=True) for made in self._read(rows, keys)]
         return [made for made in files if made.item not in self._failed] if self._failed else files
 
     def dags_of(self, page: Page) -> list[tuple[Root, Dag]]:
         return [(made.built.cid, made.dag) for made in self.files_of(page) if made.built and made.dag]
 
-    def stretches(self) -> Iterator[list[Part]]:
+    def stretches(self) -> Iterator[list[SpooledPart]]:
         """Yield runs of parts whose keys fit in memory together."""
-        stretch: list[Part] = []
+        stretch: list[SpooledPart] = []
         for part in self.parts:
             if stretch and sum(each.block_count for each in (*stretch, part)) > _STRETCH_BLOCKS:
                 yield stretch
@@ -122,7 +122,7 @@ class SpooledFiles(Sequence[Made]):
             stretch.append(part)
         yield stretch
 
-    def sorted_keys(self, parts: Sequence[Part]) -> KeyList:
+    def sorted_keys(self, parts: Sequence[SpooledPart]) -> KeyList:
         """Return the keys of all blocks of some parts, in the order of the store's index."""
         pages = [page for part in parts for page in part.pages]
         if self._failed:
@@ -138,36 +138,36 @@ class SpooledFiles(Sequence[Made]):
         keys.extend_packed(packed)
         return keys
 
-    def _read(self, rows: Record, keys: Record) -> Iterator[Made]:
+    def _read(self, rows: Record, keys: Record) -> Iterator[IngestedFile]:
         each = BytesIO(self._spool.read(keys))
         return (_made(row, each) for row in marshal.loads(zlib.decompress(self._spool.read(rows))))  # noqa: S302 - written by this process
 
     def __len__(self) -> int:
         return self._count
 
-    def __iter__(self) -> Iterator[Made]:
+    def __iter__(self) -> Iterator[IngestedFile]:
         return (made for page in self.pages for made in self.files_of(page))
 
     @overload
-    def __getitem__(self, index: int) -> Made: ...
+    def __getitem__(self, index: int) -> IngestedFile: ...
 
     @overload
-    def __getitem__(self, index: slice) -> list[Made]: ...
+    def __getitem__(self, index: slice) -> list[IngestedFile]: ...
 
-    def __getitem__(self, index: int | slice) -> Made | list[Made]:
+    def __getitem__(self, index: int | slice) -> IngestedFile | list[IngestedFile]:
         """Read all that comes before."""
         if isinstance(index, slice):
             return list(islice(self, *index.indices(len(self))))
         return next(islice(self, range(len(self))[index], None))
 
 
-def _is_open(files: Sequence[Made], index: int) -> bool:
+def _is_open(files: Sequence[IngestedFile], index: int) -> bool:
     """Tell whether an entry is a folder in which the last entry lies, or that entry itself."""
     item = files[index].item
     return item.kind == DIRECTORY and files[-1].item.path[: len(item.path)] == item.path
 
 
-def _row(made: Made, keys: list[bytes]) -> tuple[Any, ...]:
+def _row(made: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
     """Return an entry as plain values, and append the keys of its blocks."""
     item, dag, same = made.item, made.dag, made.same
     fields = (
@@ -182,7 +182,7 @@ def _row(made: Made, keys: list[bytes]) -> tuple[Any, ...]:
     return item.path, item.kind, tuple(item.stamp), fields, made.built and tuple(made.built), shape, content
 
 
-def _made(row: tuple[Any, ...], keys: BytesIO) -> Made:
+def _made(row: tuple[Any, ...], keys: BytesIO) -> IngestedFile:
     path, kind, stamp, fields, built, shape, content = row
     dag = None
     if shape is not None:
@@ -190,4 +190,4 @@ def _made(row: tuple[Any, ...], keys: BytesIO) -> Made:
         dag.leaves.extend_known(keys.read(len(shape[0]) * KEY_BYTES), shape[0])
         dag.interior.extend_packed(keys.read(shape[1] * KEY_BYTES))
     same = content and Content(Kind(content[0]), *content[1:])
-    return Made(Item(path, kind, Stamp(*stamp), *fields), built and Built(*built), dag, same)
+    return IngestedFile(Item(path, kind, Stamp(*stamp), *fields), built and Built(*built), dag, same)

@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 from ralnode.api import Block, Root, Staged
 from ralnode.api.limits import MIB
 from ralnode.api.workers import Workers
-from ralnode.blocks.writer import Budget
+from ralnode.blocks.writer import MemoryBudget
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, FileBuilder, Leaf, leaf_cid, make_leaf
 from ralnode.dag.profile import V1_2025
@@ -44,7 +44,7 @@ class Staging:
         self._writes = writes
         self._read = read
         self._turns = asyncio.Semaphore(_TURNS)
-        self._options = WriteOptions(budget=Budget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
+        self._options = WriteOptions(budget=MemoryBudget(_HELD_BYTES_MAX), under_way_max=_GROUPS_MAX)
         self._cutter = Workers("upload cut")
         self._summer = Workers("upload md5")
         """One thread, so in order. It is the slowest step, and has the next chunks waiting."""
@@ -65,7 +65,7 @@ class Staging:
         upload_id: str,
     ) -> Staged:
         """Store an upload in a transaction that stays open. See `ralnode.api.Tree.stage`."""
-        chunks = _Chunks(source)
+        chunks = _Chunker(source)
         may_be_small = not is_part and (size_bytes or 0) < V1_2025.chunk_bytes
         if may_be_small and (content := await chunks.all_if_small()) is not None:
             return _in_memory(content) if len(content) <= _QUICK_BYTES else await asyncio.to_thread(_in_memory, content)
@@ -108,7 +108,7 @@ class Staging:
                 used.close()
         return result
 
-    async def _store(self, chunks: _Chunks, transaction: WriteTransaction) -> Staged:
+    async def _store(self, chunks: _Chunker, transaction: WriteTransaction) -> Staged:
         builder, md5 = FileBuilder(V1_2025), hashlib.md5(usedforsecurity=False)
 
         async def store(chunk: bytes) -> None:
@@ -140,7 +140,7 @@ class Staging:
         odd = next((at for at, part in enumerate(full) if part.size_bytes % V1_2025.chunk_bytes), len(full))
         odd = min(odd, len(full) - 1)
         if odd < len(full) - 1 or full[odd].content is not None:
-            full[odd:] = [await self._store(_Chunks(self._contents(full[odd:])), transaction)]
+            full[odd:] = [await self._store(_Chunker(self._contents(full[odd:])), transaction)]
         return full
 
     async def _join(self, parts: Sequence[Staged], transaction: WriteTransaction) -> tuple[Built, Dag]:
@@ -169,7 +169,7 @@ class Staging:
         return dag
 
 
-class _Chunks:
+class _Chunker:
     """Cuts pieces of any size into chunks, and copies each byte once."""
 
     def __init__(self, source: AsyncIterator[bytes]) -> None:

@@ -9,7 +9,7 @@ from typing import TypeVar
 from ralnode.api import Instant
 from ralnode.blocks.finder import BlockFinder
 from ralnode.blocks.reader import Reader
-from ralnode.blocks.replica_counts import Copies
+from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.damaged import DamageIndex
 from ralnode.files.tree.expander import DagExpander
@@ -47,7 +47,7 @@ class NamespaceAccess:
         self.reader = Reader(finder, engine, namespace_db, now)
         self.damaged = DamageIndex(namespace_db, engine, self.reader, now)
         self.expander = DagExpander(finder, namespace_db)
-        self.copies = Copies(engine, finder)
+        self.copies = ReplicaCounter(engine, finder)
         self.former_names = FormerNames(namespace_db, engine, finder)
         self.replacements = ReplacementGuard(namespace_db, self.reader, self.copies)
 

@@ -16,7 +16,7 @@ from ralnode.dag import cid
 from ralnode.engine.blockmap.key_sets import distinct
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.tree.access import NamespaceAccess
-from ralnode.files.tree.name_finder import line_of, next_of, resumed
+from ralnode.files.tree.name_finder import line_of, make_cursor, parse_cursor
 from ralnode.files.tree.policies import PathPolicies
 from ralnode.namespace.model.rows import Kind, joined
 from ralnode.namespace.query.paged_walk import Walk, find_step
@@ -82,7 +82,7 @@ class Browser:
 
     async def search(self, folder: str, words: str, limit: int = 1000, start: str = "") -> FolderAnswer:
         folder, pattern, found = await self._namespace.reader.resolve(folder), Pattern(words), list[DirEntry]()
-        _, place = resumed(folder, None, start)
+        _, place = parse_cursor(folder, None, start)
 
         def step(txn: ReadTransaction) -> tuple[list[DirEntry], str]:
             return find_step(View(txn), Walk(folder, place), pattern, limit - len(found))
@@ -93,7 +93,9 @@ class Browser:
             if not place:
                 break
         lines = (replace(line_of(seen), path=seen.path[len(folder) :].lstrip("/")) for seen in found)
-        return await self._marked(FolderAnswer(folder, is_folder=True, entries=tuple(lines), next=next_of(None, place)))
+        return await self._marked(
+            FolderAnswer(folder, is_folder=True, entries=tuple(lines), next=make_cursor(None, place))
+        )
 
     async def describe(self, path: str) -> FileAnswer:
         seen = await self._namespace.stat(path)

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import RefusedError, Root
-from ralnode.blocks.finder import BlockFinder, Wanted
+from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
 from ralnode.dag.drive import Get, drive, stream
@@ -18,7 +18,7 @@ from ralnode.dag.listing import list_directory
 from ralnode.dag.path import read_node, resolve
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
-from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Item, Made, Stamp
+from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
 from ralnode.files.ingest.publish import new_files
 from ralnode.namespace.model.rows import Kind, folders_above, joined
 from ralnode.namespace.query.queries import ReadTransaction
@@ -64,7 +64,7 @@ class DagExpander:
         return True
 
     async def _get(self, keys: Sequence[bytes]) -> list[bytes]:
-        return await self._finder.get(Wanted(None, keys))
+        return await self._finder.get(WantedBlocks(None, keys))
 
 
 def _dag_above(txn: ReadTransaction, path: str) -> tuple[str, Root] | None:
@@ -86,9 +86,9 @@ def _open(batch: WriteBatch, folder: str, root: Root, files: Sequence[NewFile]) 
             batch.put(joined(folder, file.path) if file.path else folder, file.content, file.facts)
 
 
-async def _entries(root: Root, get: Get) -> AsyncIterator[Made]:
+async def _entries(root: Root, get: Get) -> AsyncIterator[IngestedFile]:
     """Everything in a folder, at any depth, and the folder itself. Raises DagError."""
-    yield Made(Item((), DIRECTORY, Stamp(0, 0)))
+    yield IngestedFile(Item((), DIRECTORY, Stamp(0, 0)))
     waiting: list[tuple[tuple[bytes, ...], Root]] = [((), root)]
     count = 0
     while waiting:
@@ -104,7 +104,7 @@ async def _entries(root: Root, get: Get) -> AsyncIterator[Made]:
                 yield made
 
 
-async def _entry(path: tuple[bytes, ...], root: Root, tsize: int, get: Get) -> Made:
+async def _entry(path: tuple[bytes, ...], root: Root, tsize: int, get: Get) -> IngestedFile:
     if (
         cids.codec_of(root) == cids.RAW and cids.identity_data(root) is None
     ):  # all that there is to know stands in its link
@@ -112,11 +112,11 @@ async def _entry(path: tuple[bytes, ...], root: Root, tsize: int, get: Get) -> M
         return _file(path, Built(root, tsize, tsize), replace(dag, content_bytes=tsize))
     node = (await drive(read_node(root), get)).node
     if node.kind in _FOLDERS:
-        return Made(Item(path, DIRECTORY, Stamp(0, 0)))
+        return IngestedFile(Item(path, DIRECTORY, Stamp(0, 0)))
     if node.kind == NodeKind.SYMLINK:
-        return Made(Item(path, SYMLINK, Stamp(0, 0), target=node.data))
+        return IngestedFile(Item(path, SYMLINK, Stamp(0, 0), target=node.data))
     return _file(path, Built(root, tsize, node.size_bytes), await drive(enumerate_dag(root), get))
 
 
-def _file(path: tuple[bytes, ...], built: Built, dag: Dag) -> Made:
-    return Made(Item(path, FILE, Stamp(built.content_bytes, 0)), built, dag)
+def _file(path: tuple[bytes, ...], built: Built, dag: Dag) -> IngestedFile:
+    return IngestedFile(Item(path, FILE, Stamp(built.content_bytes, 0)), built, dag)

@@ -33,13 +33,13 @@ class NameFinder:
 
     async def find(self, reference: str, search: Search, start: str = "", limit: int = 1000) -> FoundPage:
         top, time_ms = await self.locate(reference)
-        time_ms, place = resumed(top.path, time_ms, start)
+        time_ms, place = parse_cursor(top.path, time_ms, start)
         walk = Walk(top.path, place, search.depth)
         return await self._namespace.read(lambda txn: _find(txn, top, time_ms, walk, search, limit))
 
     async def usage(self, reference: str, depth: int = 1, start: str = "") -> UsagePage:
         top, time_ms = await self.locate(reference)
-        time_ms, place = resumed(top.path, time_ms, start)
+        time_ms, place = parse_cursor(top.path, time_ms, start)
 
         def step(txn: ReadTransaction) -> UsagePage:
             found: Totals = {}
@@ -51,7 +51,7 @@ class NameFinder:
                 found[top.path] = (1, top.row.content.size_bytes)
             folders = tuple(FolderSize(path, *each) for path, each in found.items())
             trash = _trash_bytes(txn, top.path) if time_ms is None and not start else 0
-            return UsagePage(top.path, time_ms, folders, trash, next_of(time_ms, following))
+            return UsagePage(top.path, time_ms, folders, trash, make_cursor(time_ms, following))
 
         return await self._namespace.read(step)
 
@@ -103,7 +103,7 @@ class NameFinder:
         return await self._namespace.reader.unknown(path)
 
 
-def resumed(top: str, time_ms: int | None, start: str) -> tuple[int | None, str]:
+def parse_cursor(top: str, time_ms: int | None, start: str) -> tuple[int | None, str]:
     """Return the time and the place of a step. The time is that of the first, since `3h` means another each moment."""
     if not start:
         return time_ms, ""
@@ -116,7 +116,7 @@ def resumed(top: str, time_ms: int | None, start: str) -> tuple[int | None, str]
     return int(time) if time else None, place
 
 
-def next_of(time_ms: int | None, place: str) -> str:
+def make_cursor(time_ms: int | None, place: str) -> str:
     return f"{'' if time_ms is None else time_ms}:{place}" if place else ""
 
 
@@ -139,7 +139,7 @@ def _find(
         unopened += [top.path] if top.is_folder else []
     lines = (replace(line_of(seen), path=seen.path) for seen in found)
     entries = tuple(line for line in lines if _is_wanted(line, search))
-    return FoundPage(top.path, time_ms, entries, tuple(unopened), next_of(time_ms, place))
+    return FoundPage(top.path, time_ms, entries, tuple(unopened), make_cursor(time_ms, place))
 
 
 def _is_wanted(line: ListingLine, search: Search) -> bool:

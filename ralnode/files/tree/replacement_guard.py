@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 from ralnode.api import Root, UnavailableError
 from ralnode.api.limits import GIB, MIB
 from ralnode.blocks.reader import Reader
-from ralnode.blocks.replica_counts import Copies
+from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.dag import cid
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind, Row
@@ -33,7 +33,7 @@ Sources: TypeAlias = Callable[[ReadTransaction], Iterable[tuple[str, Row]]]
 class ReplacementGuard:
     """Each method is called before the change that it is named for. None of them changes anything."""
 
-    def __init__(self, names: NamespaceDb, reader: Reader, copies: Copies) -> None:
+    def __init__(self, names: NamespaceDb, reader: Reader, copies: ReplicaCounter) -> None:
         self._names = names
         self._reader = reader
         self._copies = copies

@@ -15,7 +15,7 @@ from typing import Final
 
 from ralnode.api import Identity, Instant, Listed, NotFoundError, Reading, UsageError
 from ralnode.api.filenames import escape_name
-from ralnode.blocks.reader import Present
+from ralnode.blocks.reader import CurrentTree
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.write.checks import check_not_hidden
 from ralnode.namespace.model import shared_links as rows
@@ -110,7 +110,7 @@ class SharedLinks:
         return self._identity.derive("pool of shared links", length=8).hex()
 
 
-class _SharedRows(Present):
+class _SharedRows(CurrentTree):
     """The tree as it is now, without what a link does not open."""
 
     def __init__(self, namespace_db: NamespaceDb, link: SharedLink) -> None:

@@ -56,7 +56,7 @@ _STEP_PARTS: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Interrupted:
+class InterruptedWrite:
     """The blocks that a resumable write has left staged."""
 
     since: float
@@ -81,7 +81,7 @@ class Trash(Protocol):
 
 
 @dataclass(slots=True)
-class Claim:
+class SpaceRequest:
     """One write's demand for room."""
 
     destination: Destination
@@ -106,7 +106,7 @@ class Admission:
         committer: Committer,
         upload_evictor: UploadEvictor,
     ) -> None:
-        self.interrupted: dict[str, Interrupted] = {}
+        self.interrupted: dict[str, InterruptedWrite] = {}
         """By path. They yield to whatever needs their room."""
         self._storage = storage
         self._engine = engine
@@ -273,7 +273,7 @@ class Admission:
         content_room_bytes = usage.room_bytes - self._engine.table.figures().copy_bytes
         return size_bytes <= freeable_bytes + min(0, content_room_bytes) and not self._is_disk_full()
 
-    async def admit_stream(self, claim: Claim) -> None:
+    async def admit_stream(self, claim: SpaceRequest) -> None:
         """Prepare for a stream whose upper bound does not fit here. If it fits the pool, peers take blocks at once.
 
         It first waits until the parts of failed writes are erased. The stream may repeat one of them, and would otherwise
@@ -289,7 +289,7 @@ class Admission:
         if not self.interrupted and self.lacking_bytes(claim.spill.unseen_bytes, claim.spill.copies) == 0:
             await self._spiller.activate(claim.spill)
 
-    async def admit_oversize(self, claim: Claim, size_bytes: int) -> None:
+    async def admit_oversize(self, claim: SpaceRequest, size_bytes: int) -> None:
         """Admit a measured write that does not fit here now, if peers have the room or it can be made.
 
         Raises StorageFullError.
@@ -343,7 +343,7 @@ class Admission:
 
     # --- while blocks come ------------------------------------------------------------------------------------------
 
-    async def with_room(self, claim: Claim, blocks: Sequence[Block], put: Put) -> None:
+    async def with_room(self, claim: SpaceRequest, blocks: Sequence[Block], put: Put) -> None:
         """Call `put` with room for a group of blocks, waiting while it is being made. Raises StorageFullError.
 
         A full store may refuse in spite of a reservation, since the names and the index grow without one.
@@ -370,14 +370,14 @@ class Admission:
         found = zip(keys.tolist(), sizes.tolist(), strict=True)
         return {key: size_bytes for key, size_bytes in found if size_bytes and key not in spill.new_sizes}
 
-    def _count(self, claim: Claim, blocks: Sequence[Block]) -> None:
+    def _count(self, claim: SpaceRequest, blocks: Sequence[Block]) -> None:
         """Record that a group of blocks has got its room."""
         spill, new = claim.spill, self._new_blocks(claim.spill, blocks)
         spill.count_new(new)
         spill.left_bytes = max(0, spill.left_bytes - sum(new.values()))
         spill.unseen_bytes = max(0, spill.unseen_bytes - _stored_bytes(blocks))
 
-    async def _reserve(self, claim: Claim, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
+    async def _reserve(self, claim: SpaceRequest, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
         size_bytes = _stored_bytes(blocks) + margin_bytes
         if self.interrupted and not await self.fits_here(size_bytes + _HEADROOM_BYTES):
             await self.drop_interrupted()
@@ -388,17 +388,17 @@ class Admission:
         async with self._turn(claim):
             return await self._wait_for_room(claim, blocks, margin_bytes)
 
-    def withdraw(self, claim: Claim) -> None:
+    def withdraw(self, claim: SpaceRequest) -> None:
         """Stop looking for room for a write that has failed."""
         claim.is_withdrawn = True
         self._queue_moved.set()
 
-    def note_aborted(self, claim: Claim) -> None:
+    def note_aborted(self, claim: SpaceRequest) -> None:
         """Record that the blocks of a write have been discarded."""
         self._refused.pop(claim.spill.name, None)
 
     @asynccontextmanager
-    async def _turn(self, claim: Claim) -> AsyncIterator[None]:
+    async def _turn(self, claim: SpaceRequest) -> AsyncIterator[None]:
         """Wait for the groups that came earlier. Those of a failed write do not: others may be waiting for its end."""
         self._queue.append(ticket := object())
         try:
@@ -410,7 +410,7 @@ class Admission:
             self._queue.remove(ticket)
             self._queue_moved.set()
 
-    async def _wait_for_room(self, claim: Claim, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
+    async def _wait_for_room(self, claim: SpaceRequest, blocks: Sequence[Block], margin_bytes: int) -> Reservation:
         spill, began = claim.spill, time.monotonic()
         held = await self._storage.held([block.key for block in blocks])
         here = (Held.COPY,) if margin_bytes else (Held.COPY, Held.CACHED)  # cache may have gone since the first attempt
@@ -526,7 +526,7 @@ class Admission:
         if idle and not await self.fits_here(size_bytes) and await self.fits_here(size_bytes - sum(sizes)):
             await self._upload_evictor.end(idle, sizes, self._lacking_here(size_bytes), "copies of files")
 
-    async def _free_for(self, claim: Claim, needed_bytes: int) -> bool:
+    async def _free_for(self, claim: SpaceRequest, needed_bytes: int) -> bool:
         """End idle uploads or evict old trash, if the rest of a write can fit that way. Return whether room is coming.
 
         `needed_bytes` is the room that the write is sure to need.

@@ -11,9 +11,9 @@ from typing import TypeAlias, TypeVar
 import numpy as np
 
 from ralnode.api import BlockKey, Held, Keys, Root, Storage, UnavailableError
-from ralnode.blocks.block_listing import all_keys, aside, count_of, keep_all, list_files
+from ralnode.blocks.block_listing import all_keys, count_blocks, in_thread_if_many, keep_all, list_files
 from ralnode.blocks.gc_guard import GcGuard
-from ralnode.blocks.replica_counts import Copies
+from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.core.limits import DELETE_BLOCKS_MAX
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
@@ -35,7 +35,9 @@ Dags: TypeAlias = Sequence[tuple[Root, Dag]]
 class Committer:
     """One per node."""
 
-    def __init__(self, storage: Storage, guard: GcGuard, names: NamespaceDb, engine: PoolView, copies: Copies) -> None:
+    def __init__(
+        self, storage: Storage, guard: GcGuard, names: NamespaceDb, engine: PoolView, copies: ReplicaCounter
+    ) -> None:
         self.uncommitted = UncommittedBlocks()
         self._storage = storage
         self._guard = guard
@@ -46,7 +48,7 @@ class Committer:
     @asynccontextmanager
     async def keeping(self, keys: KeyList) -> AsyncIterator[Keys]:
         """Make copies of stored blocks, and protect them meanwhile. Yield the short keys of those absent or only linked."""
-        async with self._guard.protecting(await aside(len(keys), partial(_distinct_short_keys, keys))):
+        async with self._guard.protecting(await in_thread_if_many(len(keys), partial(_distinct_short_keys, keys))):
             not_kept = await keep_all(self._storage, keys)
             del keys  # up to 18 MiB, which would stay for as long as the caller publishes
             yield not_kept
@@ -57,7 +59,7 @@ class Committer:
         Raises what `change` raises, and UnavailableError if a block is neither here nor on a peer.
         """
         each = [dag for _, dag in dags]
-        async with self.keeping(await aside(count_of(each), lambda: all_keys(each))) as not_kept:
+        async with self.keeping(await in_thread_if_many(count_blocks(each), lambda: all_keys(each))) as not_kept:
             return await self._publish(path, await list_files(self._storage, dags), change, not_kept)
 
     async def commit_kept(
@@ -74,7 +76,7 @@ class Committer:
     async def _publish(
         self, path: str, blocks: Sequence[Listed], change: Callable[[WriteBatch], T], not_kept: Keys
     ) -> T:
-        lacking = distinct(await aside(len(blocks), partial(_absent, blocks)))
+        lacking = distinct(await in_thread_if_many(len(blocks), partial(_absent, blocks)))
         lacks_interior = (
             len(not_kept) and np.isin(np.concatenate([NO_KEYS, *(b.interior for b in blocks)]), not_kept).any()
         )

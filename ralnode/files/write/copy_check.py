@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from ralnode.api import Root
 from ralnode.blocks.dag_index import DagIndex
 from ralnode.blocks.finder import BlockFinder
-from ralnode.blocks.replica_counts import Copies
+from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.engine.health.replica_reports import has_disk_problem
 from ralnode.engine.pool_view import PoolView
 
@@ -17,7 +17,7 @@ class CopyCheck:
         self._engine = engine
         self._finder = finder
         self._index = index
-        self._copies = Copies(engine, finder)
+        self._copies = ReplicaCounter(engine, finder)
         self.have_all_seen = self._copies.have_all_seen
 
     def machine_count(self) -> int:

@@ -1,4 +1,4 @@
-"""`Confirmations`: all writes that wait for other machines share one series of questions to them."""
+"""`ReplicaAcks`: all writes that wait for other machines share one series of questions to them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class _Waiter:
     done: asyncio.Future[None]
 
 
-class Confirmations:
+class ReplicaAcks:
     """`seen` returns how far this node knows the changes of names."""
 
     def __init__(self, copies: CopyCheck, seen: Callable[[], Mapping[bytes, int]]) -> None:

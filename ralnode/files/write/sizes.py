@@ -25,7 +25,7 @@ class Measurement(NamedTuple):
 Measure: TypeAlias = Callable[[], Awaitable[Measurement]]
 
 
-def given(measurement: Measurement | None) -> Measure | None:
+def constant_measure(measurement: Measurement | None) -> Measure | None:
     """Return the `measure` of a write that its client has measured, or None if it has not."""
     if measurement is None:
         return None

@@ -15,7 +15,7 @@ from ralnode.files.write.admission import Admission
 from ralnode.files.write.commit import Committer, Dags
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination
-from ralnode.files.write.replica_acks import FIRST_PAUSE_SECONDS, Confirmations, next_pause
+from ralnode.files.write.replica_acks import FIRST_PAUSE_SECONDS, ReplicaAcks, next_pause
 from ralnode.files.write.spill import Spiller
 from ralnode.namespace.model.rows import Content
 from ralnode.namespace.service.database import NamespaceDb
@@ -39,7 +39,7 @@ class SyncCommitter:
         spiller: Spiller,
         admission: Admission,
     ) -> None:
-        self._confirmations = Confirmations(copies, engine.seen)
+        self._confirmations = ReplicaAcks(copies, engine.seen)
         self._names = names
         self._copies = copies
         self._committer = committer

@@ -25,12 +25,12 @@ import numpy as np
 from ralnode.api import Block, BlockKey, Keys, RalnodeError, Reservation, Root, Storage, StorageFullError
 from ralnode.api.finding import UnfinishedUpload
 from ralnode.api.limits import MIB
-from ralnode.blocks.block_listing import aside, count_of, states_of
+from ralnode.blocks.block_listing import count_blocks, in_thread_if_many, states_of
 from ralnode.blocks.dag_index import DagIndex, untrusted_bounds
-from ralnode.blocks.finder import BlockFinder, Wanted
+from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.gc_guard import GcGuard
-from ralnode.blocks.replica_counts import Copies
-from ralnode.blocks.writer import Budget, GroupWriter, Notes
+from ralnode.blocks.replica_counts import ReplicaCounter
+from ralnode.blocks.writer import GroupWriter, MemoryBudget, Notes
 from ralnode.core.limits import GROUPS_UNDER_WAY_MAX
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import drive
@@ -38,7 +38,7 @@ from ralnode.dag.walk import Bounds, Dag, enumerate_dag
 from ralnode.engine.blockmap.block_rows import ABSENT
 from ralnode.engine.blockmap.key_sets import Flags
 from ralnode.engine.pool_view import PoolView
-from ralnode.files.write.admission import Admission, Claim, Interrupted, Trash
+from ralnode.files.write.admission import Admission, InterruptedWrite, SpaceRequest, Trash
 from ralnode.files.write.commit import Committer, Dags
 from ralnode.files.write.copy_check import CopyCheck
 from ralnode.files.write.destination import Destination, Destinations
@@ -48,7 +48,7 @@ from ralnode.files.write.spill import Spiller, leaves_among
 from ralnode.files.write.spool import Record, Spool
 from ralnode.files.write.sync import SyncCommitter
 from ralnode.files.write.uncommitted import UncommittedBlocks
-from ralnode.files.write.unfinished import Part, UnfinishedUploads
+from ralnode.files.write.unfinished import UnfinishedUploads, UploadPart
 from ralnode.files.write.upload_evictor import UploadEvictor, peers_upload_bytes
 from ralnode.namespace.model.rows import Content, Kind, entry_of, is_within
 from ralnode.namespace.service.database import NamespaceDb
@@ -83,7 +83,7 @@ class WriteOptions:
     """Where to keep the keys of the blocks when they are many. `has` and `close` then know only the last of them."""
     notes: Notes | None = None
     beside: Callable[[], Awaitable[None]] | None = None
-    budget: Budget | None = None
+    budget: MemoryBudget | None = None
     under_way_max: int = GROUPS_UNDER_WAY_MAX
 
 
@@ -99,7 +99,7 @@ class WriteTransaction:
         self._writes = writes
         self._options = options
         self._spill = writes.spiller.open(destination.policy.copies, destination.policy.priority)
-        self._claim = Claim(destination, self._spill, can_link=options.can_link)
+        self._claim = SpaceRequest(destination, self._spill, can_link=options.can_link)
         self._reservation: Reservation | None = None
         self._writer: GroupWriter | None = None
         self._keys = array("Q")
@@ -190,10 +190,10 @@ class WriteTransaction:
         if not await (self._take_room(size_bytes) if may_reserve else admission.fits_here(size_bytes)):
             await admission.admit_oversize(self._claim, size_bytes)
 
-    def as_part(self, size_bytes: int) -> Part:
+    def as_part(self, size_bytes: int) -> UploadPart:
         """Describe this transaction as a stored part. From now on it expires with its upload, not by itself."""
         self.expires_at = float("inf")
-        return Part(size_bytes, self._spill, self.abort)
+        return UploadPart(size_bytes, self._spill, self.abort)
 
     def expect_unsized_file(self, earlier_bytes: int) -> None:
         """Count the blocks as one file of which so much came earlier, and have `put` stop it once it outgrows its quota."""
@@ -247,7 +247,7 @@ class WriteTransaction:
         if self.is_spilling and None in found:
             are_pooled = self._writes.engine.table.has(cids.short_keys(keys))
             away = [at for at, data in enumerate(found) if data is None and are_pooled[at]]
-            fetched = await self._writes.finder.get(Wanted(None, [keys[at] for at in away])) if away else []
+            fetched = await self._writes.finder.get(WantedBlocks(None, [keys[at] for at in away])) if away else []
             for at, data in zip(away, fetched, strict=True):
                 found[at] = data
         return found
@@ -284,7 +284,7 @@ class WriteTransaction:
             notes=options.notes,
             beside=options.beside,
             group_bytes=_RESERVED_GROUP_BYTES if is_reserved else _GROUP_BYTES,
-            budget=options.budget or Budget(_BUFFER_BYTES),
+            budget=options.budget or MemoryBudget(_BUFFER_BYTES),
             staged=True,
             with_room=None if is_reserved else partial(self._writes.admission.with_room, self._claim),
             under_way_max=options.under_way_max,
@@ -306,7 +306,7 @@ class WriteTransaction:
             with suppress(RalnodeError):  # staged blocks go by themselves after a day
                 async for some in self._close_and_list():
                     keys.frombytes(some.tobytes())
-            left = Interrupted(time.monotonic(), np.frombuffer(keys, np.uint64), self._staged_bytes)
+            left = InterruptedWrite(time.monotonic(), np.frombuffer(keys, np.uint64), self._staged_bytes)
             self._writes.admission.interrupted[self.destination.path] = left
         elif error is not None:
             await self.abort()
@@ -388,7 +388,7 @@ class WriteTransaction:
             )
             return keys, np.concatenate([dag.leaves.sizes() for _, dag in dags])[first]
 
-        keys, sizes = await aside(count_of([dag for _, dag in dags]), distinct_leaves)
+        keys, sizes = await in_thread_if_many(count_blocks([dag for _, dag in dags]), distinct_leaves)
         return int(self._writes.admission.new_sizes(keys, sizes, self.destination.policy.copies).sum())
 
 
@@ -418,7 +418,7 @@ class WritePath:
         self.finder = finder
         self.destinations = destinations
         self.copies = CopyCheck(engine, finder, index)
-        self.committer = Committer(storage, guard, names, engine, Copies(engine, finder))
+        self.committer = Committer(storage, guard, names, engine, ReplicaCounter(engine, finder))
         self.spiller = Spiller(storage, index, engine, names, self.committer)
         self.uploads = UnfinishedUploads()
         upload_evictor = UploadEvictor(self.uploads, destinations, self.spiller, engine, say)

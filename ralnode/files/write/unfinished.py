@@ -17,7 +17,7 @@ KEPT_SECONDS: Final = 86_400.0
 """An upload that has received nothing for this long is ended in any case."""
 
 
-class Part(NamedTuple):
+class UploadPart(NamedTuple):
     """One stored part of an upload. `abort` ends the transaction that holds its blocks."""
 
     size_bytes: int
@@ -31,7 +31,7 @@ class Upload:
 
     id: str
     path: str
-    parts: dict[str, Part] = field(default_factory=dict)
+    parts: dict[str, UploadPart] = field(default_factory=dict)
     request_count: int = 0
     """The requests that are storing or joining its parts now."""
     is_joining: bool = False
@@ -98,7 +98,7 @@ class UnfinishedUploads:
                 upload.active_at = time.monotonic()
                 self._drop_if_empty(upload)
 
-    def add_part(self, upload: Upload, part_id: str, part: Part) -> None:
+    def add_part(self, upload: Upload, part_id: str, part: UploadPart) -> None:
         """Record a stored part. Call it within `receiving`."""
         upload.parts[part_id] = part
         self._by_part[part_id] = upload

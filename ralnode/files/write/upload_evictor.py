@@ -14,7 +14,7 @@ from ralnode.files.write.spill import Spiller
 from ralnode.files.write.unfinished import UnfinishedUploads, Upload
 
 
-class Candidate(NamedTuple):
+class IdleUpload(NamedTuple):
     """An idle upload, with the size of the blocks that nothing else needs."""
 
     upload: Upload
@@ -46,7 +46,7 @@ class UploadEvictor:
         self._engine = engine
         self._say = say
 
-    async def candidates(self, path: str | None) -> list[Candidate]:
+    async def candidates(self, path: str | None) -> list[IdleUpload]:
         """Return the uploads that may give way to a write to `path`, the longest idle first.
 
         `path` is None when the room is for copies of existing files. Those may belong under any quota, so in a pool
@@ -63,15 +63,17 @@ class UploadEvictor:
         counted = {key for name, spill in self._spiller.spills.items() if name not in going for key in spill.new_sizes}
         return [found for upload in idle if (found := self._candidate(upload, counted)).pool_bytes(1)]
 
-    def _candidate(self, upload: Upload, counted: set[int]) -> Candidate:
+    def _candidate(self, upload: Upload, counted: set[int]) -> IdleUpload:
         spills = [part.spill for part in upload.parts.values()]
         sizes = {key: size for spill in spills for key, size in spill.new_sizes.items() if key not in counted}
         counted.update(sizes)
         are_pooled = self._engine.table.has(np.fromiter(sizes, np.uint64))
         staged_bytes = int(np.fromiter(sizes.values(), np.int64)[~are_pooled].sum())
-        return Candidate(upload, staged_bytes, sum(spill.spilled_bytes for spill in spills), spills[0].copies)
+        return IdleUpload(upload, staged_bytes, sum(spill.spilled_bytes for spill in spills), spills[0].copies)
 
-    async def end(self, candidates: Sequence[Candidate], sizes: Sequence[int], needed_bytes: int, purpose: str) -> bool:
+    async def end(
+        self, candidates: Sequence[IdleUpload], sizes: Sequence[int], needed_bytes: int, purpose: str
+    ) -> bool:
         """End the first candidates whose `sizes` add up to `needed_bytes`, or else all. Return whether any was ended."""
         still_idle, chosen = set(self._uploads.idle()), []
         for candidate, size_bytes in zip(candidates, sizes, strict=True):
