@@ -61,6 +61,12 @@ def test_the_readme_lists_every_page():
     assert sorted(listed) == sorted(page.name for page in DOCS.iterdir())
 
 
+def test_the_architecture_page_names_only_files_that_exist():
+    paths = re.findall(r"`([\w/]+(?:\.py|/))`", prose(DOCS / "architecture.md"))
+    assert paths
+    assert [path for path in paths if not (ROOT / path).exists() and not (ROOT / "ralnode" / path).exists()] == []
+
+
 @each_page
 def test_links_and_anchors_resolve(page):
     for link in re.findall(r'(?:\]\(|src=")(?!https?:)([^)"]+)', re.sub("`.*?`", "", prose(page))):
