@@ -29,7 +29,7 @@ from ralnode.files.ingest.model import DIRECTORY, Report
 from ralnode.files.write.sizes import Measurement
 from ralnode.localfs.measurement import BLOCKS_ASKED_MAX
 from ralnode.localfs.walk import brief_reason
-from ralnode.namespace.write.add_rules import Outcome, machine_mark
+from ralnode.namespace.write.add_rules import AddOutcome, machine_mark
 from ralnode.node.node import Node
 from ralnode_import.car_import import CarImport, car_bound
 
@@ -263,7 +263,7 @@ class Uploads:
             job.cancel()
             await asyncio.gather(job, return_exceptions=True)
 
-    def _answer_of(self, added: Added, outcome: Outcome) -> AddedAnswer:
+    def _answer_of(self, added: Added, outcome: AddOutcome) -> AddedAnswer:
         assert added.transaction is not None
         top = added.files[0] if added.files else None
         is_folder = top is None or top.item.kind == DIRECTORY

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from ralnode.identity.identity import NodeIdentity
     from ralnode.namespace.service.database import NamespaceDb
     from ralnode.namespace.service.folder_dags import FolderDags
-    from ralnode.namespace.write.add_rules import Outcome
+    from ralnode.namespace.write.add_rules import AddOutcome
 
 
 class NodeAccess(Protocol):
@@ -64,7 +64,7 @@ class NodeAccess(Protocol):
     def note_unlinked(self, keys: Sequence[BlockKey]) -> None:
         """Tell the engine of blocks whose links the store has dropped on purpose."""
 
-    async def publish_all(self, adds: Sequence[Added]) -> list[Outcome]:
+    async def publish_all(self, adds: Sequence[Added]) -> list[AddOutcome]:
         """Commit the adds of one write transaction, all or none."""
 
 

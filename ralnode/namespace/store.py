@@ -37,7 +37,7 @@ from ralnode.namespace.sync.merge_overflow import MergeOverflow
 from ralnode.namespace.write import date_repair
 from ralnode.namespace.write.batch import DEFAULT_RULES, WriteBatch
 from ralnode.namespace.write.compaction import Compactor
-from ralnode.namespace.write.row_writer import Touched
+from ralnode.namespace.write.row_writer import ChangeSummary
 
 T = TypeVar("T")
 
@@ -48,7 +48,7 @@ class NamespaceStore:
 
     def __init__(self, place: Path | str | Table, me: NodeId, machine: str, token: bytes, lost_ms: int = 0) -> None:
         self.rules = DEFAULT_RULES
-        self.told_max: int | None = None
+        self.inline_contents_max: int | None = None
         """A change of more contents leaves them `untold`."""
         self.capacity_bytes: Callable[[], int] = lambda: 0
         """What the node may use of its disk; 0 is no limit."""
@@ -123,9 +123,9 @@ class NamespaceStore:
             except Exception as error:
                 if isinstance(error, DamagedError) or isinstance(error.__cause__, sqlite3.Error):
                     raise
-                return [self._after_rollback(error)], self._changed(Touched())
+                return [self._after_rollback(error)], self._changed(ChangeSummary())
         results: list[T | Exception] = []
-        touched = Touched()
+        touched = ChangeSummary()
         with self._transaction():
             for work in works:
                 self.table.db.execute("SAVEPOINT work")
@@ -206,7 +206,7 @@ class NamespaceStore:
             batch = self._new_batch(now_ms)
             self._renew_trash(batch, misdated)  # first, since the news may move the date of the trash
             room = NamespaceQuota(self.table, self.capacity_bytes(), delta_bytes)
-            if self.told_max is not None:
+            if self.inline_contents_max is not None:
                 batch.rows.drain = overflow.drain
             if asked is None or asked:
                 merge(batch, delta, room)
@@ -223,7 +223,7 @@ class NamespaceStore:
     def note_checked(self) -> NamesChanged:
         """Record that `check_all` has passed, which lifts what `Table.is_checked` holds back."""
         self.table.is_checked = True
-        return self._changed(Touched())
+        return self._changed(ChangeSummary())
 
     def compact(self) -> None:
         """Shrink the file if enough of it is unused. Raises sqlite3.Error."""
@@ -363,8 +363,8 @@ class NamespaceStore:
         gone = tuple(sorted(roots - {source.root for source in found}))
         return ContentsChanged(tuple(found), gone, frozenset(gone if are_erased else ()))
 
-    def _changed(self, touched: Touched) -> NamesChanged:
-        if self.told_max is not None and len(touched.roots) > self.told_max:
+    def _changed(self, touched: ChangeSummary) -> NamesChanged:
+        if self.inline_contents_max is not None and len(touched.roots) > self.inline_contents_max:
             told = self._told_of((), (), frozenset(), touched.entries)
             others = [root for root in touched.roots if root not in touched.erased]
             told = replace(told, untold=others, untold_erased=touched.erased)

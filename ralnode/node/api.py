@@ -56,7 +56,7 @@ from ralnode.namespace.model.rows import Row, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service import peer_sync
-from ralnode.namespace.write.add_rules import NewFile, Place, add
+from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.node.download import download
 from ralnode.node.extensions import RESERVED_COMMANDS
@@ -214,7 +214,7 @@ class Api:
         return offset
 
     async def name(self, root: Root, path: str, *, replace: bool = False) -> bool:
-        place = Place(path, replaces=replace)
+        place = AddTarget(path, replaces=replace)
 
         def rows_with_root(table: Table) -> list[Row]:
             return [row for form in _forms(root) for row in table.rows("r.root = :root LIMIT 1", root=form)][:1]

@@ -134,7 +134,7 @@ from ralnode.namespace.service.folder_dags import FolderDags
 from ralnode.namespace.service.integrity_guard import IntegrityGuard
 from ralnode.namespace.service.peer_sync import NamespaceSync
 from ralnode.namespace.store import NamespaceStore
-from ralnode.namespace.write.add_rules import Outcome
+from ralnode.namespace.write.add_rules import AddOutcome
 from ralnode.namespace.write.batch import WriteRules
 from ralnode.node.effects import LEVELS, Dispatcher
 from ralnode.node.extensions import Extensions
@@ -687,11 +687,11 @@ class Node:
 
     # --- content ----------------------------------------------------------------------------------------------------
 
-    async def publish(self, added: Added) -> Outcome:
+    async def publish(self, added: Added) -> AddOutcome:
         """Commit an add: its blocks become copies, and its files get their names. Raises as `publish_all`."""
         return (await self.publish_all([added]))[0]
 
-    async def publish_all(self, adds: Sequence[Added]) -> list[Outcome]:
+    async def publish_all(self, adds: Sequence[Added]) -> list[AddOutcome]:
         """Commit the adds of one transaction, all or none. Raises RefusedError, StorageFullError, UnavailableError."""
 
         async def prepare(added: Added) -> None:

@@ -43,7 +43,7 @@ from ralnode.engine.placement.plan_computation import place
 from ralnode.namespace.model.folders import is_implied
 from ralnode.namespace.model.rows import Content as Version
 from ralnode.namespace.model.rows import Kind
-from ralnode.namespace.write.add_rules import NewFile, Place, add
+from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.testing.contents import Content
 from ralnode.testing.fake_identity import FakeIdentity
@@ -381,7 +381,7 @@ class SimulatedNode:
         self.disk.keep((*content.interior, *content.leaves))
         self.fetches.rely_on((*content.interior, *content.leaves))
         self.usage_changed()
-        place = Place(path or source.name, self.name, source.copies, source.priority, replaces=replaces)
+        place = AddTarget(path or source.name, self.name, source.copies, source.priority, replaces=replaces)
         is_added = self.write(lambda batch: add(batch, [NewFile("", version_of(source))], place), [source])
         if is_added:
             world.published[source.root] = source

@@ -16,7 +16,7 @@ from pairs import Figure, options, report, seconds, sized
 from ralnode.api import Facts
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.namespace.store import NamespaceStore
-from ralnode.namespace.write.add_rules import NewFile, Place, add
+from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 
 NOW = 1_800_000_000_000
 SOME, MANY, PAGE = sized((11_000, 100_000, 1000), (200, 1000, 50))
@@ -31,7 +31,7 @@ def new_file(number: int, path: str = "") -> NewFile:
 
 def filled(folder: Path, name: str, file_count: int) -> NamespaceStore:
     names = NamespaceStore(folder / name, name.encode()[:1] * 32, name, b"0000")
-    names.change(lambda batch: add(batch, [new_file(each) for each in range(file_count)], Place("many")), NOW)
+    names.change(lambda batch: add(batch, [new_file(each) for each in range(file_count)], AddTarget("many")), NOW)
     return names
 
 
@@ -98,7 +98,7 @@ def measure(folder: Path) -> list[Figure]:
 
     def add_again() -> None:
         files = [new_file(each) for each in range(MANY)]
-        many.change(lambda batch: add(batch, files, Place("many", replaces=True)), NOW + 10**7)
+        many.change(lambda batch: add(batch, files, AddTarget("many", replaces=True)), NOW + 10**7)
 
     found = [
         ratio(

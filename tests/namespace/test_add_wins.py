@@ -7,7 +7,7 @@ import pytest
 from name_tables import Tables, content
 
 from ralnode.namespace.model.rows import DAY_MS
-from ralnode.namespace.write.add_rules import NewFile, Place, add
+from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.add_wins import ADDED
 
 
@@ -21,7 +21,7 @@ def pool():
 
 def add_files(node, names):
     files = [NewFile(name, content(name)) for name in names]
-    return node.change(lambda batch: add(batch, files, Place("d", "b:/d", is_explicit=True)))
+    return node.change(lambda batch: add(batch, files, AddTarget("d", "b:/d", is_explicit=True)))
 
 
 def live(pool):

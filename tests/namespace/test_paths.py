@@ -11,7 +11,7 @@ from ralnode.api import OccupiedError
 from ralnode.api.filenames import escape_name, escape_target, escape_typed, unescape_name
 from ralnode.namespace.model.rows import check_path
 from ralnode.namespace.model.spelling import resolve
-from ralnode.namespace.write.add_rules import NewFile, Place, add
+from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 
 NFC, NFD = "K\xf6ln", "Ko\u0308ln"
 PIECES = [b"a", b".", b"%", b"41", b"~", b"\\", b"\xf6", b"\xc3", b"\xb6", b"\n", b"\xe2\x80\xae", b"\xed\xa0\x80"]
@@ -30,7 +30,7 @@ def node(pool):
 
 def add_folder(node, *paths, origin="here", **options):
     files = [NewFile(path, content(path)) for path in paths]
-    node.change(lambda w: add(w, files, Place("d", origin, **options)))
+    node.change(lambda w: add(w, files, AddTarget("d", origin, **options)))
 
 
 @given(st.lists(st.sampled_from(PIECES), max_size=9).map(b"".join))

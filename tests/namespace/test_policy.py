@@ -10,7 +10,7 @@ from ralnode.api.policy import QuotaError
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.policy import row_facts, row_path
 from ralnode.namespace.model.rows import DAY_MS, Content, Kind
-from ralnode.namespace.write.add_rules import NewFile, Place, add
+from ralnode.namespace.write.add_rules import AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteRules
 
 
@@ -26,7 +26,7 @@ def node(pool):
 
 
 def add_file(node, path, label, **asked):
-    node.change(lambda w: add(w, [NewFile("", content(label))], Place(path, replaces=True, asked=asked)))
+    node.change(lambda w: add(w, [NewFile("", content(label))], AddTarget(path, replaces=True, asked=asked)))
 
 
 def test_copies_that_were_asked_for_count_at_any_depth_and_on_every_node(pool, node):

@@ -29,7 +29,7 @@ from ralnode.namespace.model.rows import (
 from ralnode.namespace.model.table import FILE, MEMORY, WAL_BYTES_KEPT, Table
 from ralnode.namespace.store import NamespaceStore
 from ralnode.namespace.sync.merge import read_delta
-from ralnode.namespace.write.add_rules import NewFile, Outcome, Place, add
+from ralnode.namespace.write.add_rules import AddOutcome, AddTarget, NewFile, add
 
 NOON = 20_000 * DAY_MS + 12 * HOUR_MS
 
@@ -77,7 +77,7 @@ class Machine:
         rows = sorted(self.names.txn.versions_below(path), key=lambda row: row.born, reverse=True)
         return [text_of(row.content.root) for row in rows]
 
-    def add(self, place: Place, **files: str) -> Outcome:
+    def add(self, place: AddTarget, **files: str) -> AddOutcome:
         self.now += 1000
         new = [NewFile(name.replace("_", "/"), content(text)) for name, text in files.items()]
         return self.names.change(lambda batch: add(batch, new, place), self.now)[0]
@@ -481,7 +481,7 @@ def test_a_change_that_fails_halfway_leaves_nothing_behind(attic: Machine) -> No
 
 # --- what `add` may replace -----------------------------------------------------------------------------------------
 
-HOME = Place("photos", "0123456789ab attic:/home/ann/photos")
+HOME = AddTarget("photos", "0123456789ab attic:/home/ann/photos")
 
 
 def test_adding_again_from_the_same_place_makes_new_versions_and_removes_nothing(attic: Machine) -> None:
@@ -490,7 +490,7 @@ def test_adding_again_from_the_same_place_makes_new_versions_and_removes_nothing
     assert (outcome.new_count, outcome.changed_count, outcome.same_count, outcome.missing_count) == (1, 1, 1, 1)
     assert attic.tree() == {"photos/a": "a", "photos/b": "changed", "photos/c/d": "d", "photos/e": "e"}
     assert attic.kept("photos/b") == ["changed", "b"]
-    mirrored = attic.add(Place("photos", HOME.origin, mirrors=True), a="a")
+    mirrored = attic.add(AddTarget("photos", HOME.origin, mirrors=True), a="a")
     assert mirrored.removed_count == 3
     assert attic.tree() == {"photos/a": "a"}
 
@@ -498,12 +498,12 @@ def test_adding_again_from_the_same_place_makes_new_versions_and_removes_nothing
 def test_adding_something_else_under_a_name_in_use_is_refused_unless_it_replaces(attic: Machine) -> None:
     attic.add(HOME, a="a")
     with pytest.raises(RefusedError, match=r"was added from attic:/home/ann/photos\. .* --name photos-2"):
-        attic.add(Place("photos", "ba9876543210 barn:/photos"), a="other")
-    assert attic.add(Place("photos", "barn:/photos"), a="a").same_count == 1, "the very same is no other"
+        attic.add(AddTarget("photos", "ba9876543210 barn:/photos"), a="other")
+    assert attic.add(AddTarget("photos", "barn:/photos"), a="a").same_count == 1, "the very same is no other"
     with pytest.raises(RefusedError, match="photos/a is there already"):
-        attic.add(Place("photos/a", "barn:/x"), **{"": "other"})
+        attic.add(AddTarget("photos/a", "barn:/x"), **{"": "other"})
     assert attic.add(HOME, a="a", b="b").new_count == 1, "and it does not become the place that files come from"
-    attic.add(Place("photos", "barn:/photos", replaces=True), a="other")
+    attic.add(AddTarget("photos", "barn:/photos", replaces=True), a="other")
     assert attic.tree() == {"photos/a": "other"}, "of what came from elsewhere nothing stays"
     attic.names.expire_trash(attic.now + 2 * DAY_MS, attic.now)
     assert attic.kept("photos/a") == ["other", "a"], "what an add replaces is kept for a month"
@@ -516,7 +516,7 @@ def test_a_folder_that_was_made_for_its_settings_takes_the_first_add(attic: Mach
     attic.add(HOME, a="a")
     assert attic.add(HOME, a="a", b="b").new_count == 1
     with pytest.raises(RefusedError, match="was added from attic"):
-        attic.add(Place("photos", "ba9876543210 barn:/photos"), a="other")
+        attic.add(AddTarget("photos", "ba9876543210 barn:/photos"), a="other")
 
 
 def test_an_empty_folder_takes_nothing_away(attic: Machine) -> None:
@@ -527,7 +527,7 @@ def test_an_empty_folder_takes_nothing_away(attic: Machine) -> None:
     outcome, _ = attic.names.change(lambda batch: add(batch, empty, HOME), attic.now)
     assert (outcome.missing_count, outcome.removed_count) == (2, 0)
     assert attic.tree() == before
-    mirror = Place(HOME.path, HOME.origin, mirrors=True)
+    mirror = AddTarget(HOME.path, HOME.origin, mirrors=True)
     with pytest.raises(RefusedError, match=r"is its disk mounted\? To remove all of photos: ralnode rm photos"):
         attic.names.change(lambda batch: add(batch, empty, mirror), attic.now)
     assert attic.tree() == before
@@ -535,9 +535,9 @@ def test_an_empty_folder_takes_nothing_away(attic: Machine) -> None:
 
 def test_what_went_into_a_folder_does_not_stand_for_all_of_it(attic: Machine) -> None:
     attic.put("albums/2025=old")
-    attic.add(Place("albums/2026", "0123456789ab attic:/2026"), a="a")
+    attic.add(AddTarget("albums/2026", "0123456789ab attic:/2026"), a="a")
     with pytest.raises(RefusedError, match="albums is there already"):
-        attic.add(Place("albums", "0123456789ab attic:/2026", mirrors=True), a="a")
+        attic.add(AddTarget("albums", "0123456789ab attic:/2026", mirrors=True), a="a")
 
 
 def test_a_file_that_was_deleted_for_good_while_it_was_added_is_refused(attic: Machine) -> None:
@@ -564,7 +564,7 @@ def test_what_a_move_replaces_is_kept_for_a_month(attic: Machine) -> None:
 
 
 def test_options_come_with_the_first_version_and_go_along(attic: Machine, barn: Machine) -> None:
-    attic.add(Place("photos", copies=3, priority=5), a="a")
+    attic.add(AddTarget("photos", copies=3, priority=5), a="a")
     attic.do("move", "photos", "albums")
     meet(attic, barn)
     (source,) = barn.names.everything().sources

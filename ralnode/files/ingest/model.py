@@ -12,7 +12,7 @@ from ralnode.api import Facts, LocalError
 from ralnode.api.filenames import escape_name, escape_target
 from ralnode.api.policy import PolicyChange
 from ralnode.dag.profile import V1_2025, Profile
-from ralnode.namespace.model.add_target import Place
+from ralnode.namespace.model.add_target import AddTarget
 
 if TYPE_CHECKING:  # the command line imports this module, and must start quickly
     from ralnode.dag.build import Built
@@ -52,7 +52,7 @@ class AddOptions:
     """Settings that the user has given with this write."""
     keeps_both: bool = False
     is_explicit: bool = False
-    """See `Place` for both."""
+    """See `AddTarget` for both."""
     rereads: bool = False
     """Read every file, whatever the index and the checkpoints say."""
 
@@ -62,12 +62,12 @@ class AddOptions:
         return self if path == self.place.path else replace(self, to=to, name=name)
 
     @property
-    def place(self) -> Place:
+    def place(self) -> AddTarget:
         path = f"{self.to.strip('/')}/{self.name}" if self.to.strip("/") else self.name
         origin = self.origin
         if not origin.isprintable():
             origin = "".join(each if each.isprintable() else "\ufffd" for each in origin)
-        return Place(
+        return AddTarget(
             path,
             origin,
             self.copies or 0,
@@ -257,7 +257,7 @@ class Added:
     """All blocks are in the store, staged or in the user's file; publishing makes copies of them."""
 
     files: Sequence[IngestedFile]
-    place: Place
+    place: AddTarget
     reused_bytes: int = 0
     """Of content that did not have to be read again."""
     is_linked: bool = False

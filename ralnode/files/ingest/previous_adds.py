@@ -23,7 +23,7 @@ from ralnode.api import LocalError, Root
 from ralnode.api.filenames import escape_path
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, split_local
 from ralnode.files.ingest.model import DIRECTORY, FILE, Added, AddOptions, IngestedFile, Item
-from ralnode.namespace.model.add_target import Outcome, Place
+from ralnode.namespace.model.add_target import AddOutcome, AddTarget
 from ralnode.namespace.model.rows import NEVER, Content
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
@@ -131,7 +131,7 @@ class PreviousAdds:
             )
 
     def newcomers(self, files: Sequence[IngestedFile]) -> dict[str, int]:
-        """Return `Place.newcomers` for some files, after `compare`. Blocking."""
+        """Return `AddTarget.newcomers` for some files, after `compare`. Blocking."""
         is_indexed = bool(self._state)
         try:
             lineages = {
@@ -146,7 +146,7 @@ class PreviousAdds:
         }
 
     def record(
-        self, pages: Iterable[tuple[Sequence[IngestedFile], Outcome]], place: Place, *, is_last: bool = True
+        self, pages: Iterable[tuple[Sequence[IngestedFile], AddOutcome]], place: AddTarget, *, is_last: bool = True
     ) -> None:
         """Index files that were published; at last forget files and places that are gone. Blocking; a failure is only logged."""
         now, is_same_cut = int(time.time()), self._state.get("profile") == self._profile
@@ -166,7 +166,7 @@ class PreviousAdds:
         except LocalError as error:
             _log.warning("the next add of %s will read every file again: %s", place.path, error)
 
-    def _gone(self, place: Place, *, is_same_cut: bool) -> list[bytes]:
+    def _gone(self, place: AddTarget, *, is_same_cut: bool) -> list[bytes]:
         np.frombuffer(self._paths, np.int64).sort()
 
         def is_added(path: bytes) -> bool:
@@ -221,7 +221,7 @@ def _unchanged(item: Item, files: _Stored) -> Content | None:
     return found[1] if found and (found[0].stamp, abs(found[0].birth_ns)) == (item.stamp, item.lineage) else None
 
 
-def _entries_of(files: Sequence[IngestedFile], place: Place, outcome: Outcome) -> Iterator[IndexEntry]:
+def _entries_of(files: Sequence[IngestedFile], place: AddTarget, outcome: AddOutcome) -> Iterator[IndexEntry]:
     """Yield the entries of an add. The lineage is negated where another file has kept the name in the pool."""
     for made in files:
         item = made.item

@@ -21,7 +21,7 @@ from ralnode.files.write.commit import content_of
 from ralnode.files.write.transaction import WritePath, WriteTransaction
 from ralnode.namespace.model.modes import inherit_mode, with_folder_mode
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
-from ralnode.namespace.write.add_rules import NewFile, Outcome, Place, add
+from ralnode.namespace.write.add_rules import AddOutcome, AddTarget, NewFile, add
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.large_add import LargeAdd
 
@@ -70,7 +70,7 @@ def new_file(made: IngestedFile, path: str) -> NewFile:
 
 async def publish(
     writes: WritePath, adds: Sequence[Added], prepare: Callable[[Added], Awaitable[None]]
-) -> list[Outcome]:
+) -> list[AddOutcome]:
     """Commit adds that share a transaction after `prepare` has made their places ready: all or none, but a spooled one in parts.
 
     Raises RefusedError when something else has one of the names, and what `WriteTransaction.commit` raises.
@@ -87,7 +87,7 @@ async def publish(
     dags = [(made.built.cid, made.dag) for added in adds for made in added.files if made.built and made.dag]
     contents = ((f"{place.path}/{file.path}".rstrip("/"), file.content) for files, place in named for file in files)
 
-    def write(batch: WriteBatch) -> list[Outcome]:
+    def write(batch: WriteBatch) -> list[AddOutcome]:
         outcomes = [
             add(batch, _inherit_mode(batch, added, files), place)
             for added, (files, place) in zip(adds, named, strict=True)
@@ -103,7 +103,7 @@ async def publish(
     return outcomes
 
 
-def _named(added: Added) -> tuple[list[NewFile], Place]:
+def _named(added: Added) -> tuple[list[NewFile], AddTarget]:
     if added.earlier is None:
         return new_files(added.files), added.place
     added.earlier.compare(added)
@@ -121,7 +121,7 @@ class _SpooledPublisher:
         self._names = LargeAdd(added.place, has_files=files.sums.file_count > 0)
         self._published_count = 0
 
-    async def publish(self) -> Outcome:
+    async def publish(self) -> AddOutcome:
         files, names = self._files, self._writes.names
         try:
             async with self._transaction.committing():
@@ -161,7 +161,7 @@ class _SpooledPublisher:
         self._published_count += sum(file_count for _, file_count in written)
         await self._record(part, [outcome for outcome, _ in written])
 
-    def _write_pages(self, part: SpooledPart, batch: WriteBatch) -> list[tuple[Outcome, int]]:
+    def _write_pages(self, part: SpooledPart, batch: WriteBatch) -> list[tuple[AddOutcome, int]]:
         """Return what came of each page, and the number of its files."""
         earlier, written = self._added.earlier, []
         for made in map(self._files.files_of, part.pages):
@@ -170,7 +170,7 @@ class _SpooledPublisher:
             written.append((outcome, sum(each.item.kind != DIRECTORY for each in made)))
         return written
 
-    async def _record(self, part: SpooledPart, outcomes: Sequence[Outcome]) -> None:
+    async def _record(self, part: SpooledPart, outcomes: Sequence[AddOutcome]) -> None:
         """Put the files of a published part into the index of local files, and drop the notes for resuming them."""
         added, files = self._added, self._files
         if added.earlier is not None:

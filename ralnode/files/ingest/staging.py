@@ -21,7 +21,7 @@ from ralnode.files.write.commit import content_of
 from ralnode.files.write.sizes import WriteSize
 from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
 from ralnode.namespace.model.rows import Content
-from ralnode.namespace.write.add_rules import Place
+from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
 
 T = TypeVar("T")
@@ -71,7 +71,7 @@ class Staging:
             return _in_memory(content) if len(content) <= _QUICK_BYTES else await asyncio.to_thread(_in_memory, content)
         uploads = self._writes.uploads
         with uploads.receiving(upload_id or (f"/{path}" if is_part else secrets.token_hex(8)), path) as upload:
-            async with await self._writes.begin(Place(path), _size(size_bytes), self._options) as transaction:
+            async with await self._writes.begin(AddTarget(path), _size(size_bytes), self._options) as transaction:
                 if is_part or not size_bytes:
                     transaction.expect_unsized_file(earlier_bytes)
                 staged = await self._store(chunks, transaction)
@@ -95,7 +95,7 @@ class Staging:
             return await self._commit(path, parts, name)
 
     async def _commit(self, path: str, parts: Sequence[Staged], name: Callable[[Content, WriteBatch], T]) -> T:
-        async with await self._writes.begin(Place(path), options=self._options) as transaction:
+        async with await self._writes.begin(AddTarget(path), options=self._options) as transaction:
             transaction.expect_whole_file(sum(part.size_bytes for part in parts))
             aligned = await self._aligned(parts, transaction)
             built, dag = await self._join(aligned, transaction)

@@ -21,7 +21,7 @@ from ralnode.namespace.query.paged_walk import Totals, Walk
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.query.times import parse_time
-from ralnode.namespace.query.views import Stretch, view_of
+from ralnode.namespace.query.views import NameRange, view_of
 
 
 class NameFinder:
@@ -129,7 +129,7 @@ def _find(
 ) -> FoundPage:
     view, pattern, unopened = view_of(txn, time_ms), Pattern(search.pattern), list[str]()
 
-    def note_unopened(stretch: Stretch) -> None:
+    def note_unopened(stretch: NameRange) -> None:
         unopened.extend(path for path, kind, _ in view.folder_rows(stretch) if kind == Kind.DAG and walk.is_read(path))
 
     if top.row is None or top.row.content.kind is Kind.FOLDER:

@@ -20,7 +20,7 @@ from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.write.checks import check_not_hidden
 from ralnode.namespace.model import shared_links as rows
 from ralnode.namespace.model.rows import check_path, split
-from ralnode.namespace.model.shared_links import ID_CHARS, Found, SharedLink
+from ralnode.namespace.model.shared_links import ID_CHARS, LinkTarget, SharedLink
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
 
@@ -92,7 +92,7 @@ class SharedLinks:
             raise NotFoundError(_NOTHING)
         return _confined(opened)
 
-    def _find(self, txn: ReadTransaction, digest: str, rest: str) -> tuple[SharedLink, Found]:
+    def _find(self, txn: ReadTransaction, digest: str, rest: str) -> tuple[SharedLink, LinkTarget]:
         link = rows.link_with_id(txn, digest[:ID_CHARS])
         if (
             link is None

@@ -13,7 +13,7 @@ from ralnode.namespace.model.rows import Content, Kind, is_within
 from ralnode.namespace.model.table import within
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb
-from ralnode.namespace.write.add_rules import Place
+from ralnode.namespace.write.add_rules import AddTarget
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class Destinations:
         self.default_copies = default_copies
         self._prepare = prepare
 
-    async def resolve(self, place: Place) -> Destination:
+    async def resolve(self, place: AddTarget) -> Destination:
         """Return the destination of a write. Raises UsageError and RefusedError for settings that cannot be honoured."""
         path, asked = place.path, place.asked
         await self._prepare(path, asked)

@@ -52,7 +52,7 @@ from ralnode.files.write.unfinished import UnfinishedUploads, UploadPart
 from ralnode.files.write.upload_evictor import UploadEvictor, peers_upload_bytes
 from ralnode.namespace.model.rows import Content, Kind, entry_of, is_within
 from ralnode.namespace.service.database import NamespaceDb
-from ralnode.namespace.write.add_rules import Place
+from ralnode.namespace.write.add_rules import AddTarget
 from ralnode.namespace.write.batch import WriteBatch
 
 T = TypeVar("T")
@@ -431,7 +431,7 @@ class WritePath:
         """Top-level names in which a file had `sync`. There it pays to look before a group commit that would be in vain."""
 
     async def begin(
-        self, place: Place, size: WriteSize | None = None, options: WriteOptions = _PLAIN
+        self, place: AddTarget, size: WriteSize | None = None, options: WriteOptions = _PLAIN
     ) -> WriteTransaction:
         """Open a transaction. A size that is known only later goes to its `admit`.
 
@@ -471,7 +471,9 @@ class WritePath:
                     raise NeedsTransactionError
             return name(content, batch)
 
-        if not (entry_of(path) in self._synced_entries and (await self.destinations.resolve(Place(path))).policy.sync):
+        if not (
+            entry_of(path) in self._synced_entries and (await self.destinations.resolve(AddTarget(path))).policy.sync
+        ):
             try:
                 return await self.group_commit.put(block, change)
             except RalnodeError as error:
@@ -479,7 +481,7 @@ class WritePath:
                     await self.committer.discard(cids.short_keys([block.key]))
                 if not isinstance(error, NeedsTransactionError | StorageFullError):
                     raise
-        async with await self.begin(Place(path), WriteSize(size_bytes, size_bytes)) as transaction:
+        async with await self.begin(AddTarget(path), WriteSize(size_bytes, size_bytes)) as transaction:
             if transaction.destination.policy.sync and entry_of(path) not in self._synced_entries:
                 self._synced_entries.append(entry_of(path))
             await transaction.put([block])
@@ -490,13 +492,13 @@ class WritePath:
     @asynccontextmanager
     async def syncing(self, path: str) -> AsyncIterator[None]:
         """Apply `sync` around a change that puts content which the pool already has at a path."""
-        destination = await self.destinations.resolve(Place(path))
+        destination = await self.destinations.resolve(AddTarget(path))
         if destination.policy.sync:
             self.sync.check_machines(path, destination.policy.copies)
         yield
         if destination.has_sync:
             files = await self.names.read(lambda names: [(row.path, row.content) for _, row in names.below(path)])
-            destination = await self.destinations.resolve(Place(path))  # a move brings settings along
+            destination = await self.destinations.resolve(AddTarget(path))  # a move brings settings along
             await self.sync.confirm(path, await self.destinations.under_sync(destination, files))
 
     def untrusted_bounds(self) -> Bounds:

@@ -9,7 +9,7 @@ from ralnode.api.policy import PolicyChange
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class AddTarget:
     """Where files go, and what may happen there."""
 
     path: str
@@ -41,7 +41,7 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class AddOutcome:
     path: str
     new_count: int = 0
     changed_count: int = 0

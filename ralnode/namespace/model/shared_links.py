@@ -38,7 +38,7 @@ class SharedLink:
     created_unix_ms: int
     expires_unix_ms: int
     content: str = ""
-    """See `Found.content`."""
+    """See `LinkTarget.content`."""
     latest_ms: Mapping[str, int] = field(default_factory=dict)
     """By node: when its newest row that the link opens was born."""
 
@@ -48,7 +48,7 @@ class SharedLink:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class LinkTarget:
     """The entry at a path; or the folder above it that came by its CID, and the `rest` of the path."""
 
     entry: DirEntry
@@ -146,13 +146,13 @@ def is_live(link: SharedLink, pool: str, now_ms: int) -> bool:
     return link.pool == pool and now_ms < link.expires_unix_ms
 
 
-def find_through(txn: ReadTransaction, link: SharedLink, rest: str = "") -> Found | None:
+def find_through(txn: ReadTransaction, link: SharedLink, rest: str = "") -> LinkTarget | None:
     """Return what a link opens at the checked path `rest` below it, if anything."""
     top = _find(txn, link.path)
     if top is None or top.content != link.content:
         return None
     if top.content:
-        return Found(top.entry, "/".join(filter(None, (top.rest, rest))))
+        return LinkTarget(top.entry, "/".join(filter(None, (top.rest, rest))))
     found = _find(txn, joined(link.path, rest)) if rest else top
     return found if found is not None and is_shared(txn, link, found.entry) else None
 
@@ -173,11 +173,11 @@ def is_shared_row(link: SharedLink, row: Row) -> bool:
     return row.born <= link.latest_ms.get(_node_of(row), -1) and row.content.kind is not Kind.LINK
 
 
-def _find(txn: ReadTransaction, path: str) -> Found | None:
+def _find(txn: ReadTransaction, path: str) -> LinkTarget | None:
     if (entry := txn.stat(path)) is not None:
-        return Found(entry)
+        return LinkTarget(entry)
     for folder in folders_above(path):
         row = txn.table.shown_at(folder)
         if row is not None and row.content.kind is Kind.DAG:
-            return Found(DirEntry(folder, row), path[len(folder) + 1 :])
+            return LinkTarget(DirEntry(folder, row), path[len(folder) + 1 :])
     return None

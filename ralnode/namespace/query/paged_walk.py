@@ -14,7 +14,7 @@ from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model.rows import Kind, folders_above, joined, split
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry
-from ralnode.namespace.query.views import Stretch, View
+from ralnode.namespace.query.views import NameRange, View
 
 STEP_NAMES_MAX: Final = 10_000
 """Some tens of milliseconds."""
@@ -40,7 +40,7 @@ class Walk:
 
 
 def find_step(
-    view: View, walk: Walk, pattern: Pattern, limit: int, visit: Callable[[Stretch], None] = lambda _stretch: None
+    view: View, walk: Walk, pattern: Pattern, limit: int, visit: Callable[[NameRange], None] = lambda _stretch: None
 ) -> tuple[list[DirEntry], str]:
     """Return the next entries whose names match, and the place after them. Only conflict copies may exceed `limit`."""
     found: list[DirEntry] = []
@@ -54,7 +54,7 @@ def find_step(
         last = stretch.after
         for name, seen in view.matching(stretch, pattern):
             if name != last and len(found) >= limit:
-                visit(Stretch(stretch.folder, stretch.after, [last] if last else []))
+                visit(NameRange(stretch.folder, stretch.after, [last] if last else []))
                 return found, f"{stretch.folder}/{last}"
             last = name
             if not seen.path.startswith(HIDDEN) and not (seen.is_folder and view.has_below(seen.path)):
@@ -85,11 +85,11 @@ def count_step(view: View, walk: Walk, totals: Totals, depth: int, work_max: int
     return "", work
 
 
-def _stretches(view: View, walk: Walk) -> Iterator[tuple[Stretch, str]]:
+def _stretches(view: View, walk: Walk) -> Iterator[tuple[NameRange, str]]:
     """Yield every stretch from the start on, with the place after it. Each folder has at least one."""
     folder, _, after = walk.start.rpartition("/") if walk.start else (walk.top, "", "")
     while True:
-        stretch = view.stretch(folder, after) if walk.is_read(folder) else Stretch(folder, after, [])
+        stretch = view.stretch(folder, after) if walk.is_read(folder) else NameRange(folder, after, [])
         after = stretch.names[-1] if stretch.names else after
         if f"{folder}/{after}" != walk.start:  # or a small step might never get past the end of a folder
             yield stretch, f"{folder}/{after}"

@@ -14,7 +14,7 @@ from ralnode.namespace.query.queries import DirEntry, ReadTransaction
 
 
 @dataclass(frozen=True, slots=True)
-class Stretch:
+class NameRange:
     """Names that follow each other in one folder."""
 
     folder: str
@@ -45,13 +45,13 @@ class View:
         query = f"SELECT {columns} FROM rows r WHERE {where}"
         return self._txn.table.db.execute(query, {"time": self._time_ms, **values}).fetchall()
 
-    def stretch(self, folder: str, after: str) -> Stretch:
+    def stretch(self, folder: str, after: str) -> NameRange:
         """Read the next names. A folder is among them only if it has a row."""
         where = f"{self._THERE} AND r.parent = :folder AND {self._NAME} > :after"
         part = f"SELECT {self._ONCE} {self._NAME} AS name FROM rows r WHERE {where} ORDER BY 1 LIMIT {self.STRETCH_NAMES_MAX}"
         values = {"time": self._time_ms, "folder": folder, "after": after}
         (names,) = self._txn.table.db.execute(f"SELECT group_concat(name, '/') FROM ({part})", values).fetchone()
-        return Stretch(folder, after, sorted(names.split("/")) if names else [])
+        return NameRange(folder, after, sorted(names.split("/")) if names else [])
 
     def subfolder_after(self, folder: str, after: str) -> str:
         """Return the next name of a folder in this one that has something in it, or ""."""
@@ -76,13 +76,13 @@ class View:
     def stat(self, path: str) -> DirEntry | None:
         return self._txn.stat(path)
 
-    def matching(self, stretch: Stretch, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
+    def matching(self, stretch: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
         """Yield the entries whose names match, each with the name of the stretch that it stands at."""
         for name in pattern.among(stretch.names):
             if seen := self.stat(joined(stretch.folder, name)):
                 yield name, seen
 
-    def totals(self, stretch: Stretch) -> tuple[int, int]:
+    def totals(self, stretch: NameRange) -> tuple[int, int]:
         """Return the number and the bytes of the files."""
         where = f"{self._in_stretch} AND r.kind != {Kind.FOLDER}"
         if not stretch.folder:
@@ -92,7 +92,7 @@ class View:
         count, size_bytes = self._txn.table.db.execute(query, values).fetchone()
         return count, int(size_bytes)
 
-    def folder_rows(self, stretch: Stretch) -> list[tuple[str, int, int]]:
+    def folder_rows(self, stretch: NameRange) -> list[tuple[str, int, int]]:
         """Return path, kind and size of the folders that have a row: made by somebody, or come by their CID."""
         where = f"{self._in_stretch} AND r.kind IN ({Kind.FOLDER}, {Kind.DAG})"
         found = self._ask(f"{self._ONCE} {self._NAME}, r.kind, r.size", where, **stretch.values)
@@ -113,7 +113,7 @@ class PastView(View):
             return DirEntry(path, None)
         return next((DirEntry(path, row) for row in self._txn.at(path, self._time_ms) if row.path == path), None)
 
-    def matching(self, stretch: Stretch, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
+    def matching(self, stretch: NameRange, pattern: Pattern) -> Iterator[tuple[str, DirEntry]]:
         rows = self._txn.table.rows(f"{self._in_stretch} ORDER BY r.name", time=self._time_ms, **stretch.values)
         for path, twins in groupby(list(rows), lambda row: row.path):
             shown = self._txn.shown_then(list(twins), self._time_ms, self._is_taken, is_folder=self.has_below(path))

@@ -34,7 +34,7 @@ class ChangeFeed:
         self._in_writer = in_writer
         self._emit_event = emit
         self._on_failure = on_failure
-        names.told_max = PART_CONTENTS_MAX
+        names.inline_contents_max = PART_CONTENTS_MAX
 
     async def emit(self, changed: NamesChanged) -> None:
         """Tell a change that is durable. Its counters come last: peers take them as the word that all of it is known here."""

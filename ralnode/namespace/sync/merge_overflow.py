@@ -14,7 +14,7 @@ import cbor2
 from ralnode.api import Root
 from ralnode.engine.events import NamesChanged
 from ralnode.namespace.sync.delta_spool import DeltaSpool
-from ralnode.namespace.write.row_writer import Touched
+from ralnode.namespace.write.row_writer import ChangeSummary
 
 _IN_MEMORY_MAX: Final = 10_000
 """Roots: about 1 MB."""
@@ -25,7 +25,7 @@ class MergeOverflow:
         self._spool = DeltaSpool(folder)
         self._spans: list[slice] = []
 
-    def drain(self, touched: Touched) -> None:
+    def drain(self, touched: ChangeSummary) -> None:
         """Empty `touched.roots` if it is large."""
         if len(touched.roots) > _IN_MEMORY_MAX:
             start = len(self._spool)
@@ -33,7 +33,7 @@ class MergeOverflow:
             self._spans.append(slice(start, len(self._spool)))
             touched.roots.clear()
 
-    def added_to(self, changed: NamesChanged, touched: Touched) -> NamesChanged:
+    def added_to(self, changed: NamesChanged, touched: ChangeSummary) -> NamesChanged:
         """Return the change with these roots among `untold`, which can then be read only once."""
         if not self._spans:
             return changed

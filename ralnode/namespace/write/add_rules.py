@@ -12,8 +12,8 @@ from typing import Final
 from ralnode.api import NodeInfo, OccupiedError, RefusedError, numbered_paths
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.namespace.model import folders
-from ralnode.namespace.model.add_target import Outcome as Outcome
-from ralnode.namespace.model.add_target import Place as Place
+from ralnode.namespace.model.add_target import AddOutcome as AddOutcome
+from ralnode.namespace.model.add_target import AddTarget as AddTarget
 from ralnode.namespace.model.rows import (
     NEVER,
     Content,
@@ -66,7 +66,7 @@ class NewFile:
     """It was not read: its content is that of a version which is there."""
 
 
-def add(batch: WriteBatch, files: Sequence[NewFile], place: Place) -> Outcome:
+def add(batch: WriteBatch, files: Sequence[NewFile], place: AddTarget) -> AddOutcome:
     """Give files their paths. Raises RefusedError when something else is there, UsageError for names that cannot be."""
     batch.check_name(place.path)
     return _Add(batch, files, place).run()
@@ -76,7 +76,7 @@ class _Add:
     _UNRELATED_FILES_MIN = 2
     """If so many files meet a row, and none is equal, they are taken for other files and not for new versions."""
 
-    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
+    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: AddTarget) -> None:
         self._batch, self._table, self._files, self._place = batch, batch.table, files, place
         self._is_single = len(files) == 1 and not files[0].path and files[0].content.kind is not Kind.FOLDER
         self._path = next(filter(self._is_free, numbered_paths(place.path))) if place.keeps_both else place.path
@@ -92,7 +92,7 @@ class _Add:
         self._moved_aside: dict[str, str] = {}
         self._stored_as = {} if self._path == place.path else {place.path: self._path}
 
-    def run(self) -> Outcome:
+    def run(self) -> AddOutcome:
         batch, place, path, counts = self._batch, self._place, self._path, self._counts
         if path.startswith(HIDDEN) or not ("/" in path or place.asked or batch.policies.along(path)):
             batch.claim(entry_of(path), place.copies, place.priority)
@@ -114,7 +114,7 @@ class _Add:
             }  # for their modes
             note_added(batch, path, self._unchanged | folder_rows)
         numbers = counts["new"], counts["changed"], counts["same"], counts["missing"], counts["removed"]
-        return Outcome(path, *numbers, self._moved_aside, self._stored_as)
+        return AddOutcome(path, *numbers, self._moved_aside, self._stored_as)
 
     def _is_free(self, path: str) -> bool:
         if self._is_single:
@@ -263,7 +263,7 @@ def _check_known(batch: WriteBatch, named: Sequence[tuple[str, NewFile]]) -> Non
             raise RefusedError(f"{name} was deleted for good while it was added. Nothing was changed. Add it again")
 
 
-def _check(batch: WriteBatch, place: Place, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]) -> None:
+def _check(batch: WriteBatch, place: AddTarget, before: dict[str, bytes], named: Sequence[tuple[str, NewFile]]) -> None:
     if "/" in place.path:  # into a folder: only what is there already as it is, or what is new
         other = next((name for name, file in named if before.get(name, file.content.root) != file.content.root), "")
         if other:

@@ -18,7 +18,7 @@ import numpy as np
 
 from ralnode.api import RefusedError, numbered_paths
 from ralnode.namespace.model import folders
-from ralnode.namespace.model.add_target import Outcome, Place
+from ralnode.namespace.model.add_target import AddOutcome, AddTarget
 from ralnode.namespace.model.rows import Kind, entry_of, folders_above, joined, split
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
@@ -32,7 +32,7 @@ _PAGE_ENTRIES: Final = 2000
 class LargeAdd:
     """One folder. Call `needs_check`, `check` for each part if that says so, `write` for each part, and `settle` until it is done."""
 
-    def __init__(self, place: Place, *, has_files: bool) -> None:
+    def __init__(self, place: AddTarget, *, has_files: bool) -> None:
         self.part_count = 0
         """Of those written."""
         self._place, self._asked_path, self._has_files = place, place.path, has_files
@@ -50,10 +50,10 @@ class LargeAdd:
         """Folders, each with the last name seen in it; None once all in it is settled."""
 
     @property
-    def outcome(self) -> Outcome:
+    def outcome(self) -> AddOutcome:
         numbers = [self._counts[what] for what in ("new", "changed", "same", "missing", "removed")]
         new, changed, same, missing, removed = numbers
-        return Outcome(self._place.path, new, changed, same, missing, removed, self._moved_aside, self._stored_as)
+        return AddOutcome(self._place.path, new, changed, same, missing, removed, self._moved_aside, self._stored_as)
 
     def needs_check(self, names: ReadTransaction) -> bool:
         """Tell whether a part may be refused for what is there. Raises RefusedError."""
@@ -79,7 +79,7 @@ class LargeAdd:
         if self._place.mirrors or self._place.replaces:
             part.check_kinds()
 
-    def write(self, batch: WriteBatch, files: Sequence[NewFile], newcomers: dict[str, int]) -> Outcome:
+    def write(self, batch: WriteBatch, files: Sequence[NewFile], newcomers: dict[str, int]) -> AddOutcome:
         """Give the files of the next part their paths, and return what came of these. Raises as `adding.add`."""
         is_first, names = not self.part_count, ReadTransaction(batch.table)
         if is_first:
@@ -132,7 +132,7 @@ class LargeAdd:
         origin = ReadTransaction(table).origin(place.path)
         self._is_other = place.replaces and "/" not in place.path and place.origin not in ("", origin)
 
-    def _note(self, part: _Part, outcome: Outcome) -> None:
+    def _note(self, part: _Part, outcome: AddOutcome) -> None:
         self.part_count += 1
         self._counts.update(part.counts)
         self._moved_aside.update(outcome.moved_aside)
@@ -174,7 +174,7 @@ class _Part(_Add):
 
     _UNRELATED_FILES_MIN = 1  # the others may be in other parts; in doubt both are kept
 
-    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: Place) -> None:
+    def __init__(self, batch: WriteBatch, files: Sequence[NewFile], place: AddTarget) -> None:
         self._batch, self._table, self._files, self._place = batch, batch.table, files, place
         self._is_single, self._path = False, place.path
         self._named = [(joined(self._path, file.path) if file.path else self._path, file) for file in files]
@@ -201,7 +201,7 @@ class _Part(_Add):
                 if name not in self._rows or self._rows[name].content.kind is not file.content.kind:
                     self._batch.check_free(name, file.content.kind, self._rows.get(name))
 
-    def write(self, number: int, *, is_first: bool) -> Outcome:
+    def write(self, number: int, *, is_first: bool) -> AddOutcome:
         _check_known(self._batch, self._named)
         self._clear_other_kind()
         is_blocked = any(self._rows[name].content.kind is not Kind.FOLDER for name in self._folders & self._rows.keys())
@@ -218,7 +218,7 @@ class _Part(_Add):
         if self._place.is_explicit and self._unchanged:
             folder_rows = {self._rows[name].id for name in self._folders & self._rows.keys()}
             note_added(self._batch, f"{self._path}\0{number}", self._unchanged | folder_rows)
-        return Outcome(self._path, moved_aside=self._moved_aside, stored_as=self._stored_as)
+        return AddOutcome(self._path, moved_aside=self._moved_aside, stored_as=self._stored_as)
 
     def _is_new(self, name: str) -> bool:
         return not self._has_below(split(name)[0]) or (name not in self._rows and not self._table.has_below(name))

@@ -33,7 +33,7 @@ _INSERT = f"INSERT OR FAIL INTO new_rows VALUES({', '.join('?' * 20)})"
 
 
 @dataclass(slots=True)
-class Touched:
+class ChangeSummary:
     """What a transaction has changed, for those who keep the blocks."""
 
     roots: dict[Root, None] = field(default_factory=dict)
@@ -47,7 +47,7 @@ class Touched:
     def add_roots(self, roots: Iterable[Root]) -> None:
         self.roots.update(dict.fromkeys(roots))
 
-    def add(self, other: Touched) -> None:
+    def add(self, other: ChangeSummary) -> None:
         self.roots |= other.roots
         self.erased |= other.erased
         self.entries |= other.entries
@@ -59,8 +59,8 @@ class RowWriter:
 
     def __init__(self, table: Table, me: Writer, now_ms: int) -> None:
         self.table = table
-        self.touched = Touched()
-        self.drain: Callable[[Touched], None] = lambda _touched: None
+        self.touched = ChangeSummary()
+        self.drain: Callable[[ChangeSummary], None] = lambda _touched: None
         """Called between the parts of a large change. It may move `touched.roots` elsewhere."""
         clock, self.expired = table.values("clock", "expired")
         self.clock: int = max(clock + 1, now_ms)

@@ -20,7 +20,7 @@ from ralnode.dag.profile import Profile
 from ralnode.localfs.excludes import Excludes
 from ralnode.localfs.walk import Selection
 from ralnode.namespace.model import retention
-from ralnode.namespace.model.add_target import Place
+from ralnode.namespace.model.add_target import AddTarget
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.write.add_rules import NewFile
 from ralnode.namespace.write.large_add import LargeAdd
@@ -212,7 +212,7 @@ async def test_other_files_are_kept_beside_the_pools_although_each_is_alone_in_i
         return NewFile(str(number), Content(Kind.FILE, make_leaf(Profile(), text)[0].cid, 3, 3, 1, 3), b"")
 
     def write(batch, text):
-        large = LargeAdd(Place("camera", origin="card"), has_files=True)
+        large = LargeAdd(AddTarget("camera", origin="card"), has_files=True)
         for number in range(3):
             large.write(batch, [file(number, text + b"%d" % number)], {str(number): 1})
         return large.outcome

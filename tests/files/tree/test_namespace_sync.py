@@ -56,7 +56,9 @@ async def sides(make_machine: MakeMachine) -> AsyncIterator[tuple[Side, Side]]:
     """The first asks the second."""
     one, two = Side(make_machine("one")), Side(make_machine("two"))
     one.wire.answer = lambda body: two.namespace_sync.answer(bytes(32), body)
-    one.machine.names.told_max = two.machine.names.told_max = None  # these machines take each change in one event
+    one.machine.names.inline_contents_max = two.machine.names.inline_contents_max = (
+        None  # these machines take each change in one event
+    )
     yield one, two
     for side in (one, two):
         await side.tasks.close()
@@ -154,7 +156,7 @@ async def test_the_engine_hears_of_contents_that_waited_on_the_disk(sides, monke
     await fill(two, monkeypatch)
     monkeypatch.setattr(merge_overflow, "_IN_MEMORY_MAX", 100)
     events: list[Any] = []
-    one.machine.names.told_max = 1000
+    one.machine.names.inline_contents_max = 1000
     monkeypatch.setattr(one.machine.namespace_db._feed, "_emit_event", events.append)
     roots = {file(str(each)).root for each in range(1200)}
     assert await one.pull() == ""
@@ -180,7 +182,7 @@ async def test_options_do_not_bring_all_contents_into_memory(sides, monkeypatch,
         kept_counts.append(len(touched.roots))
         return added_to(self, changed, touched)
 
-    one.machine.names.told_max = 100
+    one.machine.names.inline_contents_max = 100
     monkeypatch.setattr(one.machine.namespace_db._feed, "_emit_event", events.append)
     monkeypatch.setattr(merge_overflow.MergeOverflow, "added_to", counting)
     assert await one.pull() == ""

@@ -30,7 +30,7 @@ from ralnode.dag.profile import choose
 from ralnode.dag.unixfs import Kind
 from ralnode.files.ingest.model import DIRECTORY
 from ralnode.internal.http_client import TRIES_MAX, BlockingClient
-from ralnode.namespace.write.add_rules import Place
+from ralnode.namespace.write.add_rules import AddTarget
 
 
 def node_of(kind: Kind, links: list[tuple[bytes, bytes, int]], sizes: list[int] | None = None) -> tuple[bytes, bytes]:
@@ -53,7 +53,7 @@ class TestWhole:
         origin.serve(film)
         added = await store.pull(origin.url, film.root, name="film", to="pins", copies=3, priority=2)
         assert (len(origin.asked_cars), origin.asked_blocks) == (1, [])
-        assert added.place == Place("pins/film", copies=3, priority=2)
+        assert added.place == AddTarget("pins/film", copies=3, priority=2)
         assert (added.size_bytes, added.leaf_count) == (len(film.content), 30)
         assert await store.holds(film)
         last = store.progress[-1]
