@@ -24,13 +24,13 @@ from ralnode.identity.join_code import JoinCode
 from ralnode.identity.move_marker import is_occupied, node_id, refuse_if_moved
 from ralnode.identity.secret_file import read_secret
 from ralnode.identity.suitability import find_flaw, flaw_of_type
-from ralnode.internal import account, units
-from ralnode_install import access, data_folder_dropin, disk_settings, node_migration
-from ralnode_install.config_file import Key, read_settings, share_with_service, write_config
+from ralnode.internal import access, account, data_folder_dropin, units
+from ralnode.internal.config_file import Key, read_settings, share_with_service, write_config
+from ralnode.internal.step import Plan, Step, never
+from ralnode_install import disk_settings, node_migration
 from ralnode_install.devices import mount_of
 from ralnode_install.disks import MAIN, UP, Disk, wait_until
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
-from ralnode_install.step import Plan, Step, never
 
 
 @dataclass(frozen=True, slots=True)

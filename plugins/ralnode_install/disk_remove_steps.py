@@ -21,10 +21,9 @@ from ralnode.cli.text import clean
 from ralnode.control.protocol.answers import ChangePreview, DrainAnswer
 from ralnode.identity.data_dir_record import FOLDER
 from ralnode.identity.move_marker import is_occupied
-from ralnode.internal import units
-from ralnode_install import access, data_folder_dropin
+from ralnode.internal import access, data_folder_dropin, units
+from ralnode.internal.step import Plan, Step, never
 from ralnode_install.disks import POLL_SECONDS, UP, Disk, wait_until
-from ralnode_install.step import Plan, Step, never
 
 _PROGRESS_SECONDS: Final = 10.0
 

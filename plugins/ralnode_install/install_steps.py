@@ -9,12 +9,11 @@ from functools import partial
 from pathlib import Path
 
 from ralnode.api import RefusedError
-from ralnode.internal import account, units
+from ralnode.internal import account, data_folder_dropin, units
+from ralnode.internal.config_file import write_config
 from ralnode.internal.layout import USER, Layout
-from ralnode_install import data_folder_dropin
-from ralnode_install.config_file import write_config
+from ralnode.internal.step import Plan, Step, never, write_step
 from ralnode_install.program import Program, build_of
-from ralnode_install.step import Plan, Step, never, write_step
 
 PACKAGED_PROGRAM = "/usr/bin/ralnode"
 PROGRAM = "/opt/ralnode/ralnode"

@@ -27,11 +27,11 @@ from ralnode.identity.last_start import (
     service_folders,
 )
 from ralnode.identity.move_marker import is_occupied, locate, read_marker
-from ralnode.internal import account, units
+from ralnode.internal import access, account, data_folder_dropin, units
 from ralnode.internal.layout import USER, Layout
-from ralnode_install import access, data_folder_dropin, user_nodes
+from ralnode.internal.step import Plan, Step, never
+from ralnode_install import user_nodes
 from ralnode_install.relocation import check_move, check_stopped, make_data_folder, move_node
-from ralnode_install.step import Plan, Step, never
 from ralnode_install.user_nodes import UserNode
 from ralnode_install.user_settings import carry_settings
 

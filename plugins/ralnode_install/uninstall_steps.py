@@ -9,13 +9,12 @@ import typer
 
 from ralnode.api import LocalError, RefusedError
 from ralnode.identity.move_marker import is_occupied
-from ralnode.internal import units
+from ralnode.internal import data_folder_dropin, units
+from ralnode.internal.access import configured_path, read_acl_grants
 from ralnode.internal.layout import USER, Layout
-from ralnode_install import data_folder_dropin
-from ralnode_install.access import configured_path, read_acl_grants
-from ralnode_install.acl_upgrade import remove_acls
-from ralnode_install.step import Step, never
-from ralnode_watch.granting import Service
+from ralnode.internal.service_grants import Service
+from ralnode.internal.step import Step, never
+from ralnode_watch.acl_upgrade import remove_acls
 
 
 def check(layout: Layout) -> None:

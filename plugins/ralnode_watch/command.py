@@ -1,5 +1,5 @@
 """This module implements `ralnode watch` and its subcommands, which call the node's `/v1/folders` routes (routes.py).
-When root runs them for the system service, they also grant the folder to the reader (granting.py).
+When root runs them for the system service, they also grant the folder to the reader (internal/service_grants.py).
 """
 
 from __future__ import annotations
@@ -24,11 +24,10 @@ from ralnode.cli.output import grid, plain, show
 from ralnode.cli.path_arguments import local_path
 from ralnode.cli.text import clean, count
 from ralnode.control.protocol.jsonable import from_jsonable
-from ralnode.internal import units
+from ralnode.internal import access, units
 from ralnode.internal.layout import Layout
-from ralnode_install import access, acl_upgrade
-from ralnode_watch import left_out_command
-from ralnode_watch.granting import Service
+from ralnode.internal.service_grants import Service
+from ralnode_watch import acl_upgrade, left_out_command
 from ralnode_watch.messages import FolderLine, FoldersAnswer, UnwatchParams, WatchParams
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)

@@ -1,4 +1,4 @@
-"""This module adds, changes and removes a node's watched folders. It keeps the saved list (folder_list.py) and the
+"""This module adds, changes and removes a node's watched folders. It keeps the saved list (internal/folder_list.py) and the
 running watchers in step. The node starts it, and the control routes call it after they have checked the caller's
 rights.
 """
@@ -17,11 +17,11 @@ from typing import Final
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
 from ralnode.files.write.checks import check_not_hidden
 from ralnode.internal.extension import NodeAccess
+from ralnode.internal.folder_list import check_apart, parse_target, read_folders, real_path, write_folders
 from ralnode.localfs.excludes import check_syntax
 from ralnode.namespace.model.rows import Kind, folders_above
 from ralnode_watch.files import DirectFiles
 from ralnode_watch.folder import FolderWatcher
-from ralnode_watch.folder_list import check_apart, parse_target, read_folders, real_path, write_folders
 from ralnode_watch.messages import UnwatchParams, WatchParams
 from ralnode_watch.model import WatchedFolder
 from ralnode_watch.reader.client import ReaderAddress

@@ -8,8 +8,8 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from ralnode.internal.grants import Grant, read_grants, write_grants
 from ralnode_watch.reader.client import ReaderAddress
-from ralnode_watch.reader.grants import Grant, read_grants, write_grants
 
 ANNA, OTTO, NODE = 61001, 61002, 61003
 

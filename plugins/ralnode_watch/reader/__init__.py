@@ -2,7 +2,7 @@
 
     node (user ralnode)              ralnode-reader.service
     client.py  --- socket --->       server.py       checks who asks, and forks for each connection
-                                     grants.py       says whether root has opened that folder, and for whom
+                                     internal/grants.py       says whether root has opened that folder, and for whom
                                      confinement.py  makes the folder the process's root, and becomes its owner
                <-- descriptors ---   folder.py       lists directories and opens files, never through a link
 

@@ -20,11 +20,11 @@ from typing import Final
 from ralnode.api import LocalError, UsageError
 from ralnode.files.ingest.file_index import join_local, split_local
 from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
+from ralnode.internal.grants import Grant
 from ralnode_watch.files import DiskIdentity, MissingError
 from ralnode_watch.model import Reason
 from ralnode_watch.privacy import WithheldError
 from ralnode_watch.reader import protocol
-from ralnode_watch.reader.grants import Grant
 from ralnode_watch.reader.protocol import Entry, Message, to_bytes, to_text
 
 SOCKET_VARIABLE: Final = "WATCH_READER"

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from ralnode_watch.reader.grants import Grant
+from ralnode.internal.grants import Grant
 
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _PR_SET_DUMPABLE: Final = 4

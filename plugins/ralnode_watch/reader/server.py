@@ -19,10 +19,10 @@ from typing import Final, NoReturn
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.api.filesystem import file_system_type, mounts
 from ralnode.identity.held_folder import hold_folder
+from ralnode.internal.grants import SUFFIX, Grant, GrantsVersion, read_grants
 from ralnode_watch.reader import protocol
 from ralnode_watch.reader.confinement import confine
 from ralnode_watch.reader.folder import ConfinedFolder, describe_entry
-from ralnode_watch.reader.grants import SUFFIX, Grant, GrantsVersion, read_grants
 from ralnode_watch.reader.protocol import Message, to_text
 
 _UCRED: Final = struct.Struct("iII")

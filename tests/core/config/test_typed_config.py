@@ -20,7 +20,7 @@ def read(folder: Path, text: str, encoding: str = "utf-8", **environ: str) -> Co
 def test_the_node_and_install_read_a_file_from_windows(tmp_path: Path, encoding: str) -> None:
     node = read(tmp_path, '[node]\r\nname = "Köln"\r\nlog_level = "DEBUG"', encoding).node
     assert (node.name, node.log_level) == ("Köln", "debug")
-    read_settings = import_module("ralnode_install.config_file").read_settings
+    read_settings = import_module("ralnode.internal.config_file").read_settings
     assert read_settings(tmp_path / "ralnode.toml")["node", "name"] == "Köln"
 
 

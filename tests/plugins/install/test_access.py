@@ -4,8 +4,8 @@ import os
 
 import pytest
 
+from ralnode.internal import access
 from ralnode.internal.layout import Layout
-from ralnode_install import access
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 

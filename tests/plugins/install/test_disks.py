@@ -15,13 +15,13 @@ from ralnode.dag import cid
 from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import open_identity, store_secret
 from ralnode.internal import units
+from ralnode.internal.config_file import read_settings
 from ralnode.internal.layout import DISK_HEAD, Layout
+from ralnode.internal.step import carry_out
 from ralnode_install import disk_settings
-from ralnode_install.config_file import read_settings
 from ralnode_install.devices import disks_below, mount_of
 from ralnode_install.disk_add_steps import check_folder, data_folder
 from ralnode_install.disks import Disk, all_disks, find_disk
-from ralnode_install.step import carry_out
 from ralnode_install.uninstall_steps import kept_folders, uninstall_steps
 
 SECRET, GB = b"s" * 32, 10**9

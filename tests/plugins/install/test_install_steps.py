@@ -15,10 +15,10 @@ import pytest
 from ralnode.api import RefusedError
 from ralnode.internal.account import make
 from ralnode.internal.layout import Layout
+from ralnode.internal.step import Plan, StepReport, carry_out
 from ralnode_install import uninstall_steps
 from ralnode_install.install_steps import check, install_steps, packaged_install_steps
 from ralnode_install.program import Program
-from ralnode_install.step import Plan, StepReport, carry_out
 
 Make = Callable[..., Program]
 

@@ -15,10 +15,9 @@ from pathlib import Path
 from ralnode.api import LocalError, RalnodeError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.control.protocol.jsonable import from_jsonable
-from ralnode.internal import account, units
+from ralnode.internal import access, account, acl, data_folder_dropin, units
 from ralnode.internal.layout import USER
-from ralnode_install import access, acl, data_folder_dropin
-from ralnode_watch.granting import Service
+from ralnode.internal.service_grants import Service
 from ralnode_watch.messages import FolderLine, FoldersAnswer, LinkedAnswer
 
 

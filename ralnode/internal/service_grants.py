@@ -16,12 +16,11 @@ from typing import Final
 from ralnode.api import LocalError
 from ralnode.api.filesystem import mounts
 from ralnode.identity.held_folder import hold_folder
-from ralnode.internal import account, units
+from ralnode.internal import access, account, units
+from ralnode.internal.grants import Grant, read_grants, write_grants
 from ralnode.internal.layout import Layout
-from ralnode_install import access
 from ralnode_watch.files import MissingError
 from ralnode_watch.reader.client import ReaderAddress, ReaderConnection
-from ralnode_watch.reader.grants import Grant, read_grants, write_grants
 
 _NO_GROUP: Final = 65534
 

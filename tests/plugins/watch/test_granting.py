@@ -10,12 +10,12 @@ from reader_process import ANNA, NODE, OTTO, ReaderProcess, write_as
 from released_acls import grant, grant_tree
 
 from ralnode.api import LocalError
+from ralnode.internal import access, acl, data_folder_dropin
 from ralnode.internal.layout import Layout
+from ralnode.internal.service_grants import Service
 from ralnode.localfs.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, read_acl, write_acl
 from ralnode.localfs.walk import scan
-from ralnode_install import access, acl, acl_upgrade, data_folder_dropin
-from ralnode_watch import command
-from ralnode_watch.granting import Service
+from ralnode_watch import acl_upgrade, command
 from ralnode_watch.messages import FolderLine, FoldersAnswer, WatchParams
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]

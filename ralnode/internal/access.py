@@ -15,9 +15,9 @@ from ralnode.api.files import atomic_write
 from ralnode.cli import system
 from ralnode.identity.data_dir import NODE_FILE
 from ralnode.internal import account
+from ralnode.internal.config_file import read_settings
+from ralnode.internal.grants import read_grants
 from ralnode.internal.layout import USER, Layout
-from ralnode_install.config_file import read_settings
-from ralnode_watch.reader.grants import read_grants
 
 _HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
 """The folders that the units' ProtectHome= and PrivateTmp= hide from the service."""
