@@ -11,10 +11,10 @@ from ralnode.api import LocalError, RefusedError
 from ralnode.identity.move_marker import is_occupied
 from ralnode.internal import data_folder_dropin, units
 from ralnode.internal.access import configured_path, read_acl_grants
+from ralnode.internal.acl import remove_acls
 from ralnode.internal.layout import USER, Layout
 from ralnode.internal.service_grants import Service
 from ralnode.internal.step import Step, never
-from ralnode_watch.acl_upgrade import remove_acls
 
 
 def check(layout: Layout) -> None:

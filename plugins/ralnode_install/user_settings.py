@@ -13,12 +13,11 @@ from ralnode.api.files import atomic_write, sync_folder
 from ralnode.api.typed_text import decode_text
 from ralnode.internal import access, account
 from ralnode.internal.config_file import Key, canonical, read_settings, with_settings
-from ralnode.internal.folder_list import read_folders
+from ralnode.internal.folder_list import WatchedFolder, read_folders
 from ralnode.internal.layout import Layout
 from ralnode.internal.service_grants import Service
 from ralnode.internal.step import Plan, Step, never
 from ralnode_install.user_nodes import UserNode
-from ralnode_watch.model import WatchedFolder
 
 DATA_DIR: Final = ("node", "data_dir")
 

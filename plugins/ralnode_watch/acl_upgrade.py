@@ -9,15 +9,15 @@ ralnode-watch-upgrade.service runs this while a unit has such folders. Each fold
 
 from __future__ import annotations
 
-from contextlib import suppress
 from pathlib import Path
 
-from ralnode.api import LocalError, RalnodeError, UnavailableError
+from ralnode.api import RalnodeError, UnavailableError
 from ralnode.cli.client import NodeClient
 from ralnode.control.protocol.jsonable import from_jsonable
-from ralnode.internal import access, account, acl, data_folder_dropin, units
+from ralnode.internal import access, acl, data_folder_dropin, units
 from ralnode.internal.layout import USER
 from ralnode.internal.service_grants import Service
+from ralnode_watch.granting import granting
 from ralnode_watch.messages import FolderLine, FoldersAnswer, LinkedAnswer
 
 
@@ -33,7 +33,7 @@ def upgrade_folder(service: Service, folder: Path) -> list[str]:
     for config in service.layout.configs:  # all nodes run as one user, so any may have linked a file of this folder
         if config != service.config and service.layout.control_socket(config).exists():
             _drop_links(Service(service.layout, config), folder)
-    return remove_acls(service, folder)
+    return acl.remove_acls(service, folder)
 
 
 def _hand_over(service: Service, line: FolderLine, *, has_reader: bool) -> None:
@@ -41,7 +41,7 @@ def _hand_over(service: Service, line: FolderLine, *, has_reader: bool) -> None:
     if not has_reader:
         raise UnavailableError("the service's unit file is from an older release")
     if folder not in service.grants() and line.state != "missing":
-        with service.granting(folder, service.plan_grant(folder)):
+        with granting(service, folder, service.plan_grant(folder)):
             pass
     if not line.read_as or line.state in ("missing", "failed", "scanning"):
         raise UnavailableError(line.problem or "the reader has not scanned it yet")
@@ -58,34 +58,6 @@ def _drop_links(service: Service, folder: Path) -> None:
 
 def _ask(service: Service, action: str, **params: str) -> object:
     return NodeClient([service.layout.control_socket(service.config)]).post(f"/v1/folders/{action}", {}, params)
-
-
-def remove_acls(service: Service, folder: Path) -> list[str]:
-    """Remove a folder's ACLs, except those that another folder or unit needs, and return notes. Raises LocalError."""
-    layout, notes = service.layout, list[str]()
-    uid, parents = account.owner(layout).uid, access.read_acl_grants(service.config)[folder]
-    needed = [
-        path
-        for each in layout.configs
-        for path in access.read_acl_grants(each)
-        if (each, path) != (service.config, folder)
-    ]
-    needed += [path for each in layout.configs for path in access.watched_paths(each)]
-    needed += filter(None, (access.configured_path(each, "data_dir") for each in layout.configs))
-    try:
-        if shared := [each for each in needed if each.is_relative_to(folder) or folder.is_relative_to(each)]:
-            notes.append(f"the user {USER} keeps its ACLs in {folder}, since a node uses {shared[0]}")
-        else:
-            with suppress(FileNotFoundError):
-                acl.revoke_tree(folder, uid)
-        for parent in parents:
-            if not any(each.is_relative_to(parent) for each in needed):
-                with suppress(FileNotFoundError):
-                    acl.revoke_entry(parent, uid)
-        access.forget_acl_grant(service.config, folder)
-    except OSError as error:
-        raise LocalError(f"the ACLs for the user {USER} were not removed from {folder}: {error.strerror}") from error
-    return notes
 
 
 def upgrade_all(services: list[Service]) -> tuple[list[str], list[str]]:

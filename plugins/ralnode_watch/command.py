@@ -1,5 +1,5 @@
 """This module implements `ralnode watch` and its subcommands, which call the node's `/v1/folders` routes (routes.py).
-When root runs them for the system service, they also grant the folder to the reader (internal/service_grants.py).
+When root runs them for the system service, they also grant the folder to the reader (granting.py).
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from ralnode.internal import access, units
 from ralnode.internal.layout import Layout
 from ralnode.internal.service_grants import Service
 from ralnode_watch import acl_upgrade, left_out_command
+from ralnode_watch.granting import granting
 from ralnode_watch.messages import FolderLine, FoldersAnswer, UnwatchParams, WatchParams
 
 app = typer.Typer(rich_markup_mode="rich" if sys.stdout.isatty() else None)
@@ -239,7 +240,7 @@ def _watch_as_service(ctx: typer.Context, service: Service, known: FoldersAnswer
     loses_other_users = old and old.includes_other_users and params.other_users is None
     params = replace(params, keeps_removed=old is not None and _changes_flags(params, old))
     params = replace(params, private_keys=grant.includes_private_keys, other_users=grant.includes_other_users)
-    with service.granting(folder, grant):
+    with granting(service, folder, grant):
         line = _send(ctx, "add", params)
     typer.echo(f"the service reads {clean(params.path)} as {clean(grant.user)}; no permission was changed", err=True)
     if not grant.includes_other_users and loses_other_users:

@@ -1,54 +1,23 @@
-"""This module defines the values that the stages of watching share: a folder's settings and saved state, the entries
+"""This module defines the values that the stages of watching share: a folder's saved state, the entries
 that a scan finds, and the reasons why an entry is not in the pool.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from pathlib import Path
 from typing import Final
 
 from ralnode.api.filenames import escape_path
 from ralnode.files.ingest.model import Item
+from ralnode.internal.folder_list import WatchedFolder
 from ralnode.namespace.model.rows import joined
 
 DISPLACED: Final = b"\0"
 """A separator that no real name contains. When a file's name is reused before its replicas are confirmed, its index
 entry moves to its path plus this separator and its digest.
 """
-
-
-@dataclass(frozen=True, slots=True)
-class WatchedFolder:
-    """The settings of one watched folder, as they are saved in `watched.json`."""
-
-    id: str
-    """Stays the same when the folder moves to another disk."""
-    path: Path
-    to: str = ""
-    """The folder in the pool that gets its contents; empty is the top."""
-    excludes: tuple[str, ...] = ()
-    includes_hidden: bool = True
-    """If true, hidden files are stored and system litter is skipped. If false, as in earlier releases, names that begin
-    with a dot are skipped and other litter is stored.
-    """
-    follows_top_links: bool = False
-    has_seeds: bool = False
-    """An earlier release watched this folder, and may have left records (seeds) of what it published."""
-    includes_private_keys: bool = True
-    includes_other_users: bool = True
-    """These two flags apply only while the node reads the folder itself. The reader obeys those of its grant."""
-
-    @property
-    def index_key(self) -> str:
-        return f"watch {self.id}"
-
-    def local(self, path: bytes) -> bytes:
-        """Return the absolute form of a path in this folder."""
-        return os.fsencode(self.path) + b"/" + path if path else os.fsencode(self.path)
 
 
 @dataclass(slots=True)

@@ -26,6 +26,7 @@ from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, AddOptions, Ing
 from ralnode.files.ingest.publish import new_file
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.write.transaction import WritePath
+from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.hashing import FileChangedError
 from ralnode.localfs.walk import ENTRY_BYTES, text_of
@@ -36,7 +37,7 @@ from ralnode.namespace.write.add_rules import is_other_machine, machine_mark
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.keep_both import has_content
 from ralnode_watch.files import FolderFiles
-from ralnode_watch.model import DISPLACED, Candidate, LeftOut, Reason, SavedState, WatchedFolder
+from ralnode_watch.model import DISPLACED, Candidate, LeftOut, Reason, SavedState
 from ralnode_watch.privacy import WithheldError
 from ralnode_watch.reconcile import LocalFile, Move, Reconciler
 from ralnode_watch.rereading import find_unchanged

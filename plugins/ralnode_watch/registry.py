@@ -17,13 +17,13 @@ from typing import Final
 from ralnode.api import LocalError, NotFoundError, RefusedError, UsageError
 from ralnode.files.write.checks import check_not_hidden
 from ralnode.internal.extension import NodeAccess
-from ralnode.internal.folder_list import check_apart, parse_target, read_folders, real_path, write_folders
+from ralnode.internal.folder_list import WatchedFolder, read_folders, write_folders
 from ralnode.localfs.excludes import check_syntax
 from ralnode.namespace.model.rows import Kind, folders_above
 from ralnode_watch.files import DirectFiles
 from ralnode_watch.folder import FolderWatcher
+from ralnode_watch.folder_checks import check_apart, parse_target, real_path
 from ralnode_watch.messages import UnwatchParams, WatchParams
-from ralnode_watch.model import WatchedFolder
 from ralnode_watch.reader.client import ReaderAddress
 from ralnode_watch.sources import identify_sources, is_sources
 

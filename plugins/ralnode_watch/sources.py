@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from ralnode.compat.format1.seeds import load_seeds
-from ralnode_watch.model import WatchedFolder
+from ralnode.internal.folder_list import WatchedFolder
 from ralnode_watch.publisher import NodeParts
 
 

@@ -16,12 +16,44 @@ from operator import or_
 from pathlib import Path
 from typing import Final
 
+from ralnode.api import LocalError
 from ralnode.identity.held_folder import hold_folder
 from ralnode.identity.identity import KEY_FILE
+from ralnode.internal import access, account
+from ralnode.internal.layout import USER
+from ralnode.internal.service_grants import Service
 from ralnode.localfs.posix_acl import ACCESS, DEFAULT, GROUP, MASK, NAMED_USER, OTHER, OWNER, Acl, read_acl, write_acl
 
 _BASE: Final = frozenset({OWNER, GROUP, OTHER})
 """The entries that a plain mode has too."""
+
+
+def remove_acls(service: Service, folder: Path) -> list[str]:
+    """Remove a folder's ACLs, except those that another folder or unit needs, and return notes. Raises LocalError."""
+    layout, notes = service.layout, list[str]()
+    uid, parents = account.owner(layout).uid, access.read_acl_grants(service.config)[folder]
+    needed = [
+        path
+        for each in layout.configs
+        for path in access.read_acl_grants(each)
+        if (each, path) != (service.config, folder)
+    ]
+    needed += [path for each in layout.configs for path in access.watched_paths(each)]
+    needed += filter(None, (access.configured_path(each, "data_dir") for each in layout.configs))
+    try:
+        if shared := [each for each in needed if each.is_relative_to(folder) or folder.is_relative_to(each)]:
+            notes.append(f"the user {USER} keeps its ACLs in {folder}, since a node uses {shared[0]}")
+        else:
+            with suppress(FileNotFoundError):
+                revoke_tree(folder, uid)
+        for parent in parents:
+            if not any(each.is_relative_to(parent) for each in needed):
+                with suppress(FileNotFoundError):
+                    revoke_entry(parent, uid)
+        access.forget_acl_grant(service.config, folder)
+    except OSError as error:
+        raise LocalError(f"the ACLs for the user {USER} were not removed from {folder}: {error.strerror}") from error
+    return notes
 
 
 def revoke_tree(folder: Path, uid: int) -> None:

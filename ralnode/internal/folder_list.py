@@ -1,27 +1,52 @@
-"""This module reads and writes `watched.json`, the list of watched folders in the data folder, and checks that two
-watched folders do not overlap. `FolderRegistry` is its main user.
+"""This module reads and writes `watched.json`, the list of watched folders in the data folder. The watch plugin
+maintains the list. The install plugin reads it when it turns a user's node into the system service.
 """
 
 from __future__ import annotations
 
 import json
 import os
-import shlex
 from collections.abc import Iterable
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from ralnode.api import ConfigError, LocalError, RefusedError, UsageError
-from ralnode.api.filenames import escape_typed, unescape_path
+from ralnode.api import ConfigError, LocalError
 from ralnode.api.files import atomic_write
-from ralnode.api.paths import check_path
-from ralnode.namespace.model.rows import is_within
-from ralnode_watch.model import WatchedFolder
 
 FILE: Final = "watched.json"
 _PRIVACY_FIELDS: Final = ("includes_private_keys", "includes_other_users")
 """These are saved beside the folders, because release 0.2.0 refuses a folder with a field that it does not know."""
+
+
+@dataclass(frozen=True, slots=True)
+class WatchedFolder:
+    """The settings of one watched folder, as they are saved in `watched.json`."""
+
+    id: str
+    """Stays the same when the folder moves to another disk."""
+    path: Path
+    to: str = ""
+    """The folder in the pool that gets its contents; empty is the top."""
+    excludes: tuple[str, ...] = ()
+    includes_hidden: bool = True
+    """If true, hidden files are stored and system litter is skipped. If false, as in earlier releases, names that begin
+    with a dot are skipped and other litter is stored.
+    """
+    follows_top_links: bool = False
+    has_seeds: bool = False
+    """An earlier release watched this folder, and may have left records (seeds) of what it published."""
+    includes_private_keys: bool = True
+    includes_other_users: bool = True
+    """These two flags apply only while the node reads the folder itself. The reader obeys those of its grant."""
+
+    @property
+    def index_key(self) -> str:
+        return f"watch {self.id}"
+
+    def local(self, path: bytes) -> bytes:
+        """Return the absolute form of a path in this folder."""
+        return os.fsencode(self.path) + b"/" + path if path else os.fsencode(self.path)
 
 
 def read_folders(data_dir: Path) -> list[WatchedFolder] | None:
@@ -61,41 +86,3 @@ def write_folders(data_dir: Path, folders: Iterable[WatchedFolder]) -> None:
         atomic_write(data_dir / FILE, text.encode())
     except OSError as error:
         raise LocalError(f"cannot write {data_dir / FILE}: {error.strerror}. The list is unchanged") from error
-
-
-def parse_target(text: str) -> str:
-    """Return the folder of the pool that a user means; `/` is the top. Raises UsageError."""
-    try:
-        return "" if text == "/" else check_path(escape_typed(text.strip("/")))
-    except ValueError as error:
-        raise UsageError(f"{text[:200]!r} cannot be a folder in the pool: {error}. Name another with --to") from None
-
-
-def real_path(path: Path) -> Path:
-    """Resolve the links in a path as far as possible. Blocking."""
-    return Path(os.path.realpath(path))
-
-
-def check_apart(folder: WatchedFolder, others: Iterable[WatchedFolder]) -> None:
-    """Raise RefusedError if a folder overlaps another, on the disk or in the pool. Blocking."""
-    for other in others:
-        mine, theirs = real_path(folder.path), real_path(other.path)
-        move = shlex.join(["ralnode", "watch", "move", str(other.path), str(folder.path)])
-        if mine.is_relative_to(theirs):
-            raise RefusedError(f"{folder.path} is part of {other.path}, which is already watched")
-        if theirs.is_relative_to(mine):
-            raise RefusedError(
-                f"{folder.path} contains the watched folder {other.path}. First run: "
-                f"ralnode watch remove {shlex.quote(str(other.path))}"
-            )
-        if _fills(other, folder.to) or _fills(folder, other.to):
-            raise RefusedError(
-                f"{folder.path} and {other.path} would both go to /{max(folder.to, other.to)} in the pool. Choose "
-                f"another place with `ralnode watch add FOLDER --to PATH`. If the folder has moved: {move}"
-            )
-
-
-def _fills(folder: WatchedFolder, pool_path: str) -> bool:
-    """Tell whether a watched folder's target is this pool path, or the folder has a local entry that maps to it."""
-    below = unescape_path(pool_path.removeprefix(folder.to).lstrip("/"))
-    return is_within(pool_path, folder.to) and (not below or os.path.lexists(folder.local(below)))

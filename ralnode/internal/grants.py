@@ -10,13 +10,9 @@ import stat
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Final
 
 from ralnode.api import ConfigError
 from ralnode.api.files import atomic_write
-from ralnode_watch.privacy import Privacy
-
-SUFFIX: Final = ".grants"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,10 +30,6 @@ class Grant:
     """Other users' files are read even where the folder's owner may not read them."""
     mounts: list[str] | None = None
     """The mount points below the folder that may be entered, relative to it. None allows all."""
-
-    @property
-    def privacy(self) -> Privacy:
-        return Privacy(self.includes_private_keys, self.includes_other_users)
 
 
 class GrantsVersion:

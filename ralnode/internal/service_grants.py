@@ -7,8 +7,6 @@ from __future__ import annotations
 
 import os
 import pwd
-from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -19,8 +17,6 @@ from ralnode.identity.held_folder import hold_folder
 from ralnode.internal import access, account, units
 from ralnode.internal.grants import Grant, read_grants, write_grants
 from ralnode.internal.layout import Layout
-from ralnode_watch.files import MissingError
-from ralnode_watch.reader.client import ReaderAddress, ReaderConnection
 
 _NO_GROUP: Final = 65534
 
@@ -94,30 +90,6 @@ class Service:
             write_grants(self.grants_file, others | ({folder: grant} if grant else {}))
         except OSError as error:
             raise LocalError(f"cannot write {self.grants_file}: {error.strerror}") from error
-
-    @contextmanager
-    def granting(self, folder: Path, grant: Grant) -> Iterator[None]:
-        """Save a grant and test the reader with it. If the test or the `with` body fails, the earlier grant is put back."""
-        if self.layout.is_running_system:
-            units.start_reader()
-        earlier = self.grants().get(folder)
-        self.record(folder, grant)
-        try:
-            self._test_reader(folder)
-            yield
-        except Exception:
-            self.record(folder, earlier)
-            raise
-
-    def _test_reader(self, folder: Path) -> None:
-        """Have the reader open a folder, asking as the node's user, since it answers nobody else. Raises ReaderError."""
-        address = ReaderAddress(self.layout.reader_socket, self.grants_file)
-        os.seteuid(account.owner(self.layout).uid)
-        try:
-            with closing(ReaderConnection(address, folder)) as reader, suppress(MissingError):
-                reader.reconnect()
-        finally:
-            os.seteuid(0)
 
 
 def _for_owner(folder: os.stat_result) -> Grant:

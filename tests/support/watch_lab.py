@@ -7,9 +7,9 @@ from dataclasses import replace
 from home_nodes import Home, whole
 
 from ralnode.files.ingest import AddOptions
+from ralnode.internal.folder_list import WatchedFolder
 from ralnode.namespace.model.rows import Kind
 from ralnode_watch.folder import FolderWatcher
-from ralnode_watch.model import WatchedFolder
 from ralnode_watch.session import Clock
 
 

@@ -23,7 +23,7 @@ from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode.internal.grants import Grant
 from ralnode_watch.files import DiskIdentity, MissingError
 from ralnode_watch.model import Reason
-from ralnode_watch.privacy import WithheldError
+from ralnode_watch.privacy import Privacy, WithheldError
 from ralnode_watch.reader import protocol
 from ralnode_watch.reader.protocol import Entry, Message, to_bytes, to_text
 
@@ -179,7 +179,7 @@ class ReaderFiles:
     can_link = False
 
     def __init__(self, address: ReaderAddress, folder: Path, grant: Grant) -> None:
-        self.privacy = grant.privacy
+        self.privacy = Privacy(grant.includes_private_keys, grant.includes_other_users)
         self._folder = folder
         self._reader = ReaderConnection(address, folder)
         self._types: dict[bytes, str] = {}

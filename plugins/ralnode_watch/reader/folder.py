@@ -18,7 +18,7 @@ from ralnode.localfs.excludes import IGNORE_FILE
 from ralnode.localfs.posix_acl import plain_mode
 from ralnode_watch.events import add_watch
 from ralnode_watch.model import Reason
-from ralnode_watch.privacy import WithheldError, check_not_data_folder
+from ralnode_watch.privacy import Privacy, WithheldError, check_not_data_folder
 from ralnode_watch.reader.protocol import NAMES_MAX, Entry, Message, to_bytes, to_text
 
 
@@ -27,7 +27,7 @@ class ConfinedFolder:
 
     def __init__(self, grant: Grant, mount_points: Collection[bytes]) -> None:
         self._grant = grant
-        self._privacy = grant.privacy
+        self._privacy = Privacy(grant.includes_private_keys, grant.includes_other_users)
         self._mount_points = mount_points
         self._allowed_mounts = None if grant.mounts is None else set(map(os.fsencode, grant.mounts))
 

@@ -19,7 +19,8 @@ from typing import Final, NoReturn
 from ralnode.api import RalnodeError, RefusedError
 from ralnode.api.filesystem import file_system_type, mounts
 from ralnode.identity.held_folder import hold_folder
-from ralnode.internal.grants import SUFFIX, Grant, GrantsVersion, read_grants
+from ralnode.internal.grants import Grant, GrantsVersion, read_grants
+from ralnode.internal.layout import GRANTS_SUFFIX
 from ralnode_watch.reader import protocol
 from ralnode_watch.reader.confinement import confine
 from ralnode_watch.reader.folder import ConfinedFolder, describe_entry
@@ -104,7 +105,7 @@ def _find_grant(request: Message, grants_dir: Path) -> tuple[Path, Grant, Grants
     if request["version"] != protocol.VERSION:
         raise RefusedError("the reader is of another release. Run: sudo systemctl restart ralnode-reader")
     name, path = request["grants"], Path(request["folder"])
-    if "/" in name or not name.endswith(SUFFIX):
+    if "/" in name or not name.endswith(GRANTS_SUFFIX):
         raise ValueError("it names no list of grants")
     with suppress(FileNotFoundError):
         version = GrantsVersion(grants_dir / name)  # before the reading, so that no change falls between the two

@@ -1,6 +1,5 @@
 """The configuration as people write it and editors save it."""
 
-from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -8,6 +7,7 @@ import pytest
 from ralnode.api import ConfigError
 from ralnode.core.config.effective import Config, load
 from ralnode.identity.identity import KEY_FILE
+from ralnode.internal.config_file import read_settings
 
 
 def read(folder: Path, text: str, encoding: str = "utf-8", **environ: str) -> Config:
@@ -16,11 +16,9 @@ def read(folder: Path, text: str, encoding: str = "utf-8", **environ: str) -> Co
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-@pytest.mark.needs_plugin("install")
 def test_the_node_and_install_read_a_file_from_windows(tmp_path: Path, encoding: str) -> None:
     node = read(tmp_path, '[node]\r\nname = "Köln"\r\nlog_level = "DEBUG"', encoding).node
     assert (node.name, node.log_level) == ("Köln", "debug")
-    read_settings = import_module("ralnode.internal.config_file").read_settings
     assert read_settings(tmp_path / "ralnode.toml")["node", "name"] == "Köln"
 
 

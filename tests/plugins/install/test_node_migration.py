@@ -14,14 +14,13 @@ from ralnode.identity.data_dir import DataDir
 from ralnode.identity.identity import open_identity, stored_id
 from ralnode.identity.last_start import check_data_dir, record_start
 from ralnode.internal import access, data_folder_dropin
-from ralnode.internal.folder_list import read_folders, write_folders
+from ralnode.internal.folder_list import WatchedFolder, read_folders, write_folders
 from ralnode.internal.layout import Layout
 from ralnode.internal.service_grants import Service
 from ralnode.internal.step import carry_out
 from ralnode_install.install_steps import install_steps
 from ralnode_install.node_migration import Choice, hold_service, plan_nodes
 from ralnode_install.program import Program
-from ralnode_watch.model import WatchedFolder
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="only root may install")]
 ANNA = Choice("anna")

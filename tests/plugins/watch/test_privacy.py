@@ -7,9 +7,8 @@ from home_nodes import until
 from watch_lab import watch_lab
 
 from ralnode.engine.blockmap.block_rows import LINKED
-from ralnode.internal.folder_list import FILE, read_folders, write_folders
+from ralnode.internal.folder_list import FILE, WatchedFolder, read_folders, write_folders
 from ralnode_watch.left_out_handler import LeftOutParams, left_out
-from ralnode_watch.model import WatchedFolder
 from ralnode_watch.originals import count_linked_only
 from ralnode_watch.problems import problems_of
 
