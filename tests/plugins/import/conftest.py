@@ -13,6 +13,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
+from cli_process import cli, new_node, node, program  # noqa: F401
 from lone_writes import lone_writes
 from made_dags import Made, MemoryClient, depth_first, file_of, folder_of
 

@@ -1,4 +1,7 @@
+"""Fixtures for the tests of watching: a lab with a watched folder, and the command line as a process."""
+
 import pytest
+from cli_process import cli, new_node, node, program  # noqa: F401
 from watch_lab import watch_lab
 
 
