@@ -11,24 +11,18 @@ from functools import partial
 from typing import Final
 
 from ralnode.api import Block, UsageError
-from ralnode.api.limits import KIB, MIB
+from ralnode.api.limits import MIB
 from ralnode.dag import cid
 from ralnode.dag.car import CarReader
 from ralnode.dag.errors import DagError
 from ralnode.files.ingest import Added, AddOptions, Progress
 from ralnode.files.ingest.model import Report
 from ralnode.files.ingest.publish import added_by_root
-from ralnode.files.write.sizes import Measurement, WriteSize, constant_measure
+from ralnode.files.write.sizes import Measurement, car_bound, constant_measure
 from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
 
 READ_BYTES: Final = 4 * MIB
 """The bytes that one job of a worker thread hashes. That takes about 3 ms, which is worth the switch of threads."""
-
-BLOCK_OVERHEAD_BYTES: Final = 256
-"""Reserved beside the file's own bytes, for each block's row in the index."""
-
-MEAN_BLOCK_BYTES: Final = 16 * 1024
-"""A low estimate of the block size, used only to bound the number of index rows."""
 
 ROOTS_MAX: Final = 1000
 """The most roots in one CAR file. Each root becomes a name in the pool."""
@@ -93,11 +87,6 @@ class CarImport:
     def _count(self, size_bytes: int) -> None:
         self._read_bytes += size_bytes
         self._report(Progress(self._read_bytes, self._size_bytes))
-
-
-def car_bound(size_bytes: int) -> WriteSize:
-    """Return the most that importing a CAR file of this size can take."""
-    return WriteSize(size_bytes, size_bytes + size_bytes // MEAN_BLOCK_BYTES * BLOCK_OVERHEAD_BYTES + 64 * KIB)
 
 
 async def _checked(transaction: WriteTransaction, root: bytes, options: AddOptions) -> Added:

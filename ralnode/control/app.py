@@ -4,12 +4,10 @@
     GET  /v1/read?ref=&offset=&length=   frames of a file, folder or symlink; with keep_going=true all that is readable
     GET  /v1/list?ref=                   NDJSON: the thing itself, then the entries of a folder
     GET  /v1/watch                       NDJSON: the status now and after every change
-    GET  /v1/export?ref=                 frames with the bytes of a CARv1; without ref of all sources
     POST /v1/add?…                       frames in, NDJSON progress and result out
     POST /v1/add-offsets                 JSON in and out: what of each file is here of an earlier, interrupted add
-    POST /v1/add-from?places=&cid=       NDJSON progress and result of a pull from elsewhere
-    POST /v1/import?name=                a CAR in, NDJSON progress and result out
 
+The extensions of bundled plugins add their own routes (see internal/extension.py).
 Commands and /v1/watch also answer with the keys of 5bd0c8b, unless the query says `old_keys=false`.
 Errors are JSON `{error, exit_code, class}`, as the whole answer, as a line, or as a FAILURE frame.
 """
@@ -70,14 +68,12 @@ def control_app(node: Node, log: logging.Logger, take: Take) -> Starlette:
         StarletteRoute("/v1/read", Route(downloads.read, reads_body=False), methods=["GET"]),
         StarletteRoute("/v1/list", Route(downloads.list, reads_body=False), methods=["GET"]),
         StarletteRoute("/v1/watch", Route(downloads.watch, reads_body=False), methods=["GET"]),
-        StarletteRoute("/v1/export", Route(downloads.export, reads_body=False), methods=["GET"]),
         StarletteRoute("/v1/add", Route(uploads.add, reads_body=True), methods=["POST"]),
         StarletteRoute("/v1/add-offsets", Route(uploads.offsets, reads_body=True), methods=["POST"]),
         StarletteRoute("/v1/add-room", Route(uploads.room, reads_body=True), methods=["POST"]),
         StarletteRoute("/v1/add-blocks", Route(uploads.blocks, reads_body=True), methods=["POST"]),
         StarletteRoute("/v1/add-path", refuse_add_path, methods=["POST"]),
-        StarletteRoute("/v1/add-from", Route(uploads.add_from, reads_body=False), methods=["POST"]),
-        StarletteRoute("/v1/import", Route(uploads.import_car, reads_body=True), methods=["POST"]),
+        *(route for extension in node.extensions for route in extension.routes()),
     ]
     handlers: Mapping[Any, Any] = {RalnodeError: failed, HTTPException: unknown, Exception: broken}
     return Starlette(routes=routes, exception_handlers=handlers)

@@ -13,7 +13,7 @@ from ralnode.api.finding import FolderSize
 from ralnode.api.tree_answers import ListingLine
 from ralnode.blocks.circuit_breaker import bulk_read
 from ralnode.control.commands.registry import run
-from ralnode.control.protocol.frames import MEDIA_TYPE, Entry, Frame, Tag
+from ralnode.control.protocol.frames import MEDIA_TYPE
 from ralnode.control.protocol.jsonable import to_jsonable
 from ralnode.control.streams import NDJSON, Answer
 from ralnode.control.tree_frames import TreeWriter, entry_of
@@ -23,7 +23,6 @@ from ralnode.files.tree.name_finder import line_of
 from ralnode.namespace.model.rows import joined
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.node.node import Node
-from ralnode_import.car_export import car_of
 
 _SIZED_AT_ONCE = 500
 
@@ -45,12 +44,6 @@ class ReadQuery:
 @dataclass(frozen=True, slots=True)
 class ListQuery:
     ref: str
-
-
-@dataclass(frozen=True, slots=True)
-class ExportQuery:
-    ref: str = ""
-    """As of ListQuery; empty: everything, as one folder."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,19 +130,3 @@ class Downloads:
         async for _ in self._node.api.changes():
             await answer.line(await run(self._node, "status", {}, old_keys=asked.old_keys))
         await answer.end()
-
-    async def export(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
-        """As `read` would a file: the bytes of a CARv1 with the root that the ENTRY names, or with that of everything."""
-        asked = parse_query(ExportQuery, query, "export")
-        found = await self._node.api.open(asked.ref)
-        roots = [
-            found.cid
-            or await self._node.folders.cid_of(await self._node.namespace.reader.resolve(asked.ref.strip("/")))
-        ]
-        await answer.begin(MEDIA_TYPE)
-        async with TreeWriter(answer) as writer:
-            await writer.frame(Entry("", "file", cid=cid.to_text(roots[0]) if len(roots) == 1 else "").encode())
-            async with self._node.namespace.reader.fallbacks.advising(asked.ref.strip("/"), found.cid):
-                async for piece in car_of(self._node.api, roots):
-                    await writer.data(piece)
-            await writer.frame(Frame(Tag.FILE_END))

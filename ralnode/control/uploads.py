@@ -1,6 +1,8 @@
-"""`POST /v1/add`, `/v1/add-offsets`, `/v1/add-from`, `/v1/import`: content in, NDJSON progress and the result out.
+"""Serves the routes of the control socket that add content. `POST /v1/add` takes the content, and answers with its
+progress and result as NDJSON. `/v1/add-offsets` tells a client where to resume.
 
-With `/v1/add-room` and `/v1/add-blocks`, a client measures its source first if the node is short of room.
+With `/v1/add-room` and `/v1/add-blocks`, a client measures its source first if the node is short of room. The routes
+of extensions that add content use `AddQuery`, `resolve_options` and `stream_add` too.
 """
 
 from __future__ import annotations
@@ -26,12 +28,12 @@ from ralnode.dag.profile import V1_2025, choose
 from ralnode.files.ingest import Added, AddOptions, Progress, UploadEntry, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals, upper_bound
 from ralnode.files.ingest.model import DIRECTORY, Report
-from ralnode.files.write.sizes import Measurement
+from ralnode.files.write.sizes import Measurement, car_bound
+from ralnode.internal.extension import NodeAccess
 from ralnode.localfs.measurement import BLOCKS_ASKED_MAX
 from ralnode.localfs.walk import brief_reason
 from ralnode.namespace.write.add_rules import AddOutcome, machine_mark
 from ralnode.node.node import Node
-from ralnode_import.car_import import CarImport, car_bound
 
 PROGRESS_SECONDS: Final = 0.2
 """Between two lines of progress."""
@@ -120,14 +122,10 @@ class Uploads:
         self._node = node
         self._take = take
 
-    async def _options(self, asked: AddQuery) -> AddOptions:
-        options = asked.options(machine_mark(self._node.engine.me))
-        return options.at(await self._node.namespace.reader.resolve_new(options.place.path, replaces=asked.replace))
-
     async def add(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """Ingest an upload that arrives as frames (see control/protocol/frames.py)."""
         asked = parse_query(AddQuery, query, "add")
-        options = await self._options(asked)
+        options = await resolve_options(self._node, asked)
         announced = uploaded_totals(asked.content_bytes, asked.entry_count, options.profile, asked.here_bytes)
         name, stream = options.name or "upload", UploadStream(body, self._take)
 
@@ -152,7 +150,7 @@ class Uploads:
                 left_out = frozenset(stream.left_out).union(item.pool_path for item in added.failed)
                 return [replace(added, place=replace(added.place, left_out=left_out), earlier=earlier)]
 
-        await self._tell(answer, work)
+        await stream_add(self._node, answer, work)
 
     async def _not_ours(self, entries: AsyncIterator[UploadEntry]) -> AsyncIterator[UploadEntry]:
         """Pass the entries on, but raise UsageError for a file in the node's own data folder, which holds keys and
@@ -165,32 +163,6 @@ class Uploads:
                 )
             yield entry
 
-    async def import_car(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
-        """The bytes of a CARv1 or CARv2 in; `content_bytes` is the size of the file."""
-        asked = parse_query(AddQuery, query, "import")
-        options = await self._options(asked)
-
-        def work(report: Report) -> Awaitable[list[Added]]:
-            return CarImport(self._node.writes, options, asked.content_bytes, report, asked.measurement).run(body)
-
-        await self._tell(answer, work)
-
-    async def add_from(self, query: Mapping[str, str], _body: AsyncIterator[bytes], answer: Answer) -> None:
-        """Pulls `cid` from `places`. What has come when it fails stays, and the same request goes on from there."""
-        asked = parse_query(AddQuery, query, "add-from")
-        options = await self._options(asked)
-        try:
-            root = cid.parse(cid.from_address(asked.cid))
-        except ValueError as error:
-            raise UsageError(f"add-from: {error}") from None
-
-        def work(report: Report) -> Awaitable[list[Added]]:
-            return _listed(
-                self._node.extensions.importer().pull(root, asked.places, options, report, insecure=asked.insecure)
-            )
-
-        await self._tell(answer, work)
-
     async def offsets(self, query: Mapping[str, str], body: AsyncIterator[bytes], answer: Answer) -> None:
         """`{"files": [[origin, size, mtime_ns], …]}` in, `{"offsets": […]}` out: what of each file is here already.
 
@@ -199,7 +171,7 @@ class Uploads:
         """
         asked = parse_query(AddQuery, query, "add-offsets")
         files = _files(await _whole(body))
-        ingest, options = self._node.ingest, await self._options(asked)
+        ingest, options = self._node.ingest, await resolve_options(self._node, asked)
         found = await (ingest.release(files, options) if asked.confirm else ingest.resume_offsets(files, options))
         await answer.begin(JSON)
         await answer.end(json.dumps({"stored" if asked.confirm else "offsets": found}).encode())
@@ -208,7 +180,7 @@ class Uploads:
         """Answer `{"fits": true}` if the write with this query fits even if all of it is new. Else the client measures it."""
         asked, writes = parse_query(AddQuery, query, "add-room"), self._node.writes
         await _whole(body)
-        options = await self._options(asked)
+        options = await resolve_options(self._node, asked)
         totals = uploaded_totals(asked.content_bytes, asked.entry_count, options.profile, asked.here_bytes)
         size = car_bound(asked.content_bytes) if asked.is_car else upper_bound(totals, is_linked=asked.link)
         fits = await writes.fits_unmeasured(await writes.destinations.resolve(options.place), size)
@@ -219,86 +191,91 @@ class Uploads:
         """Take `{"blocks": [[short key, size], …]}`, and answer `{"new_bytes": […]}` with the room that each would need."""
         asked, writes = parse_query(AddQuery, query, "add-blocks"), self._node.writes
         keys, sizes = _blocks(await _whole(body))
-        destination = await writes.destinations.resolve((await self._options(asked)).place)
+        destination = await writes.destinations.resolve((await resolve_options(self._node, asked)).place)
         found = await writes.admission.measure_blocks(keys, sizes, destination.policy.copies)
         await answer.begin(JSON)
         await answer.end(json.dumps({"new_bytes": found}).encode())
 
-    async def _tell(self, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]]) -> None:
-        """Run `work` and stream its progress, followed by one line for each result or one line with the error."""
-        self._node.check_clock()  # not only when all of it has been stored
-        latest = Progress()
 
-        def report(progress: Progress) -> None:
-            nonlocal latest
-            latest = progress
+async def resolve_options(node: NodeAccess, asked: AddQuery) -> AddOptions:
+    """Convert a query to ingest options, with the destination path as the namespace resolves it."""
+    options = asked.options(machine_mark(node.engine.me))
+    return options.at(await node.namespace.reader.resolve_new(options.place.path, replaces=asked.replace))
 
-        await answer.begin(NDJSON)
-        await self._follow(answer, asyncio.ensure_future(work(report)), lambda: latest)
-        await answer.end()
 
-    async def _follow(
-        self,
-        answer: Answer,
-        job: asyncio.Future[list[Added]],
-        progress: Callable[[], Progress],
-    ) -> None:
-        try:
-            told: Progress | None = None
-            while not job.done():
-                if progress() != told:
-                    told = progress()
-                    await answer.line({"progress": _progress(told)})
-                await asyncio.wait([job], timeout=PROGRESS_SECONDS)
-            adds = job.result()
-            for added, outcome in zip(adds, await self._node.publish_all(adds), strict=True):
-                await answer.line({"result": describe_added(self._answer_of(added, outcome))})
-        except RalnodeError as error:
-            await answer.line(error_table(error))
-        except (OSError, ValueError, TypeError, LookupError, ArithmeticError) as error:
-            fault = RalnodeError(f"this is a bug in ralnode ({type(error).__name__}: {error}); see the node's log")
-            await answer.line(error_table(fault))
-            raise
-        finally:
-            job.cancel()
-            await asyncio.gather(job, return_exceptions=True)
+async def stream_add(node: NodeAccess, answer: Answer, work: Callable[[Report], Awaitable[list[Added]]]) -> None:
+    """Run `work` and publish its adds. Stream the progress, then one line for each result or one with the error."""
+    node.check_clock()  # not only when all of it has been stored
+    latest = Progress()
 
-    def _answer_of(self, added: Added, outcome: AddOutcome) -> AddedAnswer:
-        assert added.transaction is not None
-        top = added.files[0] if added.files else None
-        is_folder = top is None or top.item.kind == DIRECTORY
-        return AddedAnswer(
-            path=outcome.path,
-            size_bytes=added.size_bytes,
-            file_count=added.sums.file_count,
-            leaf_count=added.leaf_count,
-            copies=added.transaction.destination.policy.copies,
-            is_folder=is_folder,
-            is_linked=added.is_linked,
-            root=cid.to_text(top.built.cid) if top is not None and top.built and not top.item.path else "",
-            new_count=outcome.new_count,
-            changed_count=outcome.changed_count,
-            same_count=outcome.same_count,
-            missing_count=outcome.missing_count,
-            removed_count=outcome.removed_count,
-            reused_bytes=added.reused_bytes,
-            machine_count=self._node.writes.copies.machine_count(),
-            lacking_bytes=self._node.writes.admission.unplaced_bytes(),
-            left_out=tuple(
-                SkippedFile(item.pool_path, "failed", brief_reason(error, item.display_name))
-                for item, error in added.failed.items()
-            ),
-            moved_aside=tuple(RenamedFile(*each) for each in outcome.moved_aside.items()),
-            stored_as=tuple(RenamedFile(*each) for each in outcome.stored_as.items()),
-        )
+    def report(progress: Progress) -> None:
+        nonlocal latest
+        latest = progress
+
+    await answer.begin(NDJSON)
+    await _follow(node, answer, asyncio.ensure_future(work(report)), lambda: latest)
+    await answer.end()
+
+
+async def _follow(
+    node: NodeAccess,
+    answer: Answer,
+    job: asyncio.Future[list[Added]],
+    progress: Callable[[], Progress],
+) -> None:
+    try:
+        told: Progress | None = None
+        while not job.done():
+            if progress() != told:
+                told = progress()
+                await answer.line({"progress": _progress(told)})
+            await asyncio.wait([job], timeout=PROGRESS_SECONDS)
+        adds = job.result()
+        for added, outcome in zip(adds, await node.publish_all(adds), strict=True):
+            await answer.line({"result": describe_added(_answer_of(node, added, outcome))})
+    except RalnodeError as error:
+        await answer.line(error_table(error))
+    except (OSError, ValueError, TypeError, LookupError, ArithmeticError) as error:
+        fault = RalnodeError(f"this is a bug in ralnode ({type(error).__name__}: {error}); see the node's log")
+        await answer.line(error_table(fault))
+        raise
+    finally:
+        job.cancel()
+        await asyncio.gather(job, return_exceptions=True)
+
+
+def _answer_of(node: NodeAccess, added: Added, outcome: AddOutcome) -> AddedAnswer:
+    assert added.transaction is not None
+    top = added.files[0] if added.files else None
+    is_folder = top is None or top.item.kind == DIRECTORY
+    return AddedAnswer(
+        path=outcome.path,
+        size_bytes=added.size_bytes,
+        file_count=added.sums.file_count,
+        leaf_count=added.leaf_count,
+        copies=added.transaction.destination.policy.copies,
+        is_folder=is_folder,
+        is_linked=added.is_linked,
+        root=cid.to_text(top.built.cid) if top is not None and top.built and not top.item.path else "",
+        new_count=outcome.new_count,
+        changed_count=outcome.changed_count,
+        same_count=outcome.same_count,
+        missing_count=outcome.missing_count,
+        removed_count=outcome.removed_count,
+        reused_bytes=added.reused_bytes,
+        machine_count=node.writes.copies.machine_count(),
+        lacking_bytes=node.writes.admission.unplaced_bytes(),
+        left_out=tuple(
+            SkippedFile(item.pool_path, "failed", brief_reason(error, item.display_name))
+            for item, error in added.failed.items()
+        ),
+        moved_aside=tuple(RenamedFile(*each) for each in outcome.moved_aside.items()),
+        stored_as=tuple(RenamedFile(*each) for each in outcome.stored_as.items()),
+    )
 
 
 def _lies_in(path: str, folder: Path) -> bool:
     return Path(path).resolve().is_relative_to(folder.resolve())
-
-
-async def _listed(work: Awaitable[Added]) -> list[Added]:
-    return [await work]
 
 
 def _progress(progress: Progress) -> dict[str, Any]:

@@ -130,7 +130,6 @@ async def _main(
             await extension.start(sources if is_first or no_sources else (), no_sources=no_sources)
         receiver = FdReceiver(socket_path)
         app = control_app(node, logs.logger("control"), receiver.take)
-        app.routes.extend(route for extension in node.extensions for route in extension.routes())
         await stack.enter_async_context(serve_control(app, socket_path))
         await stack.enter_async_context(receiver)
         start.end()

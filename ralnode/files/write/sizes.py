@@ -11,6 +11,10 @@ from ralnode.api.limits import KIB
 _NAME_BYTES: Final = 1500
 """A quota charges this much for a name whose path has 275 bytes."""
 _METADATA_BYTES: Final = 16 * KIB
+_BLOCK_OVERHEAD_BYTES: Final = 256
+"""The room for one block's row in the index, which a CAR file needs beside its own bytes."""
+_MEAN_BLOCK_BYTES: Final = 16 * KIB
+"""A low estimate of the block size in a CAR file, used only to bound the number of index rows."""
 
 
 class Measurement(NamedTuple):
@@ -48,6 +52,11 @@ class WriteSize:
     is_linked: bool = False
     """The content stays in the user's files, so `stored_bytes` is needed whatever the measurement says."""
     name_count: int = 1
+
+
+def car_bound(size_bytes: int) -> WriteSize:
+    """Return the most that importing a CAR file of this size can take."""
+    return WriteSize(size_bytes, size_bytes + size_bytes // _MEAN_BLOCK_BYTES * _BLOCK_OVERHEAD_BYTES + 64 * KIB)
 
 
 def most_charged_bytes(content_bytes: int, name_count: int = 1) -> int:
