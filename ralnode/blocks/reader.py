@@ -15,6 +15,7 @@ from ralnode.blocks.fallbacks import FallbackVersions
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
 from ralnode.blocks.recent_files import RecentFiles
 from ralnode.blocks.replica_counts import ReplicaCounter
+from ralnode.control.protocol.times import parse_time
 from ralnode.core.config.parsing import suggest
 from ralnode.dag import cid as cids
 from ralnode.dag.drive import Get, drive, read_file, stream
@@ -26,7 +27,6 @@ from ralnode.engine.pool_view import PoolView
 from ralnode.namespace.model.modes import mode_of
 from ralnode.namespace.model.rows import Kind, Row, decode_facts, folders_above, split
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
-from ralnode.namespace.query.times import parse_time
 from ralnode.namespace.service.database import NamespaceDb
 from ralnode.namespace.service.path_resolver import dag_path, resolve_in_dag, resolve_path
 

@@ -15,7 +15,7 @@ from ralnode.cli.commands.add import format_added
 from ralnode.cli.output import console as standard_output
 from ralnode.cli.render import files, status
 from ralnode.control.protocol.answers import AddedAnswer
-from ralnode.namespace.query.times import parse_time
+from ralnode.control.protocol.times import parse_time
 
 HOUR_MS = 3_600_000
 STATUS = ClusterStatus("", Health.HEALTHY, "id", "g", "p", "", True, (), (), 0, 0, None, (), 100 * HOUR_MS, "1")

@@ -10,6 +10,7 @@ from typing import Final
 from ralnode.api import Instant, NotFoundError, OccupiedError, RefusedError, UsageError
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import BroughtBackAnswer, DeletedLine, LogAnswer, RemovedAnswer, TrashAnswer, VersionLine
+from ralnode.control.protocol.times import parse_time
 from ralnode.dag import cid
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.tree.replacement_guard import refuse_unreadable
@@ -20,7 +21,6 @@ from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import DAY_MS, NEVER, Kind
 from ralnode.namespace.query import totals, trash_summary
 from ralnode.namespace.query.queries import ReadTransaction, Version
-from ralnode.namespace.query.times import parse_time
 from ralnode.namespace.write.batch import WriteBatch
 from ralnode.namespace.write.former_names import former_bytes
 from ralnode.namespace.write.restore import Restored, restore_as_of, restore_deleted

@@ -11,6 +11,7 @@ from ralnode.api.finding import FolderSize, FoundPage, Search, UsagePage
 from ralnode.api.limits import FORBIDDEN_IN_NAMES
 from ralnode.api.paths import path_argument
 from ralnode.api.tree_answers import ListingLine
+from ralnode.control.protocol.times import parse_time
 from ralnode.dag import cid
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.files.tree.access import NamespaceAccess
@@ -20,7 +21,6 @@ from ralnode.namespace.query import paged_walk, totals
 from ralnode.namespace.query.paged_walk import Totals, Walk
 from ralnode.namespace.query.patterns import Pattern
 from ralnode.namespace.query.queries import DirEntry, ReadTransaction
-from ralnode.namespace.query.times import parse_time
 from ralnode.namespace.query.views import NameRange, view_of
 
 
