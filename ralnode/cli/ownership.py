@@ -21,7 +21,7 @@ import typer
 from ralnode.cli.text import clean
 
 _NO_OWNERS: Final = (errno.EPERM, errno.EACCES, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)
-"""How FAT, network file systems and user namespaces refuse a chown."""
+"""The errors with which FAT, network file systems and user namespaces refuse a change of owner."""
 _UNCHANGED: Final = -1
 _ID_MAX: Final = 2**32 - 2
 

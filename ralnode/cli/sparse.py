@@ -10,7 +10,7 @@ from typing import Final
 _BLOCK_BYTES: Final = 4096
 _ZEROS: Final = bytes(_BLOCK_BYTES)
 _CANNOT_EXTEND: Final = (errno.EPERM, errno.EACCES, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL)
-"""How some FUSE and network file systems refuse to lengthen a file without a write."""
+"""The errors with which some FUSE and network file systems refuse to lengthen a file by truncation."""
 
 
 def append_sparse(descriptor: int, data: bytes) -> None:

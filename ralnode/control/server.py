@@ -17,10 +17,10 @@ from ralnode.api.serve import AsgiServer, Limits
 from ralnode.control.peer_user import PeerUserProtocol
 
 CONNECTIONS_MAX: Final = 64
-"""At once; each holds at most a few MiB."""
+"""The limit on concurrent connections. Each holds at most a few MiB."""
 
 CLOSE_SECONDS: Final = 2.0
-"""For answers under way, of the 8 s that the whole node has to stop."""
+"""The time that unfinished answers get when the node stops, out of the 8 s that the whole shutdown may take."""
 
 OWNER_AND_GROUP: Final = 0o660
 OWNER: Final = 0o600

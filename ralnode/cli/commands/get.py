@@ -29,7 +29,7 @@ from ralnode.control.protocol.jsonable import from_jsonable
 
 @dataclass(frozen=True, slots=True)
 class GetResult:
-    """What `get` has written."""
+    """The summary of what `get` has written."""
 
     path: str
     kind: str
@@ -40,7 +40,7 @@ class GetResult:
     file_count: int = 0
     """Files and links that were saved."""
     unreadable: tuple[Unreadable, ...] = ()
-    """What is missing from a folder, by paths inside it."""
+    """The entries of a folder that could not be read, with paths relative to the folder."""
 
 
 def command(

@@ -79,14 +79,14 @@ class PlanAnswer:
     digest: str
     agreement: bool
     share: float
-    """This node's part of the room that the plan reckons with, 0 to 1."""
+    """This node's fraction of the space that the plan uses, from 0 to 1."""
     node_count: int
     entries: tuple[PlanLine, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class WhyAnswer:
-    """Why one block is where it is."""
+    """The explanation of where the plan puts one block of a file."""
 
     node: str
     root: str
@@ -148,6 +148,8 @@ class InviteAnswer:
 
 @dataclass(frozen=True, slots=True)
 class VerifyAnswer:
+    """The progress or result of a scrub, which checks every stored block against its hash."""
+
     node: str
     state: str
     """idle (not since the start), running, paused, done, stopped or failed."""
@@ -158,11 +160,11 @@ class VerifyAnswer:
     """CIDs found bad, at most 100 of them; they are quarantined and fetched again."""
     bad_count: int = 0
     reason: str = ""
-    """Why it failed."""
+    """The reason for a failed scrub."""
     ended_unix_ms: int = 0
     """The end of the last complete scrub, or 0 if there was none."""
     due_unix_ms: int = 0
-    """When the next check begins by itself."""
+    """The time at which the next scrub begins by itself."""
     names: str = ""
     """The result of checking the namespace: good, repaired or incomplete. It is empty until that check has ended."""
     quarantined_count: int = 0
@@ -253,7 +255,7 @@ class ChangePreview:
     lines: tuple[str, ...]
     warnings: tuple[str, ...] = ()
     refusal: str = ""
-    """Why it would be refused; empty when it would not."""
+    """The reason for which the change would be refused, or empty if it would be accepted."""
     one_copy_helps: bool = False
     """Whether `one_copy` would lift the refusal."""
 
@@ -294,7 +296,7 @@ class ForgottenAnswer:
 
 @dataclass(frozen=True, slots=True)
 class ShareAnswer:
-    """Who may read files without a password: members or lan."""
+    """The setting for who may read files without a password: `members` or `lan`."""
 
     readers: str
     """The pool's setting, which applies on every node that does not override it."""
@@ -304,7 +306,7 @@ class ShareAnswer:
     is_own: bool
     """Whether the answering node overrides the pool's setting in its configuration."""
     url: str
-    """Where other devices read from it, if they may; empty while its gateway for HTTP is closed."""
+    """The URL at which other devices can read, if they may. It is empty while the HTTP gateway is closed."""
     unheard: str
     """A sentence that names the offline nodes which still have the old setting, or empty if there are none."""
 

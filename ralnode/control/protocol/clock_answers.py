@@ -19,9 +19,11 @@ class ClockAnswer:
     state: str
     """confirmed, unconfirmed, jumped or wrong. Only `wrong` refuses changes."""
     sentence: str
-    """What the status says of the clock; empty if nothing is in doubt."""
+    """The status's sentence about the clock, or empty if the clock is trusted."""
     can_confirm: bool
-    """False if other machines disagree, or the date is before 2023."""
+    """Whether the owner may confirm the time. That is refused if other machines disagree, or the date is before
+    2023.
+    """
     future_count: int
     """Versions of files that a confirmation brings back from the future, or has just brought back."""
     expiring_count: int

@@ -1,14 +1,17 @@
-"""The framing of file trees on the control socket, both ways: uploads of `add`, downloads of `get`. No IO here.
+"""Encodes and decodes the frames in which file trees cross the control socket: the uploads of `add` and the downloads
+of `get`. It does no IO.
 
-A frame is one tag byte, a big-endian 32-bit length, and that many bytes. A tree is: for every entry in depth-first order
-ENTRY (JSON of an `Entry`), for a file then any number of DATA and one FILE_END; at last END. FAILURE (JSON of error,
-exit_code, class) may come instead of any frame and ends the stream. A stream without END or FAILURE was cut off.
+A frame is one tag byte, a big-endian 32-bit length, and that many bytes. A tree is sent in depth-first order. Each
+entry has an ENTRY frame with the JSON of an `Entry`; for a file, any number of DATA frames and one FILE_END follow. END
+closes the tree. FAILURE, with the JSON of an error, may replace any frame and ends the stream. A stream without END or
+FAILURE was cut off.
 
-In an upload, a FILE_END with a payload withdraws its file. An END with a payload says that the client accepts a partial result,
-and lists the paths that it has left out, each followed by NUL. What does not fit there comes before it, in LEFT_OUT frames.
+In an upload, a FILE_END with a payload withdraws its file. An END with a payload says that the client accepts a partial
+result, and lists the paths that the client has left out, each followed by NUL. Paths that do not fit into END come
+before it, in LEFT_OUT frames.
 
-In the download of a folder that was asked for with `keep_going`, UNREADABLE (JSON of an `Unreadable`) stands for an entry that
-cannot be read. Within a file it comes instead of FILE_END, and withdraws that file.
+In a folder's download with `keep_going`, UNREADABLE carries the JSON of an `Unreadable` and stands for an entry that
+cannot be read. Within a file it replaces FILE_END, and withdraws that file.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ from ralnode.api.limits import MIB, READ_DEPTH_MAX
 from ralnode.control.protocol.wire import error_table
 
 FRAME_BYTES_MAX: Final = MIB
-"""One chunk of a file: bounds what either side must hold at once."""
+"""The size limit of a payload. It bounds what either side must hold in memory at once."""
 
 PATH_BYTES_MAX: Final = 4096
 """PATH_MAX of Linux."""
@@ -80,7 +83,9 @@ class Entry:
     lineage: int = 0
     since_ms: int = 0
     birth_ns: int = 0
-    """Of what is added, as in `Item`; older clients send none of these five."""
+    """The five fields from `inode` to here identify the uploaded local file, so that the node can tell an edited file
+    from a different one with the same name. Older clients send none of them.
+    """
 
     def encode(self) -> Frame:
         return Frame(Tag.ENTRY, json.dumps({name: getattr(self, name) for name in self.__slots__}).encode())
@@ -103,9 +108,9 @@ class Unreadable:
 
     path: str
     reason: str
-    """Also names the last whole version, if there is one."""
+    """The reason for the failure. It also names the last whole version, if there is one."""
     is_folder: bool = False
-    """An unknown number of files in it are missing."""
+    """Whether the entry is a folder, in which case an unknown number of files are missing."""
 
     def encode(self) -> Frame:
         return Frame(Tag.UNREADABLE, json.dumps(asdict(self)).encode())

@@ -1,7 +1,9 @@
-"""Frozen dataclasses to plain JSON values and back, so that the CLI shows the very objects that the node made.
+"""Converts frozen dataclasses to plain JSON values and back, so that the command line gets the same objects that the
+node made.
 
-Only what travels over the control socket and between nodes as commands: numbers, text, bytes (in hex), truth, None, lists, mappings with
-text keys, enums of text, dataclasses of these. Strictness for what a user or peer *asks* is `ralnode.core.config.parsing`.
+It handles what commands carry: numbers, strings, bytes (in hexadecimal), booleans, None, lists, mappings with string
+keys, string enums, and dataclasses of these. It is lenient because it reads answers. Requests are parsed strictly, by
+`ralnode.core.config.parsing`.
 """
 
 from __future__ import annotations

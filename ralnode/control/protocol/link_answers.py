@@ -14,7 +14,7 @@ class AddLinkParams:
 @dataclass(frozen=True, slots=True)
 class RemoveLinkParams:
     link: str
-    """Its id or URL."""
+    """The link's id or URL."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,9 @@ class LinkLine:
     created_unix_ms: int
     expires_unix_ms: int
     is_there: bool = True
-    """False once its file has changed, or its file or folder was moved or deleted."""
+    """Whether the link still opens something. It stops once its file has changed, or its file or folder was moved or
+    deleted.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +36,7 @@ class NewLinkAnswer:
     expires_unix_ms: int
     url: str
     warning: str = ""
-    """Why other devices cannot open the URL, and what to do."""
+    """An explanation and a remedy if other devices cannot open the URL."""
 
 
 @dataclass(frozen=True, slots=True)

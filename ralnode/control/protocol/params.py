@@ -85,7 +85,7 @@ class RemoveParams:
 class UndeleteParams:
     path: str = ""
     trash_later: bool = False
-    """With PATH@TIME: move what came later to the trash."""
+    """Whether a restore to PATH@TIME also moves the files that came later to the trash."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,7 +203,7 @@ class HintParams:
 @dataclass(frozen=True, slots=True)
 class DrainParams:
     draining: bool | None = None
-    """True to start draining, False to cancel it, and None to only show the progress."""
+    """The new state: True starts draining, False cancels it, and None only shows the progress."""
     one_copy: bool = False
     """Accept that some files are on one machine only afterwards."""
 

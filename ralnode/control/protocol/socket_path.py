@@ -11,7 +11,7 @@ from ralnode.api.errors import ConfigError
 FILE_NAME: Final = "ralnode.sock"
 VARIABLE: Final = "RALNODE_SOCKET"
 SYSTEM_SOCKET: Final = Path("/run/ralnode") / FILE_NAME
-"""Where the service of systemd has it (`RuntimeDirectory=ralnode`)."""
+"""The socket of the systemd service, which has `RuntimeDirectory=ralnode`."""
 
 PATH_BYTES_MAX: Final = 107
 """sun_path of unix(7) has 108 bytes, the last a NUL."""
@@ -20,7 +20,9 @@ LENDING_SUFFIX: Final = ".files"
 TOKEN_BYTES: Final = 16
 TAKEN: Final = b"\x01"
 REFUSED: Final = b"\x00"
-"""With how many bytes an open file is named that is lent, and the two answers (see control/fd_receiver.py)."""
+"""A client passes an open file with a token of `TOKEN_BYTES`, and the node answers `TAKEN` or `REFUSED` (see
+control/fd_receiver.py).
+"""
 
 
 def node_socket(explicit: Path | None, environ: Mapping[str, str], data_dir: Path) -> Path:

@@ -1,4 +1,6 @@
-"""Times after an `@`, as people write them and as ralnode prints them: `yesterday 18:00`, `2026-12-01`, `2 hours ago`."""
+"""Parses the time after the `@` in a path, such as `yesterday 18:00`, `2026-12-01` or `2 hours ago`. It accepts what
+people type and what ralnode prints. The node and the command line both use it.
+"""
 
 from __future__ import annotations
 
