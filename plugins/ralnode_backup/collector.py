@@ -10,12 +10,12 @@ from pathlib import Path
 
 from ralnode import __version__
 from ralnode.api import LocalError, NotFoundError, RefusedError
-from ralnode.compat.format1.catalogue import read_catalogue
 from ralnode.core.config.effective import Config
 from ralnode.core.plugins.host import PluginSet
 from ralnode.dag import cid
 from ralnode.engine.cluster.node_records import PREFIX, NodeRecords
 from ralnode.identity.identity import KEY_FILE, SECRET_FILE, NodeIdentity
+from ralnode.internal.format1 import read_catalogue
 from ralnode.namespace.integrity.repair_state import has_gaps
 from ralnode.namespace.model.table import FILE, MEMORY
 from ralnode.namespace.store import NamespaceStore
