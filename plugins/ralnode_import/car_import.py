@@ -18,8 +18,9 @@ from ralnode.dag.errors import DagError
 from ralnode.files.ingest import Added, AddOptions, Progress
 from ralnode.files.ingest.model import Report
 from ralnode.files.ingest.publish import added_by_root
-from ralnode.files.write.sizes import Measurement, car_bound, constant_measure
+from ralnode.files.write.sizes import car_bound, constant_measure
 from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
+from ralnode.localfs.measurement import Measurement
 
 READ_BYTES: Final = 4 * MIB
 """The bytes that one job of a worker thread hashes. That takes about 3 ms, which is worth the switch of threads."""

@@ -11,7 +11,7 @@ from typing import Final
 
 from ralnode.api.limits import MIB
 from ralnode.files.ingest.file_index import split_local
-from ralnode.files.ingest.model import DIRECTORY
+from ralnode.localfs.model import DIRECTORY
 from ralnode_watch.model import Candidate, LeftOut, Reason
 from ralnode_watch.scanner import ScanResult, is_within_any
 

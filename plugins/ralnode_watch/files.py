@@ -14,10 +14,10 @@ from typing import NamedTuple, Protocol
 from ralnode.api import LocalError, RefusedError
 from ralnode.api.filesystem import file_system_type, mounts
 from ralnode.files.ingest.file_index import join_local, split_local
-from ralnode.files.ingest.model import FILE, SYMLINK, Item
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.birth_time import birth_ns
 from ralnode.localfs.excludes import IGNORE_FILE
+from ralnode.localfs.model import FILE, SYMLINK, Item
 from ralnode.localfs.walk import local_item
 from ralnode_watch.events import add_watch
 from ralnode_watch.privacy import Privacy, check_not_data_folder

@@ -16,9 +16,9 @@ from ralnode.api.filenames import escape_path
 from ralnode.api.workers import Workers
 from ralnode.compat.format1.seeds import Untouched, load_seeds, renamed_tops
 from ralnode.core.process.logs import logger
-from ralnode.files.ingest.model import FILE
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.internal.grants import Grant, read_grants
+from ralnode.localfs.model import FILE
 from ralnode_watch.backlog import RETRY_SECONDS
 from ralnode_watch.files import DirectFiles, DiskIdentity, FolderFiles, MissingError
 from ralnode_watch.model import FolderState, LeftOut, Reason, SavedState

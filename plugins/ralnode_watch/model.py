@@ -10,8 +10,8 @@ from enum import StrEnum
 from typing import Final
 
 from ralnode.api.filenames import escape_path
-from ralnode.files.ingest.model import Item
 from ralnode.internal.folder_list import WatchedFolder
+from ralnode.localfs.model import Item
 from ralnode.namespace.model.rows import joined
 
 DISPLACED: Final = b"\0"

@@ -22,13 +22,14 @@ from ralnode.compat.format1.seeds import Untouched
 from ralnode.engine.pool_view import PoolView
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence, split_local
 from ralnode.files.ingest.ingest import Ingest
-from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, AddOptions, IngestedFile, Item
+from ralnode.files.ingest.model import AddOptions
 from ralnode.files.ingest.publish import new_file
 from ralnode.files.tree.access import NamespaceAccess
 from ralnode.files.write.transaction import WritePath
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.file_identity import is_coarse
 from ralnode.localfs.hashing import FileChangedError
+from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item
 from ralnode.localfs.walk import ENTRY_BYTES, text_of
 from ralnode.namespace.model.policy import Policies
 from ralnode.namespace.model.rows import NEVER, Content, Dot, Kind, folders_above, split

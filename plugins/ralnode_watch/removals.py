@@ -13,8 +13,8 @@ from typing import Final
 
 from ralnode.api.filenames import escape_target
 from ralnode.files.ingest.file_index import NO_VERSION, IndexEntry, split_local
-from ralnode.files.ingest.model import DIRECTORY, SYMLINK
 from ralnode.internal.folder_list import WatchedFolder
+from ralnode.localfs.model import DIRECTORY, SYMLINK
 from ralnode.namespace.model.rows import NEVER, Dot, Kind, Row, Writer, decode_facts, folders_above
 from ralnode.namespace.model.table import Table
 from ralnode.namespace.query.queries import ReadTransaction

@@ -13,10 +13,10 @@ from contextlib import suppress
 from ralnode.api import LocalError
 from ralnode.dag.profile import V1_2025
 from ralnode.files.ingest.file_index import FileIndex
-from ralnode.files.ingest.model import FILE, Item
 from ralnode.files.write.commit import content_of
 from ralnode.localfs.dag_assembly import DagAssembler
 from ralnode.localfs.hashing import JOB_BYTES, Hasher, Span
+from ralnode.localfs.model import FILE, Item
 from ralnode.namespace.model.rows import Content
 
 

@@ -16,10 +16,10 @@ from ralnode.api.paths import check_path
 from ralnode.dag.tree import DEPTH_MAX
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, Presence, join_local, split_local
-from ralnode.files.ingest.model import DIRECTORY, FILE, Item
 from ralnode.internal.folder_list import WatchedFolder
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes, is_litter
 from ralnode.localfs.file_identity import is_coarse
+from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.walk import stamp_of
 from ralnode_watch.events import InotifyMonitor
 from ralnode_watch.files import FolderFiles

@@ -13,9 +13,9 @@ from typing import Final
 from ralnode.dag.build import Built, make_symlink
 from ralnode.dag.profile import Profile
 from ralnode.dag.tree import TreeBuilder
-from ralnode.files.ingest.model import DIRECTORY, FILE, IngestedFile, Item
 from ralnode.localfs.dag_assembly import DagAssembler
 from ralnode.localfs.hashing import JOB_BYTES, JOB_ITEMS, Hasher, Part, Span
+from ralnode.localfs.model import DIRECTORY, FILE, IngestedFile, Item
 from ralnode.localfs.walk import Selection, resolve, scan
 
 _THREADS: Final = 4

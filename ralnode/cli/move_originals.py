@@ -11,8 +11,8 @@ from ralnode.api import UsageError
 from ralnode.api.filesystem import file_system_type
 from ralnode.cli.upload_frames import batches
 from ralnode.control.protocol.answers import SkippedFile
-from ralnode.files.ingest.model import DIRECTORY, FILE, Item
 from ralnode.localfs.excludes import is_data_folder
+from ralnode.localfs.model import DIRECTORY, FILE, Item
 from ralnode.localfs.walk import local_item
 
 _GATEWAY_MOUNTS = frozenset({"fuse", "fuse.rclone", "fuse.s3fs", "fuse.gvfsd-fuse", "fuse.kio-fuse"})

@@ -13,9 +13,9 @@ from ralnode.cli.upload_frames import Offsets, batches
 from ralnode.dag import cid as cids
 from ralnode.dag.car import CarReader
 from ralnode.dag.profile import V1_2025, choose
-from ralnode.files.ingest.model import FILE, Item, Stamp
 from ralnode.localfs.hashing import Hasher, Span
 from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Tally
+from ralnode.localfs.model import FILE, Item, Stamp
 
 
 def measure(client: NodeClient, params: Mapping[str, Any], blocks: Iterable[HashedBlock]) -> dict[str, int]:

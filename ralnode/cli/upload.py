@@ -17,9 +17,9 @@ from ralnode.cli.lazy import load
 from ralnode.cli.progress import Meter, read_results
 from ralnode.cli.upload_frames import LENT_BYTES_MIN, Offsets, Survey, pack, survey
 from ralnode.control.protocol.answers import AddedAnswer, SkippedFile
-from ralnode.files.ingest.model import SYMLINK, Item
 from ralnode.localfs.excludes import Excludes
 from ralnode.localfs.file_identity import with_lineage
+from ralnode.localfs.model import SYMLINK, Item
 from ralnode.localfs.walk import Selection, pool_name, resolve, scan, text_of
 
 

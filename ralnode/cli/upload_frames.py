@@ -17,8 +17,8 @@ from ralnode.api import LocalError
 from ralnode.api.limits import KIB
 from ralnode.control.protocol.answers import SkippedFile
 from ralnode.control.protocol.frames import FRAME_BYTES_MAX, Entry, Frame, Tag, encode, head
-from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Item
 from ralnode.localfs.file_identity import is_coarse, with_lineage
+from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item
 from ralnode.localfs.walk import Selection, brief_reason, scan, stamp_of
 
 BATCH_ITEMS: Final = 256

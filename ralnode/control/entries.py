@@ -9,7 +9,8 @@ from typing import TypeAlias
 
 from ralnode.api import UsageError
 from ralnode.control.protocol.frames import Entry, Frame, FrameReader, Tag
-from ralnode.files.ingest.model import PassedFile, UploadEntry, WithdrawnError
+from ralnode.files.ingest.model import UploadEntry, WithdrawnError
+from ralnode.localfs.model import PassedFile
 
 Take: TypeAlias = Callable[[bytes], PassedFile | None]
 """The file that was lent with a token."""

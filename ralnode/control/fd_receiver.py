@@ -19,7 +19,7 @@ from weakref import WeakSet
 from ralnode.api.serve import BACKLOG
 from ralnode.control.protocol.socket_path import REFUSED, TAKEN, TOKEN_BYTES, lending_path
 from ralnode.control.server import CONNECTIONS_MAX, bind
-from ralnode.files.ingest.model import PassedFile
+from ralnode.localfs.model import PassedFile
 
 LENT_MAX: Final = 128
 """Open at once. Beyond it clients are refused, and send the content."""

@@ -27,10 +27,11 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.profile import V1_2025, choose
 from ralnode.files.ingest import Added, AddOptions, Progress, UploadEntry, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals, upper_bound
-from ralnode.files.ingest.model import DIRECTORY, Report
-from ralnode.files.write.sizes import Measurement, car_bound
+from ralnode.files.ingest.model import Report
+from ralnode.files.write.sizes import car_bound
 from ralnode.internal.extension import NodeAccess
-from ralnode.localfs.measurement import BLOCKS_ASKED_MAX
+from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, Measurement
+from ralnode.localfs.model import DIRECTORY
 from ralnode.localfs.walk import brief_reason
 from ralnode.namespace.write.add_rules import AddOutcome, machine_mark
 from ralnode.node.node import Node

@@ -16,8 +16,8 @@ from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, FileBuilder, Leaf
 from ralnode.dag.profile import Profile
 from ralnode.dag.walk import Dag
-from ralnode.files.ingest.model import FILE, IngestedFile, Item
 from ralnode.localfs.hashing import Part
+from ralnode.localfs.model import FILE, IngestedFile, Item
 
 CHECKPOINT_BYTES: Final = 64 * MIB
 """Content between two checkpoints inside a file. An interruption costs this and what was being stored."""

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 from hashlib import blake2b
 from typing import Final
 
-from ralnode.files.ingest.model import DIRECTORY, Item
 from ralnode.localfs.birth_time import birth_ns
+from ralnode.localfs.model import DIRECTORY, Item
 
 _FAT_TICK_NS: Final = 10_000_000
 

@@ -14,9 +14,8 @@ from ralnode.api.limits import MIB
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built, Leaf, make_leaf
 from ralnode.dag.profile import Profile
-from ralnode.files.ingest.model import FILE, Item, PassedFile
+from ralnode.localfs.model import FILE, Item, PassedFile, PoolContent
 from ralnode.localfs.walk import stamp_of
-from ralnode.namespace.model.rows import Content
 
 JOB_BYTES: Final = 2 * MIB
 """Content per call: hashed in 2 ms, which is worth the hop; several calls are under way at once."""
@@ -47,7 +46,7 @@ class Part:
     blocks: list[Block] = field(default_factory=list)
     slices: list[FileSlice] = field(default_factory=list)
     known: Built | None = None
-    same: Content | None = None
+    same: PoolContent | None = None
     """See `Made.same`."""
     is_resumed: bool = False
     has_failed: bool = False

@@ -9,10 +9,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from ralnode.files.write.sizes import Measurement
-
 BLOCKS_ASKED_MAX: Final = 4096
 """The most blocks in one question to admission."""
+
+
+class Measurement(NamedTuple):
+    """What hashing the source of a write has shown."""
+
+    new_bytes: int
+    """The size of the distinct blocks that the pool lacks."""
+    changed_bytes: int
+    """The size of the files that have such a block. A quota counts at least this much."""
 
 
 class HashedBlock(NamedTuple):

@@ -17,8 +17,8 @@ from ralnode.api.paths import PATH_BYTES_MAX
 from ralnode.control.protocol.answers import SkippedFile
 from ralnode.dag.profile import Profile
 from ralnode.dag.tree import DEPTH_MAX
-from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode.localfs.excludes import IGNORE_FILE, Excludes, is_data_folder
+from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode.localfs.posix_acl import plain_mode
 
 

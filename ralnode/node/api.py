@@ -50,7 +50,8 @@ from ralnode.dag import cid
 from ralnode.engine.replication import have
 from ralnode.files.ingest import Added, AddOptions, UploadFile
 from ralnode.files.ingest.ingest import uploaded_totals
-from ralnode.files.ingest.model import FILE, UploadEntry
+from ralnode.files.ingest.model import UploadEntry
+from ralnode.localfs.model import FILE
 from ralnode.namespace.model.pool_settings import read_settings, write_settings
 from ralnode.namespace.model.rows import Row, split
 from ralnode.namespace.model.table import Table

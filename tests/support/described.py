@@ -6,7 +6,7 @@ from ralnode.dag.build import make_symlink
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.dag.tree import TreeBuilder
 from ralnode.files.ingest import Added
-from ralnode.files.ingest.model import SYMLINK
+from ralnode.localfs.model import SYMLINK
 
 
 async def describe(storage: Storage, root: Root, name: str = "a source") -> Source:

@@ -38,9 +38,9 @@ from ralnode.dag.walk import Dag
 from ralnode.files.ingest import Added, AddOptions, Progress
 from ralnode.files.ingest.model import Report
 from ralnode.files.ingest.publish import added_by_root
-from ralnode.files.write.sizes import Measurement, WriteSize
+from ralnode.files.write.sizes import WriteSize
 from ralnode.files.write.transaction import WritePath, WriteTransaction
-from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Tally
+from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Measurement, Tally
 from ralnode_import.pull.carstream import CarStream
 
 LOOKUP_KEYS_MAX: Final = 16_384

@@ -19,8 +19,8 @@ from typing import Final
 
 from ralnode.api import LocalError, UsageError
 from ralnode.files.ingest.file_index import join_local, split_local
-from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode.internal.grants import Grant
+from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, Stamp
 from ralnode_watch.files import DiskIdentity, MissingError
 from ralnode_watch.model import Reason
 from ralnode_watch.privacy import Privacy, WithheldError

@@ -18,8 +18,9 @@ from typing import Final
 from ralnode.api import NodeInfo, RalnodeError, Storage
 from ralnode.api.workers import Workers
 from ralnode.files.ingest.file_index import IndexEntry
-from ralnode.files.ingest.model import DIRECTORY, AddOptions
+from ralnode.files.ingest.model import AddOptions
 from ralnode.files.tree.access import NamespaceAccess
+from ralnode.localfs.model import DIRECTORY
 from ralnode.localfs.walk import pool_name, scan, text_of
 from ralnode.namespace.model.rows import Kind
 from ralnode.namespace.query.queries import ReadTransaction

@@ -21,8 +21,8 @@ from ralnode.api import LocalError, UnavailableError
 from ralnode.api.database import checkpoint_old_wal, database_error, database_uri
 from ralnode.api.disk_errors import is_damage
 from ralnode.api.migrations import Schema, migrate, run_script
-from ralnode.files.ingest.model import Stamp
 from ralnode.identity.disk.monitor import FileMonitor, FolderMonitor
+from ralnode.localfs.model import Stamp
 from ralnode.namespace.integrity.durability import rewrite_header
 from ralnode.namespace.integrity.readability import require_readable
 from ralnode.namespace.model.rows import Dot, Writer

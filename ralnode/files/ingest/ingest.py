@@ -27,28 +27,19 @@ from ralnode.dag.path import encode_name
 from ralnode.dag.profile import V1_2025, Profile
 from ralnode.files.ingest.leaf_links import link_runs
 from ralnode.files.ingest.local_measurer import LocalMeasurer
-from ralnode.files.ingest.model import (
-    FILE,
-    Added,
-    AddOptions,
-    IngestedFile,
-    Item,
-    Progress,
-    Report,
-    Stamp,
-    UploadEntry,
-    UploadFile,
-)
+from ralnode.files.ingest.model import Added, AddOptions, Progress, Report, UploadEntry, UploadFile
 from ralnode.files.ingest.part_sources import Hash, Jobs, linked_jobs, local_jobs, uploaded_jobs
 from ralnode.files.ingest.pipeline import in_order
 from ralnode.files.ingest.previous_adds import PreviousAdds
 from ralnode.files.ingest.resume import Checkpoints
 from ralnode.files.ingest.spooled_files import WHOLE_ENTRIES_MAX, SpooledFiles
-from ralnode.files.write.sizes import Measure, Measurement, WriteSize, constant_measure
+from ralnode.files.write.sizes import Measure, WriteSize, constant_measure
 from ralnode.files.write.spool import Spool
 from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
 from ralnode.localfs.dag_assembly import CHECKPOINT_BYTES, AssemblerOutput, DagAssembler, LinkedRun
 from ralnode.localfs.hashing import Hasher, Part, Span
+from ralnode.localfs.measurement import Measurement
+from ralnode.localfs.model import FILE, IngestedFile, Item, Stamp
 from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan
 
 T = TypeVar("T")

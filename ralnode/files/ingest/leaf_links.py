@@ -10,9 +10,9 @@ from typing import Final
 
 from ralnode.api import LocalError, Storage, StorageError
 from ralnode.blocks.writer import await_all
-from ralnode.files.ingest.model import Item
 from ralnode.localfs.dag_assembly import LinkedRun
 from ralnode.localfs.hashing import changed_error
+from ralnode.localfs.model import Item
 from ralnode.localfs.walk import stamp_of
 
 _LINKS_AHEAD: Final = 32

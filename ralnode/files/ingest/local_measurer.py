@@ -10,12 +10,11 @@ from typing import Final, TypeAlias
 
 from ralnode.dag import cid as cids
 from ralnode.dag.profile import Profile
-from ralnode.files.ingest.model import FILE, Item, Stamp
 from ralnode.files.ingest.part_sources import Jobs
 from ralnode.files.ingest.pipeline import in_order
 from ralnode.files.write.admission import Admission
-from ralnode.files.write.sizes import Measurement
-from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Tally
+from ralnode.localfs.measurement import BLOCKS_ASKED_MAX, HashedBlock, Measurement, Tally
+from ralnode.localfs.model import FILE, Item, Stamp
 
 _JOBS_AHEAD: Final = 4
 _CACHE_BYTES_MAX: Final = 16 << 20

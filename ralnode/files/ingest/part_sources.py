@@ -17,10 +17,11 @@ from ralnode.dag.errors import PathError
 from ralnode.dag.path import encode_name
 from ralnode.dag.profile import Profile
 from ralnode.dag.tree import DEPTH_MAX
-from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Item, PassedFile, Stamp, UploadEntry, WithdrawnError
+from ralnode.files.ingest.model import UploadEntry, WithdrawnError
 from ralnode.files.ingest.resume import Checkpoints
 from ralnode.localfs.dag_assembly import leaves_per_checkpoint
 from ralnode.localfs.hashing import JOB_BYTES, JOB_ITEMS, Part, Span
+from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, Item, PassedFile, Stamp
 from ralnode.localfs.walk import stamp_of
 from ralnode.namespace.model.rows import check_path
 

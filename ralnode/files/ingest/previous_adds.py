@@ -22,7 +22,8 @@ import numpy as np
 from ralnode.api import LocalError, Root
 from ralnode.api.filenames import escape_path
 from ralnode.files.ingest.file_index import FileIndex, IndexEntry, split_local
-from ralnode.files.ingest.model import DIRECTORY, FILE, Added, AddOptions, IngestedFile, Item
+from ralnode.files.ingest.model import Added, AddOptions
+from ralnode.localfs.model import DIRECTORY, FILE, IngestedFile, Item
 from ralnode.namespace.model.add_target import AddOutcome, AddTarget
 from ralnode.namespace.model.rows import NEVER, Content
 from ralnode.namespace.query.queries import ReadTransaction

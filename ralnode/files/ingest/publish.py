@@ -8,17 +8,18 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
 from ralnode.api import Keys, RalnodeError, RefusedError, Root, StorageError
 from ralnode.dag import cid as cids
 from ralnode.dag.build import Built
 from ralnode.dag.node import FsNode
 from ralnode.dag.walk import Dag
-from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, Added, AddOptions, IngestedFile, Item, Stamp
+from ralnode.files.ingest.model import Added, AddOptions
 from ralnode.files.ingest.spooled_files import SpooledFiles, SpooledPart
 from ralnode.files.write.commit import content_of
 from ralnode.files.write.transaction import WritePath, WriteTransaction
+from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
 from ralnode.namespace.model.modes import inherit_mode, with_folder_mode
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.namespace.write.add_rules import AddOutcome, AddTarget, NewFile, add
@@ -54,7 +55,7 @@ def new_file(made: IngestedFile, path: str) -> NewFile:
     """Describe a stored item as its row will. Raises RefusedError for content that is inlined in its CID."""
     facts = encode_facts(made.item.facts)
     if made.same is not None:
-        return NewFile(path, made.same, facts, is_known=True)
+        return NewFile(path, cast("Content", made.same), facts, is_known=True)
     if made.built is None or made.dag is None:
         if made.item.kind == SYMLINK:
             return NewFile(path, Content(Kind.LINK), facts)

@@ -24,9 +24,9 @@ from ralnode.dag import cid
 from ralnode.dag.build import Built, Leaf
 from ralnode.dag.profile import Profile
 from ralnode.engine.encoding import dagcbor
-from ralnode.files.ingest.model import IngestedFile, Item, Stamp
 from ralnode.files.ingest.previous_adds import PreviousAdds
 from ralnode.localfs.dag_assembly import AssemblerOutput, Checkpoint, leaves_per_checkpoint
+from ralnode.localfs.model import IngestedFile, Item, Stamp
 
 FILE_PREFIX: Final = b"ingest/file/"
 HEAD_PREFIX: Final = b"ingest/head/"

@@ -10,7 +10,7 @@ from dataclasses import fields as fields_of
 from io import BytesIO
 from itertools import islice
 from operator import attrgetter
-from typing import Any, Final, NamedTuple, overload
+from typing import Any, Final, NamedTuple, cast, overload
 
 import numpy as np
 
@@ -18,8 +18,9 @@ from ralnode.api import Root
 from ralnode.dag.build import Built
 from ralnode.dag.keys import KEY_BYTES, KeyList
 from ralnode.dag.walk import Dag
-from ralnode.files.ingest.model import DIRECTORY, EntryTotals, IngestedFile, Item, Stamp
+from ralnode.files.ingest.model import EntryTotals
 from ralnode.files.write.spool import Record, Spool
+from ralnode.localfs.model import DIRECTORY, IngestedFile, Item, Stamp
 from ralnode.namespace.model.rows import Content, Kind
 
 WHOLE_ENTRIES_MAX: Final = 10_000
@@ -169,7 +170,7 @@ def _is_open(files: Sequence[IngestedFile], index: int) -> bool:
 
 def _row(made: IngestedFile, keys: list[bytes]) -> tuple[Any, ...]:
     """Return an entry as plain values, and append the keys of its blocks."""
-    item, dag, same = made.item, made.dag, made.same
+    item, dag, same = made.item, made.dag, cast("Content | None", made.same)
     fields = (
         item.origin, item.local_path, item.target, item.is_executable, item.mode, item.lineage, item.since_ms, item.birth_ns,
     )  # fmt: skip

@@ -18,8 +18,8 @@ from ralnode.dag.listing import list_directory
 from ralnode.dag.path import read_node, resolve
 from ralnode.dag.unixfs import Kind as NodeKind
 from ralnode.dag.walk import Bounds, Dag, enumerate_dag
-from ralnode.files.ingest.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
 from ralnode.files.ingest.publish import new_files
+from ralnode.localfs.model import DIRECTORY, FILE, SYMLINK, IngestedFile, Item, Stamp
 from ralnode.namespace.model.rows import Kind, folders_above, joined
 from ralnode.namespace.query.queries import ReadTransaction
 from ralnode.namespace.service.database import NamespaceDb

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
 from ralnode.api.limits import KIB
+from ralnode.localfs.measurement import Measurement
 
 _NAME_BYTES: Final = 1500
 """A quota charges this much for a name whose path has 275 bytes."""
@@ -15,15 +16,6 @@ _BLOCK_OVERHEAD_BYTES: Final = 256
 """The room for one block's row in the index, which a CAR file needs beside its own bytes."""
 _MEAN_BLOCK_BYTES: Final = 16 * KIB
 """A low estimate of the block size in a CAR file, used only to bound the number of index rows."""
-
-
-class Measurement(NamedTuple):
-    """What hashing the source of a write has shown."""
-
-    new_bytes: int
-    """The size of the distinct blocks that the pool lacks."""
-    changed_bytes: int
-    """The size of the files that have such a block. A quota counts at least this much."""
 
 
 Measure: TypeAlias = Callable[[], Awaitable[Measurement]]

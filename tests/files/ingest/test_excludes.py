@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ralnode.api import UsageError
-from ralnode.files.ingest.model import DIRECTORY
 from ralnode.localfs import excludes
 from ralnode.localfs.excludes import Excludes
+from ralnode.localfs.model import DIRECTORY
 from ralnode.localfs.walk import Selection, scan
 
 needs_git = pytest.mark.skipif(not shutil.which("git"), reason="needs git")

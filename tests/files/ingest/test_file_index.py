@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from ralnode.files.ingest.file_index import FILE, FileIndex, IndexEntry
-from ralnode.files.ingest.model import Stamp
+from ralnode.localfs.model import Stamp
 
 MANY = [IndexEntry(b"a/%05d" % number, "file", Stamp(number, 1, number, 2)) for number in range(5000)]
 

@@ -13,10 +13,11 @@ from ralnode.api import Held, LocalError, UsageError
 from ralnode.api.limits import MIB
 from ralnode.dag.profile import POC_TOOL, V0_2015, V1_2025, Profile
 from ralnode.files.ingest import AddOptions
-from ralnode.files.ingest.model import PassedFile, UploadEntry
+from ralnode.files.ingest.model import UploadEntry
 from ralnode.files.ingest.part_sources import linked_jobs
 from ralnode.files.ingest.resume import Checkpoints
 from ralnode.localfs.hashing import Hasher, Part, Span
+from ralnode.localfs.model import PassedFile
 from ralnode.testing.content import build_file, build_tree, content
 from ralnode.testing.memory_storage import MemoryStorage
 

@@ -12,7 +12,8 @@ from ralnode.api import RefusedError, StorageFullError
 from ralnode.engine.blockmap.content_set import HIDDEN
 from ralnode.files.ingest import AddOptions
 from ralnode.files.ingest.ingest import uploaded_totals
-from ralnode.files.ingest.model import FILE, UploadEntry
+from ralnode.files.ingest.model import UploadEntry
+from ralnode.localfs.model import FILE
 from ralnode.node.node import Node
 
 FILM_BYTES = 70_000_000

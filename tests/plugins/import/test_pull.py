@@ -28,8 +28,8 @@ from ralnode.dag import cid as cids
 from ralnode.dag.pb import Link
 from ralnode.dag.profile import choose
 from ralnode.dag.unixfs import Kind
-from ralnode.files.ingest.model import DIRECTORY
 from ralnode.internal.http_client import TRIES_MAX, BlockingClient
+from ralnode.localfs.model import DIRECTORY
 from ralnode.namespace.write.add_rules import AddTarget
 
 
