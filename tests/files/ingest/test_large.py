@@ -65,14 +65,14 @@ class Lab:
 @pytest.fixture
 async def lab(monkeypatch):
     for name, value in {
-        "node.add.ingest.WHOLE_ENTRIES_MAX": 1,
-        "node.add.spooled.PART_ENTRIES": 5,
-        "node.add.spooled.PAGE_ENTRIES": 2,
-        "node.add.publishing._RECORDED_PAGES": 1,
-        "node.add.spooled._STRETCH_BLOCKS": 20,
-        "node.add.sources.JOB_ITEMS": 3,
-        "node.write.transaction._SPOOLED_KEYS": 4,
-        "names.adding_parts._PAGE_ENTRIES": 3,
+        "files.ingest.ingest.WHOLE_ENTRIES_MAX": 1,
+        "files.ingest.spooled_files.PART_ENTRIES": 5,
+        "files.ingest.spooled_files.PAGE_ENTRIES": 2,
+        "files.ingest.publish._RECORDED_PAGES": 1,
+        "files.ingest.spooled_files._STRETCH_BLOCKS": 20,
+        "files.ingest.part_sources.JOB_ITEMS": 3,
+        "files.write.transaction._SPOOLED_KEYS": 4,
+        "namespace.write.large_add._PAGE_ENTRIES": 3,
     }.items():
         monkeypatch.setattr(f"ralnode.{name}", value)
     with tempfile.TemporaryDirectory(prefix="ral-", dir="/tmp") as text:
