@@ -13,8 +13,8 @@ from ralnode.api import Instant, Liveness, RalnodeError, Root
 from ralnode.api.measures import host_rooms
 from ralnode.core.limits import ROOM_SECONDS
 from ralnode.engine.health.replica_reports import has_disk_problem
-from ralnode.engine.placement.space_offer import storable_bytes
 from ralnode.engine.pool_view import PoolView
+from ralnode.files.write.admission import bytes_to_free
 from ralnode.namespace.model import retention
 from ralnode.namespace.model.rows import Content, Kind
 from ralnode.namespace.model.trash_expiry import TrashExpiry
@@ -180,9 +180,5 @@ class Trash:
         is_lasting, self._lacked_room = lacks_room and self._lacked_room, lacks_room
         if is_lasting and made is not None and made.demand.block_count:
             self._lacked_room = False
-            # Where one disk is much larger than the others, a byte less on it helps no copy to a place.
-            rooms = host_rooms(made.view.nodes)
-            total_bytes = made.demand.wanted_bytes(len(rooms))
-            mean_copies = total_bytes / made.demand.wanted_bytes(1)
-            fitting_bytes = mean_copies * storable_bytes(rooms, mean_copies)
-            await self.make_room(max(copies.unplaced_bytes, total_bytes - int(fitting_bytes)))
+            rooms, wanted_bytes = host_rooms(made.view.nodes), made.demand.wanted_bytes
+            await self.make_room(bytes_to_free(rooms, wanted_bytes(1), wanted_bytes(len(rooms)), copies.unplaced_bytes))

@@ -205,9 +205,7 @@ class Admission:
         copy_bytes = demand.wanted_bytes(len(rooms)) + sum(size * min(copies, len(rooms)) for size, copies in extra)
         if not (unplaced := lacking_bytes(rooms, block_bytes, copy_bytes)):
             return 0, 0
-        # Where one disk is much larger than the others, a byte less on it helps no copy to a place.
-        mean_copies = copy_bytes / block_bytes
-        return unplaced, max(unplaced, copy_bytes - int(mean_copies * storable_bytes(rooms, mean_copies)))
+        return unplaced, bytes_to_free(rooms, block_bytes, copy_bytes, unplaced)
 
     def _may_grow(self) -> bool:
         """Tell whether room may come soon: a machine was silent for a moment, or a failed write is being removed."""
@@ -585,6 +583,16 @@ class Admission:
         if (checksum := int(keys.sum())) != self._unnamed[0]:
             self._unnamed = checksum, now
         return len(keys) > 0 and now < self._unnamed[1] + _FREEING_SECONDS
+
+
+def bytes_to_free(rooms: Sequence[int], block_bytes: int, copy_bytes: int, unplaced_bytes: int) -> int:
+    """Return how many bytes of replicas must be deleted so that the rest fit on hosts with these `rooms`.
+
+    `block_bytes` counts each block once, and `copy_bytes` counts all its replicas. The result can exceed `unplaced_bytes`:
+    if one disk is much larger than the others, space that is freed on that disk makes room for no further replica.
+    """
+    mean_copies = copy_bytes / block_bytes
+    return max(unplaced_bytes, copy_bytes - int(mean_copies * storable_bytes(rooms, mean_copies)))
 
 
 def _stored_bytes(blocks: Sequence[Block]) -> int:
