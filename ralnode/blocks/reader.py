@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from functools import partial
@@ -9,11 +10,10 @@ from typing import Final
 
 from ralnode.api import Facts, Instant, Listed, NotFoundError, Reading, Root, Source, UnavailableError, UsageError
 from ralnode.api.filenames import escape_typed, unescape_name
-from ralnode.api.limits import MIB
+from ralnode.api.limits import KIB, MIB
 from ralnode.api.paths import path_argument
 from ralnode.blocks.fallbacks import FallbackVersions
 from ralnode.blocks.finder import BlockFinder, WantedBlocks
-from ralnode.blocks.recent_files import RecentFiles
 from ralnode.blocks.replica_counts import ReplicaCounter
 from ralnode.control.protocol.times import parse_time
 from ralnode.core.config.parsing import suggest
@@ -34,6 +34,27 @@ _PAGE: Final = 1000
 _FAR_READS_MAX: Final = 4
 _FAR_WINDOW_BYTES: Final = 8 * MIB
 _KINDS: Final = {NodeKind.DIRECTORY: "directory", NodeKind.SHARD: "directory", NodeKind.SYMLINK: "symlink"}
+RECENT_FILE_BYTES_MAX: Final = 128 * KIB
+RECENT_TOTAL_BYTES_MAX: Final = 8 * MIB
+_RECENT_OVERHEAD_BYTES: Final = 256
+
+
+class RecentFiles:
+    def __init__(self) -> None:
+        self._contents: OrderedDict[Root, bytes] = OrderedDict()
+        self._held_bytes = 0
+
+    def get(self, root: Root) -> bytes | None:
+        if root in self._contents:
+            self._contents.move_to_end(root)
+        return self._contents.get(root)
+
+    def put(self, root: Root, verified: bytes) -> None:
+        if len(verified) <= RECENT_FILE_BYTES_MAX and root not in self._contents:
+            self._contents[root] = verified
+            self._held_bytes += len(verified) + _RECENT_OVERHEAD_BYTES
+            while self._held_bytes > RECENT_TOTAL_BYTES_MAX:
+                self._held_bytes -= len(self._contents.popitem(last=False)[1]) + _RECENT_OVERHEAD_BYTES
 
 
 class ReadAhead:

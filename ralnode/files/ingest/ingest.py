@@ -10,6 +10,7 @@ published here: the caller gets the files, whose blocks are all durable.
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -19,13 +20,13 @@ from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
-from ralnode.api import LocalError, UsageError
+from ralnode.api import LocalError, Storage, StorageError, UsageError
 from ralnode.api.limits import COPIES_MAX, KIB, NAME_BYTES_MAX
 from ralnode.blocks.block_listing import all_held, all_keys
+from ralnode.blocks.writer import await_all
 from ralnode.dag.errors import MissingBlockError, PathError
 from ralnode.dag.path import encode_name
 from ralnode.dag.profile import V1_2025, Profile
-from ralnode.files.ingest.leaf_links import link_runs
 from ralnode.files.ingest.local_measurer import LocalMeasurer
 from ralnode.files.ingest.model import Added, AddOptions, Progress, Report, UploadEntry, UploadFile
 from ralnode.files.ingest.part_sources import Hash, Jobs, linked_jobs, local_jobs, uploaded_jobs
@@ -37,10 +38,10 @@ from ralnode.files.write.sizes import Measure, WriteSize, constant_measure
 from ralnode.files.write.spool import Spool
 from ralnode.files.write.transaction import WriteOptions, WritePath, WriteTransaction
 from ralnode.localfs.dag_assembly import CHECKPOINT_BYTES, AssemblerOutput, DagAssembler, LinkedRun
-from ralnode.localfs.hashing import Hasher, Part, Span
+from ralnode.localfs.hashing import Hasher, Part, Span, changed_error
 from ralnode.localfs.measurement import Measurement
 from ralnode.localfs.model import FILE, IngestedFile, Item, Stamp
-from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan
+from ralnode.localfs.walk import ENTRY_BYTES, LEAF_BYTES, Totals, measure, pool_name, resolve, scan, stamp_of
 
 T = TypeVar("T")
 
@@ -50,6 +51,9 @@ _JOBS_AHEAD: Final = 6
 """Hashed and not yet part of the DAG; with what is being written about 44 MiB of content."""
 _NOTED_BYTES_MIN: Final = 16 * KIB
 """In a spooled add, or by itself. To note a smaller file costs as much as to read it again."""
+_LINKS_AHEAD: Final = 32
+"""Small files are linked one by one; the store groups what waits."""
+_BEFORE_SECONDS: Final = 30.0
 
 
 def _silent(_progress: object) -> None:
@@ -96,9 +100,6 @@ class _AddState:
     async def notes(self) -> Mapping[bytes, bytes | None]:
         stored, self.stored = self.stored, []
         return await self.checkpoints.notes(stored)
-
-
-_BEFORE_SECONDS: Final = 30.0
 
 
 class Ingest:
@@ -289,7 +290,7 @@ class Ingest:
 
     async def _link(self, add: _AddState) -> None:
         runs, add.runs = add.runs, []
-        add.failed.update(await link_runs(self._storage, runs))
+        add.failed.update(await _link_runs(self._storage, runs))
         if add.failed and not add.options.skips_failed:
             raise next(iter(add.failed.values()))
 
@@ -337,6 +338,33 @@ def uploaded_totals(content_bytes: int, entry_count: int, profile: Profile = V1_
     stored = profile.stored_bytes(content_bytes) + entry_count * (ENTRY_BYTES + profile.stored_bytes(0))
     linked = entry_count * (ENTRY_BYTES + LEAF_BYTES) + LEAF_BYTES * (content_bytes // profile.chunk_bytes)
     return Totals(content_bytes, stored, linked, here_bytes, entry_count)
+
+
+async def _link_runs(storage: Storage, runs: Sequence[LinkedRun]) -> dict[Item, LocalError]:
+    """Link leaves into their files, and return the files that have changed since they were hashed."""
+    waiting = iter(runs)
+
+    async def work() -> None:
+        for run in waiting:
+            try:
+                await storage.link(Path(os.fsdecode(run.item.local_path)), run.slices)
+            except StorageError:
+                if await asyncio.to_thread(_is_unchanged, run.item):
+                    raise
+
+    if not runs:
+        return {}
+    await await_all(*(work() for _ in range(min(_LINKS_AHEAD, len(runs)))))
+    return await asyncio.to_thread(
+        lambda: {run.item: changed_error(run.item) for run in runs if not _is_unchanged(run.item)}
+    )
+
+
+def _is_unchanged(item: Item) -> bool:
+    try:
+        return stamp_of(Path(os.fsdecode(item.local_path)).stat()) == item.stamp
+    except OSError:
+        return False
 
 
 def _asked_item(file: UploadFile) -> Item:
