@@ -18,6 +18,11 @@ from releases import FORMAT_2, release
 HERE = Path(__file__).parent
 BENCHMARKS = sorted(HERE.glob("bench_*.py"))
 SECONDS_MAX = 540
+MARKS = {
+    "bench_watch": pytest.mark.needs_plugin("watch"),
+    "bench_pool": pytest.mark.needs_plugin("watch"),  # the demo's first node has a sources_dir
+    "bench_libp2p": pytest.mark.needs_plugin("import"),
+}
 
 
 def run_small(script, folder):
@@ -43,7 +48,11 @@ def run_small(script, folder):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("script", BENCHMARKS, ids=lambda script: script.stem)
+@pytest.mark.parametrize(
+    "script",
+    [pytest.param(each, marks=MARKS.get(each.stem, ())) for each in BENCHMARKS],
+    ids=lambda script: script.stem,
+)
 def test_the_benchmark_runs_and_prints_figures(script, tmp_path):
     if script.stem == "bench_release":
         release(FORMAT_2)  # only this process can leave the private network to install it

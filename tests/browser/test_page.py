@@ -18,6 +18,8 @@ from page_contrast import SCRIPT_FINDS_FAINT_TEXT
 
 from ralnode.api.quantities import format_size
 
+pytestmark = pytest.mark.needs_plugin("watch")
+
 EVIL = "<img src=x onerror=alert(1)>.txt"
 EVIL_BYTES = 2_500_000
 ODD = """100% #1? "a&b"+c@d grüße"""

@@ -5,9 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
 from photos import HEIC, encoded, quarters
 
 
+@pytest.mark.needs_plugin("watch")
 def test_on_a_phone_sharp_photos_begin_in_the_top_quarter(
     chromium: Any, cluster: Any, signed_in: Path, watch: Any
 ) -> None:

@@ -215,7 +215,15 @@ def test_too_few_machines_leave_the_originals(lab, monkeypatch):
     assert (lab.folder / "a").exists()
 
 
-@pytest.mark.parametrize("options", ["--move --link", "--move --mirror", "--keep-both --replace", "--move --from ipfs"])
+@pytest.mark.parametrize(
+    "options",
+    [
+        "--move --link",
+        "--move --mirror",
+        "--keep-both --replace",
+        pytest.param("--move --from ipfs", marks=pytest.mark.needs_plugin("import")),
+    ],
+)
 def test_contradictory_options_are_refused(lab, options):
     lab.write({"a": "a"})
     assert lab.add(*options.split(), code=64) == {}

@@ -17,6 +17,7 @@ LINES = {
     "ralnode_service_lists": ["sources", "--help"],
     "ralnode_service_notify": ["notify", "--help"],
 }
+MARKS = {"ralnode_command_kubo": pytest.mark.needs_plugin("import")}
 
 
 @pytest.fixture(autouse=True)
@@ -51,7 +52,7 @@ def test_a_command_whose_package_or_entry_point_is_missing_fails_alone(word, mon
 
 
 @pytest.mark.parametrize("part", ["", ".command"])
-@pytest.mark.parametrize("package", LINES)
+@pytest.mark.parametrize("package", [pytest.param(each, marks=MARKS.get(each, ())) for each in LINES])
 def test_a_broken_plugin_fails_only_its_own_command(package, part, monkeypatch, capsys):
     monkeypatch.setitem(sys.modules, package + part, None)
     assert main(LINES[package]) != 0

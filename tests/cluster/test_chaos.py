@@ -35,6 +35,7 @@ def _needs():
         pytest.skip("network namespaces are not permitted here")
 
 
+@pytest.mark.needs_plugin("watch")
 def test_no_promised_file_is_lost_and_no_false_green_lasts():
     tally = campaign.run(campaign.divide(FAULT_COUNT, SEED, PER_POOL, ONLY), POOL_COUNT)
     print(tally)

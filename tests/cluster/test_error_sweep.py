@@ -36,6 +36,7 @@ def check(sweep, cases):
     assert tally.struck.total() > 0.8 * len(cases), tally
 
 
+@pytest.mark.needs_plugin("watch")
 @pytest.mark.timeout(900)
 def test_a_sample_of_failing_file_operations_is_named_and_loses_nothing():
     with Sweep(1 if CASE else min(3, WORKER_COUNT)) as sweep:
@@ -46,6 +47,7 @@ def test_a_sample_of_failing_file_operations_is_named_and_loses_nothing():
             check(sweep, [*map(Case.parse, FAILED_ONCE), *sample])
 
 
+@pytest.mark.needs_plugin("watch")
 @pytest.mark.release
 @pytest.mark.timeout(6 * 3600)
 def test_every_failing_file_operation_is_named_and_loses_nothing():

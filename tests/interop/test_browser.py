@@ -34,6 +34,7 @@ def page() -> Iterator[Any]:
         browser.close()
 
 
+@pytest.mark.needs_plugin("watch")
 def test_one_can_seek_in_a_sound(pool: Pool, page: Any) -> None:
     """Near its end first: it is read by ranges, not from the beginning."""
     answers: list[tuple[int, str]] = []
@@ -48,6 +49,7 @@ def test_one_can_seek_in_a_sound(pool: Pool, page: Any) -> None:
     assert any(status == 206 for status, _ in answers), answers
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_web_site_is_opened_with_its_index_and_style(pool: Pool, page: Any) -> None:
     page.goto(f"{pool.gateways[2]}/ipfs/{pool.roots['site']}")
     assert page.title() == "Our garden"

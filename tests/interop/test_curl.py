@@ -16,6 +16,7 @@ def curl() -> Path:
     return tool("curl", "apt-get install curl")
 
 
+@pytest.mark.needs_plugin("watch")
 def test_an_ipfs_address_is_read_through_our_gateway(curl: Path, pool: Pool, made: Content, tmp_path: Path) -> None:
     version = run([curl, "--version"]).stdout
     if b"ipfs" not in version:
@@ -25,6 +26,7 @@ def test_an_ipfs_address_is_read_through_our_gateway(curl: Path, pool: Pool, mad
     assert (tmp_path / "tone").read_bytes() == (made.folder / "tone.wav").read_bytes()
 
 
+@pytest.mark.needs_plugin("watch")
 def test_the_lines_of_the_page(curl: Path, pool: Pool, made: Content, tmp_path: Path) -> None:
     tone = (made.folder / "tone.wav").read_bytes()
     whole, first, resumed = recipe("curl")
@@ -41,6 +43,7 @@ def host(pool: Pool) -> str:
     return pool.gateways[0].removeprefix("http://")
 
 
+@pytest.mark.needs_plugin("watch")
 def test_ranges(curl: Path, pool: Pool, made: Content) -> None:
     url, film = f"{pool.gateways[2]}/ipfs/{pool.roots['film.bin']}", made.film.read_bytes()
     assert run([curl, "-sSf", "-r", "70000000-70999999", url]).stdout == film[70_000_000:71_000_000]
@@ -49,6 +52,7 @@ def test_ranges(curl: Path, pool: Pool, made: Content) -> None:
     assert film[:10] in several and film[99_999_990:100_000_010] in several
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_download_is_resumed(curl: Path, pool: Pool, made: Content, tmp_path: Path) -> None:
     film, part = made.film.read_bytes(), tmp_path / "film.bin"
     part.write_bytes(film[:33_333_333])

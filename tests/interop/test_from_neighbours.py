@@ -81,6 +81,7 @@ def test_a_folder_is_fetched_from_the_address_that_ipfs_id_prints(home: Home) ->
     assert home.is_here("trip", "trip")
 
 
+@pytest.mark.needs_plugin("import")
 def test_what_a_kubo_pins_here_comes_from_it(home: Home) -> None:
     cid = home.add_to_kubo("album", 10)
     token = (home.node[1].folder / "data/pinning.token").read_text().strip()
@@ -90,6 +91,7 @@ def test_what_a_kubo_pins_here_comes_from_it(home: Home) -> None:
     assert home.is_here(f"pins/{name}", "album")
 
 
+@pytest.mark.needs_plugin("import")
 def test_what_a_list_names_comes_from_whoever_has_it(home: Home) -> None:
     cid = home.add_to_kubo("films", 10)
     (home.folder / "list.json").write_text(json.dumps({"Name": "films", "Cid": cid, "Size": 4_000_000}))

@@ -34,14 +34,17 @@ def test_the_page_shows_what_is_run() -> None:
     assert "\n".join(recipe("helia")) in Path(__file__).with_name("read.mjs").read_text()
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_file_that_no_single_node_holds_is_read_whole(read: Callable[..., bytes], made: Content) -> None:
     assert read("film.bin") == made.film.read_bytes()
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_range_is_read(read: Callable[..., bytes], made: Content) -> None:
     assert read("film.bin", offset=41_234_567, length=3_000_001) == made.film.read_bytes()[41_234_567:44_234_568]
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_file_in_a_sharded_folder_is_read(read: Callable[..., bytes], made: Content) -> None:
     name = many_name(4321)
     assert read("many", path=name) == (made.folder / "many" / name).read_bytes()

@@ -39,15 +39,18 @@ def sha256(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_file_that_no_single_node_holds_is_read_whole(kubo: Kubo, pool: Pool, made: Content) -> None:
     assert sha256(kubo.bytes("cat", pool.roots["film.bin"])) == sha256(made.film.read_bytes())
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_range_is_read(kubo: Kubo, pool: Pool, made: Content) -> None:
     found = kubo.bytes("cat", "--offset", "41234567", "--length", "3000001", pool.roots["film.bin"])
     assert found == made.film.read_bytes()[41_234_567 : 41_234_567 + 3_000_001]
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_sharded_folder_of_5000_files_is_listed_and_read(kubo: Kubo, pool: Pool, made: Content) -> None:
     root = pool.roots["many"]
     listed = kubo("ls", "--size=false", "--resolve-type=false", root).splitlines()
@@ -57,6 +60,7 @@ def test_a_sharded_folder_of_5000_files_is_listed_and_read(kubo: Kubo, pool: Poo
         assert kubo.bytes("cat", f"{root}/{name}") == (made.folder / "many" / name).read_bytes()
 
 
+@pytest.mark.needs_plugin("watch")
 def test_kubo_names_our_nodes_as_providers(kubo: Kubo, pool: Pool) -> None:
     found = set(kubo("routing", "findprovs", pool.roots["film.bin"]).split())
     assert found == {node["id"] for node in pool.status()["nodes"] if node["liveness"] == "alive"}
@@ -110,6 +114,7 @@ def test_ipfs_add_gives_our_cids(ipfs: Path, tmp_path: Path, profile: str) -> No
     assert ours == theirs
 
 
+@pytest.mark.needs_plugin("watch", "import")
 def test_what_we_export_kubo_imports(kubo: Kubo, pool: Pool, made: Content, tmp_path: Path) -> None:
     ours, theirs = car_recipe(0, NAME="tree", FILE=tmp_path / "tree")
     pool.run(*ours[1:])
@@ -118,6 +123,7 @@ def test_what_we_export_kubo_imports(kubo: Kubo, pool: Pool, made: Content, tmp_
     assert files_of(tmp_path / "got") == files_of(made.folder / "tree")
 
 
+@pytest.mark.needs_plugin("watch", "import")
 def test_what_kubo_exports_we_import(kubo: Kubo, pool: Pool, tmp_path: Path) -> None:
     folder = tmp_path / "theirs"
     folder.mkdir()
@@ -132,7 +138,7 @@ def test_what_kubo_exports_we_import(kubo: Kubo, pool: Pool, tmp_path: Path) -> 
     assert files_of(tmp_path / "back") == files_of(folder)
 
 
-@pytest.mark.needs_plugin("import")
+@pytest.mark.needs_plugin("import", "watch")
 def test_our_node_pulls_from_kubos_gateway(kubo: Kubo, pool: Pool, tmp_path: Path) -> None:
     (tmp_path / "report").write_bytes(Random(5).randbytes(5_000_000))
     root = kubo("add", "--quieter", tmp_path / "report").strip()
@@ -175,6 +181,7 @@ def car_recipe(line: int, **words: object) -> list[list[str]]:
     return [shlex.split(part) for part in filled(recipe("car")[line], **words).split(" && ")]
 
 
+@pytest.mark.needs_plugin("watch", "import")
 def test_ipfs_pin_remote_to_our_node(kubo: Kubo, tmp_path: Path) -> None:
     """What Kubo alone has is pulled from its gateway, and is readable here."""
     folder = tmp_path / "album"

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import urllib.request
 
+import pytest
 from interop_content import Content
 from interop_pool import Pool
 
 
+@pytest.mark.needs_plugin("watch")
 def test_no_single_node_holds_the_whole_film(pool: Pool, made: Content) -> None:
     """Yet any node's gateway gives all of it."""
     holders = pool.client().command("show", {"path": "film.bin"})["holders"]

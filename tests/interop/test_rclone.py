@@ -18,6 +18,7 @@ def rclone(tmp_path: Path) -> list[str]:
     return [str(program), "--config", str(tmp_path / "rclone.conf"), "--retries", "1"]
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_tree_is_listed_copied_and_equal(rclone: list[str], pool: Pool, made: Content, tmp_path: Path) -> None:
     remote = f":http,url='{pool.gateways[0]}/ipfs/{pool.roots['tree']}/':"
     listed = run([*rclone, "lsf", "-R", "--files-only", remote]).stdout.decode().splitlines()

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from private_network import machine_network
+from removed_plugins import ABSENT
 
 from ralnode.api import RalnodeError
 from ralnode.cli.client import NodeClient
@@ -92,7 +93,8 @@ class Machine:
         self.program, self.process, self.host = CURRENT, None, self.name
         self.watched.mkdir(parents=True)
         lines = [
-            f'[node]\nname = "{self.name}"\ndata_dir = "{self.data}"\nsources_dir = "{self.watched}"',
+            f'[node]\nname = "{self.name}"\ndata_dir = "{self.data}"',
+            "" if "watch" in ABSENT else f'sources_dir = "{self.watched}"',  # without the plugin it is a problem
             'capacity = "400 MB"\ndisk_floor = "64 MiB"\nrepair_grace = "4s"\nrepair_grace_last_copy = "2s"',
             f'listen_host = "127.0.0.1"\ntransport_port = {self.ports.transport}',
             f"gossip_port = {self.ports.gossip}\npage_port = {self.ports.page}",

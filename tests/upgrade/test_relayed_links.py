@@ -4,6 +4,7 @@ import pytest
 from releases import Pool, release, wait_for
 
 
+@pytest.mark.needs_plugin("watch")
 @pytest.mark.release
 def test_a_link_and_its_end_reach_a_new_machine_through_an_old_one():
     with Pool() as pool:

@@ -127,6 +127,7 @@ async def test_an_offline_command_may_come_before_the_first_start(pool, argument
     await check_folder(machine, FORMAT_1, secrets)
 
 
+@pytest.mark.needs_plugin("import")
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASES)
 def test_a_released_pin_takes_its_file_along_when_it_is_removed(pool, commit):

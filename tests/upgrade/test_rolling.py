@@ -48,6 +48,7 @@ def traffic(machines, files):
         running.result()
 
 
+@pytest.mark.needs_plugin("watch")
 @pytest.mark.release
 def test_a_pool_is_upgraded_one_node_at_a_time_while_it_writes_reads_and_repairs(pool):
     old = release(FORMAT_2)
@@ -79,6 +80,7 @@ def test_a_pool_is_upgraded_one_node_at_a_time_while_it_writes_reads_and_repairs
     compare([desk], files)
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_pool_of_0_2_is_upgraded_one_node_at_a_time_with_its_settings_keys_and_history(pool):
     """This test runs in every CI run, so it starts few processes and asks the nodes through their sockets."""
     old = release(V0_2)
@@ -133,6 +135,7 @@ def test_a_pool_of_0_2_is_upgraded_one_node_at_a_time_with_its_settings_keys_and
     compare([desk], files | {"docs": {"plan": b"second", "deleted": b"deleted"}})
 
 
+@pytest.mark.needs_plugin("watch")
 @pytest.mark.release
 def test_a_stopped_pool_of_format_1_ends_with_each_file_once(pool):
     old = release(FORMAT_1)

@@ -134,6 +134,7 @@ async def test_ls_get_and_the_page_name_the_last_whole_version(attic, cli, page,
     assert b"a/_NOT INCLUDED.txt" in (await page.get("/content/a?readable")).body
 
 
+@pytest.mark.needs_plugin("import")
 async def test_no_bulk_read_passes_for_whole(attic, cli, page, socket, tmp_path, caplog):
     await put(attic, "a/first", "a/third")
     await lose(attic, "a/second", "all/lost")

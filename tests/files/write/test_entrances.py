@@ -296,6 +296,7 @@ def test_no_entrance_nests_folders_too_deep(case):
         case.write(5000)
 
 
+@pytest.mark.needs_plugin("import")
 @pytest.mark.parametrize("case", ["s3"], indirect=True)
 def test_commands_read_the_deepest_path_that_an_earlier_release_could_store(case, monkeypatch, tmp_path):
     case.path = f"{case.top}/{'a/' * 500}file"

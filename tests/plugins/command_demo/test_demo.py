@@ -57,6 +57,7 @@ def wait_for_nodes(demo: subprocess.Popen[str], folder: Path) -> dict[int, str]:
     return found
 
 
+@pytest.mark.needs_plugin("watch")
 def test_the_demo_shows_that_nothing_is_lost(cli: Cli, place: Path) -> None:
     demo = cli.start(*SMALL, "--folder", place, "--json")
     out, err = demo.communicate(timeout=140)
@@ -72,6 +73,7 @@ def test_the_demo_shows_that_nothing_is_lost(cli: Cli, place: Path) -> None:
     assert outcome["page"].startswith("http://127.0.0.1:")
 
 
+@pytest.mark.needs_plugin("watch")
 def test_ctrl_c_ends_the_demo_with_all_its_nodes(cli: Cli, place: Path) -> None:
     demo = cli.start(*SMALL, "--folder", place)
     wait_for_nodes(demo, place)
@@ -81,6 +83,7 @@ def test_ctrl_c_ends_the_demo_with_all_its_nodes(cli: Cli, place: Path) -> None:
     assert demo.returncode == 130
 
 
+@pytest.mark.needs_plugin("watch")
 def test_a_node_that_dies_by_itself_fails_the_demo(cli: Cli, place: Path) -> None:
     demo = cli.start(*SMALL, "--folder", place)
     nodes = wait_for_nodes(demo, place)
@@ -92,6 +95,7 @@ def test_a_node_that_dies_by_itself_fails_the_demo(cli: Cli, place: Path) -> Non
     assert "the demo failed" in err
 
 
+@pytest.mark.needs_plugin("watch")
 def test_the_nodes_end_even_when_the_demo_is_killed(cli: Cli, place: Path) -> None:
     demo = cli.start(*SMALL, "--folder", place)
     nodes = wait_for_nodes(demo, place)
