@@ -14,9 +14,9 @@ from ralnode.api.serve import client_of
 from ralnode.dag.errors import DagError
 from ralnode.dag.trustless import GatewayError
 from ralnode_gateway_ipfs.answer import Answer, CutShortError, not_modified, refusal, send_answer
-from ralnode_gateway_ipfs.asked import Asked, Form, read_content_request
 from ralnode_gateway_ipfs.options import IpfsOptions
 from ralnode_gateway_ipfs.pathway import answer_path
+from ralnode_gateway_ipfs.request import Asked, Form, read_content_request
 from ralnode_gateway_ipfs.routing import PREFIX, Routing
 from ralnode_gateway_ipfs.trustless import answer_trustless
 from ralnode_gateway_ipfs.turns import Turns

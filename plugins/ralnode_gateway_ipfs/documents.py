@@ -16,11 +16,11 @@ from ralnode.dag.errors import DagError
 from ralnode.dag.ipld import Link, Value
 from ralnode.dag.trustless import GatewayError
 from ralnode_gateway_ipfs.answer import Answer, disposition
-from ralnode_gateway_ipfs.asked import Asked, Form
 from ralnode_gateway_ipfs.blocks import View
 from ralnode_gateway_ipfs.docpage import NAMES, SECURITY_POLICY, Download, page_etag, render_page
 from ralnode_gateway_ipfs.files import answer_bytes
 from ralnode_gateway_ipfs.listing import LISTING_CACHE
+from ralnode_gateway_ipfs.request import Asked, Form
 
 _DOCUMENTS: Final[Mapping[int, tuple[str, tuple[Form, ...]]]] = {
     cids.DAG_CBOR: ("application/vnd.ipld.dag-cbor", (Form.DAG_CBOR, Form.CBOR)),

@@ -12,8 +12,8 @@ from typing import Final
 from ralnode.api.httprange import Span, wanted_spans
 from ralnode.dag.path import Resolved
 from ralnode_gateway_ipfs.answer import Answer, Body, begin
-from ralnode_gateway_ipfs.asked import Asked
 from ralnode_gateway_ipfs.blocks import View
+from ralnode_gateway_ipfs.request import Asked
 
 _SNIFF_BYTES: Final = 512
 _TYPES: Final = mimetypes.MimeTypes()

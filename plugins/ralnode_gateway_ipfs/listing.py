@@ -21,8 +21,8 @@ from ralnode.dag.node import open_node
 from ralnode.dag.path import Resolved
 from ralnode.dag.unixfs import Kind
 from ralnode_gateway_ipfs.answer import Body, CutShortError, style_only
-from ralnode_gateway_ipfs.asked import Asked, escape_path
 from ralnode_gateway_ipfs.blocks import View
+from ralnode_gateway_ipfs.request import Asked, escape_path
 
 LISTING_CACHE: Final = "public, max-age=604800, stale-while-revalidate=2678400"
 """Of pages that another release may write in another way."""

@@ -17,11 +17,11 @@ from ralnode.dag.tar import write_tar
 from ralnode.dag.trustless import IMMUTABLE, GatewayError
 from ralnode.dag.unixfs import Kind
 from ralnode_gateway_ipfs.answer import HEADER_CHARS_MAX, Answer, begin, disposition, refusal
-from ralnode_gateway_ipfs.asked import Asked, Form, escape_path
 from ralnode_gateway_ipfs.blocks import View, resolve_path
 from ralnode_gateway_ipfs.documents import answer_converted, answer_document, is_conversion
 from ralnode_gateway_ipfs.files import JSON_NAME, answer_file, is_json
 from ralnode_gateway_ipfs.listing import LISTING_CACHE, LISTING_POLICY, listing_etag, write_listing
+from ralnode_gateway_ipfs.request import Asked, Form, escape_path
 
 _INDEX: Final = b"index.html"
 

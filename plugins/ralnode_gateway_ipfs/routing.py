@@ -17,8 +17,8 @@ from ralnode.api import GatewayStatus, NodeApi, NodeInfo
 from ralnode.dag import cid as cids
 from ralnode.dag.trustless import GatewayError
 from ralnode_gateway_ipfs.answer import Answer
-from ralnode_gateway_ipfs.asked import prefers, read_headers, read_query
 from ralnode_gateway_ipfs.options import IpfsOptions
+from ralnode_gateway_ipfs.request import prefers, read_headers, read_query
 
 PREFIX: Final = "/routing/v1/"
 RECORDS_MAX: Final = 100

@@ -15,9 +15,9 @@ from ralnode.dag.drive import stream
 from ralnode.dag.errors import DagError
 from ralnode.dag.trustless import Format, GatewayError, GatewayRequest, parse_request
 from ralnode_gateway_ipfs.answer import HEADER_CHARS_MAX, Answer, Body, CutShortError, begin, disposition
-from ralnode_gateway_ipfs.asked import Asked, Form, escape_path
 from ralnode_gateway_ipfs.blocks import View, local_block, resolve_path
 from ralnode_gateway_ipfs.files import answer_bytes
+from ralnode_gateway_ipfs.request import Asked, Form, escape_path
 
 _WRITE_BYTES: Final = 256 * 1024
 

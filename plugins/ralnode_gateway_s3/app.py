@@ -19,7 +19,6 @@ from ralnode.api import (
     RalnodeError,
 )
 from ralnode.api.httpbody import Body, BrokenOffError
-from ralnode_gateway_s3.asked import Asked, read_request
 from ralnode_gateway_s3.body import SignedBody
 from ralnode_gateway_s3.buckets import SETTINGS, Buckets
 from ralnode_gateway_s3.call import Call, refuse
@@ -29,6 +28,7 @@ from ralnode_gateway_s3.errors import S3Error, translated
 from ralnode_gateway_s3.headers import check_honoured, from_query
 from ralnode_gateway_s3.lists import Lists
 from ralnode_gateway_s3.objects import Objects
+from ralnode_gateway_s3.request import Asked, read_request
 from ralnode_gateway_s3.signature import Signed, Signer, check, read_claim
 from ralnode_gateway_s3.tagging import Tagging
 from ralnode_gateway_s3.uploads import Uploads

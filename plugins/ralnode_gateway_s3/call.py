@@ -13,9 +13,9 @@ from starlette.types import Receive, Scope, Send
 
 from ralnode.api import ProgramKey
 from ralnode_gateway_s3 import xml
-from ralnode_gateway_s3.asked import Asked
 from ralnode_gateway_s3.body import SignedBody
 from ralnode_gateway_s3.errors import S3Error
+from ralnode_gateway_s3.request import Asked
 
 
 @dataclass(frozen=True, slots=True)

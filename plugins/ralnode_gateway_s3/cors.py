@@ -16,11 +16,11 @@ from starlette.responses import Response
 
 from ralnode.api import Facts, RalnodeError, Tree
 from ralnode_gateway_s3 import xml
-from ralnode_gateway_s3.asked import Asked
 from ralnode_gateway_s3.buckets import Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import latin
+from ralnode_gateway_s3.request import Asked
 
 Rule: TypeAlias = Mapping[str, Sequence[str]]
 """The texts of a CORSRule, by the names of their elements."""

@@ -9,12 +9,12 @@ from urllib.parse import quote, unquote
 from starlette.responses import Response
 
 from ralnode.api import Item, VersionedTree
-from ralnode_gateway_s3.asked import Asked
 from ralnode_gateway_s3.buckets import OWNER, Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import modified_ms
 from ralnode_gateway_s3.listing import KEYS_MAX, Entry, Page, common_prefix, keys
+from ralnode_gateway_s3.request import Asked
 from ralnode_gateway_s3.xml import Node, iso_date
 
 

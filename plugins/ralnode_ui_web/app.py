@@ -19,21 +19,21 @@ from ralnode.api import Metric, NodeApi, RalnodeError
 from ralnode.api.safety import is_safe
 from ralnode_ui_web import metrics
 from ralnode_ui_web.actions import Changing
+from ralnode_ui_web.auth_views import Signing
 from ralnode_ui_web.compat import OldRoutes
-from ralnode_ui_web.connecting import Connecting
 from ralnode_ui_web.content import Contents
-from ralnode_ui_web.facts import Facts
 from ralnode_ui_web.files import Files
 from ralnode_ui_web.guard import Guard, log_failure
 from ralnode_ui_web.hosts import Hosts
+from ralnode_ui_web.json_api import Facts
+from ralnode_ui_web.key_views import Connecting
+from ralnode_ui_web.link_views import Visiting
 from ralnode_ui_web.linking import Linking
-from ralnode_ui_web.looking import Looking
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import make_templates
 from ralnode_ui_web.replies import NO_STORE, Replies, Trouble, trouble_of
-from ralnode_ui_web.signing import Signing
+from ralnode_ui_web.status_views import Looking
 from ralnode_ui_web.uploading import Uploading
-from ralnode_ui_web.visiting import Visiting
 from ralnode_ui_web.visitors import Authenticator
 from ralnode_ui_web.watched import WatchedFolders
 

@@ -19,10 +19,10 @@ from ralnode_ui_web.bounds import FOLDER_SORTED_MAX, FOUND_MAX, INDEX_DIGITS_MAX
 from ralnode_ui_web.damaged import DamagedList
 from ralnode_ui_web.filelist import ORDER_NAMES, Query, is_listed, page_of, row_of, state
 from ralnode_ui_web.fragments import View
-from ralnode_ui_web.looking import Looking
 from ralnode_ui_web.media import TEXT, type_of
 from ralnode_ui_web.past import read_past, zone_name
 from ralnode_ui_web.replies import Replies, go_to, trouble_of
+from ralnode_ui_web.status_views import Looking
 from ralnode_ui_web.words import address, clock, listed, natural, sentence, version
 
 

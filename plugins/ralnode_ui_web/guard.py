@@ -35,7 +35,7 @@ HEADERS: Final = {
 }
 _PUBLIC: Final = frozenset({"/healthz", "/readyz", "/safez", "/sign-in", "/sign-in/link", "/sign-out", "/favicon.ico"})
 SHARED: Final = "/s/"
-"""Anybody may read below this: visiting.py checks the secret that follows, which must reach no log and no other site."""
+"""Anybody may read below this: link_views.py checks the secret that follows, which must reach no log and no other site."""
 _FOR_SHARED: Final = HEADERS | {"Referrer-Policy": "no-referrer", "X-Robots-Tag": "noindex"}
 _UPLOADS: Final = frozenset({"/actions/upload", "/api/v1/upload"})
 _STREAMS: Final = frozenset({"/live"})

@@ -29,7 +29,7 @@ from ralnode.dag import cid
 from ralnode.files.tree.shared_links import SharedLinks
 from ralnode.namespace.model.rows import Content, Kind, encode_facts
 from ralnode.node.node import Node
-from ralnode_ui_web import linking, visiting
+from ralnode_ui_web import link_views, linking
 
 FILES = {
     "trips/rome/a.txt": b"0123456789",
@@ -73,7 +73,7 @@ def href(answer: Answer, text: str) -> str:
 
 @pytest.fixture
 async def attic(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Node]:
-    monkeypatch.setattr(visiting, "SIGN_INS_PER_MINUTE", 1000)
+    monkeypatch.setattr(link_views, "SIGN_INS_PER_MINUTE", 1000)
     async with running(tmp_path, "attic") as node:
         for path, data in FILES.items():
             await put(node, path, data)
