@@ -16,7 +16,7 @@ from ralnode.dag.trustless import GatewayError
 from ralnode_gateway_ipfs.answer import Answer, CutShortError, not_modified, refusal, send_answer
 from ralnode_gateway_ipfs.options import IpfsOptions
 from ralnode_gateway_ipfs.pathway import answer_path
-from ralnode_gateway_ipfs.request import Asked, Form, read_content_request
+from ralnode_gateway_ipfs.request import ContentRequest, Form, read_content_request
 from ralnode_gateway_ipfs.routing import PREFIX, Routing
 from ralnode_gateway_ipfs.trustless import answer_trustless
 from ralnode_gateway_ipfs.turns import Turns
@@ -79,7 +79,7 @@ class App:
             return await self._routing.answer(scope)
         return refusal(404, "there are /ipfs/CID[/path] and /routing/v1/ here")
 
-    async def _content(self, asked: Asked) -> Answer:
+    async def _content(self, asked: ContentRequest) -> Answer:
         """What is not here is 412 for a client that wanted only what is cached."""
         local_only = asked.only_cached or self._options.no_fetch
         try:
@@ -91,7 +91,7 @@ class App:
                 raise GatewayError(412, "not on this node, and only-if-cached was asked for") from None
             raise
 
-    async def _in_form(self, asked: Asked, local_only: bool) -> Answer:
+    async def _in_form(self, asked: ContentRequest, local_only: bool) -> Answer:
         if asked.form in (Form.RAW, Form.CAR):
             return await answer_trustless(self._node, asked, local_only=local_only)
         return await answer_path(self._node, asked, local_only=local_only, converts=self._options.convert)

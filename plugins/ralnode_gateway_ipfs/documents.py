@@ -20,7 +20,7 @@ from ralnode_gateway_ipfs.blocks import View
 from ralnode_gateway_ipfs.docpage import NAMES, SECURITY_POLICY, Download, page_etag, render_page
 from ralnode_gateway_ipfs.files import answer_bytes
 from ralnode_gateway_ipfs.listing import LISTING_CACHE
-from ralnode_gateway_ipfs.request import Asked, Form
+from ralnode_gateway_ipfs.request import ContentRequest, Form
 
 _DOCUMENTS: Final[Mapping[int, tuple[str, tuple[Form, ...]]]] = {
     cids.DAG_CBOR: ("application/vnd.ipld.dag-cbor", (Form.DAG_CBOR, Form.CBOR)),
@@ -33,12 +33,12 @@ _TARGETS: Final[Mapping[Form, int]] = {Form.DAG_JSON: cids.DAG_JSON, Form.DAG_CB
 _CONVERTED: Final = (cids.RAW, cids.DAG_PB, *document.LINKED)
 
 
-def is_conversion(asked: Asked, codec: int) -> bool:
+def is_conversion(asked: ContentRequest, codec: int) -> bool:
     """Whether it is asked for in a codec that it does not have, and could be given in."""
     return codec in _CONVERTED and asked.form in _TARGETS and _TARGETS[asked.form] != codec
 
 
-async def answer_converted(view: View, asked: Asked, cid: bytes, headers: dict[str, str]) -> Answer:
+async def answer_converted(view: View, asked: ContentRequest, cid: bytes, headers: dict[str, str]) -> Answer:
     """Raises GatewayError, DagError."""
     form = asked.form
     headers.update(
@@ -52,7 +52,9 @@ async def answer_converted(view: View, asked: Asked, cid: bytes, headers: dict[s
     return answer_bytes(asked, headers, made)
 
 
-async def answer_document(view: View, asked: Asked, cid: bytes, headers: dict[str, str], *, converts: bool) -> Answer:
+async def answer_document(
+    view: View, asked: ContentRequest, cid: bytes, headers: dict[str, str], *, converts: bool
+) -> Answer:
     """A page to people; the block as it is to clients that ask for its codec or for no format. Raises
     GatewayError."""
     codec = cids.codec_of(cid)
@@ -71,7 +73,7 @@ async def answer_document(view: View, asked: Asked, cid: bytes, headers: dict[st
     return answer_bytes(asked, headers, await _block(view, cid))
 
 
-async def _page(view: View, asked: Asked, cid: bytes, headers: dict[str, str], *, converts: bool) -> Answer:
+async def _page(view: View, asked: ContentRequest, cid: bytes, headers: dict[str, str], *, converts: bool) -> Answer:
     headers.update({"etag": page_etag(cid), "cache-control": LISTING_CACHE, "content-type": "text/html; charset=utf-8"})
     headers["content-security-policy"] = SECURITY_POLICY
     if asked.has_tag(headers["etag"]):
@@ -94,7 +96,7 @@ def _downloads(codec: int, *, converts: bool) -> list[Download]:
     return found
 
 
-def _name(asked: Asked, cid: bytes, kind: str, headers: dict[str, str]) -> None:
+def _name(asked: ContentRequest, cid: bytes, kind: str, headers: dict[str, str]) -> None:
     """And place. What can be read is shown by browsers, the rest is saved."""
     ending = "json" if "json" in kind else "cbor" if "cbor" in kind else "bin"
     is_shown = ending == "json" and asked.query.get("download") != "true"

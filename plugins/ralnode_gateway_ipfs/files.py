@@ -13,7 +13,7 @@ from ralnode.api.httprange import Span, wanted_spans
 from ralnode.dag.path import Resolved
 from ralnode_gateway_ipfs.answer import Answer, Body, begin
 from ralnode_gateway_ipfs.blocks import View
-from ralnode_gateway_ipfs.request import Asked
+from ralnode_gateway_ipfs.request import ContentRequest
 
 _SNIFF_BYTES: Final = 512
 _TYPES: Final = mimetypes.MimeTypes()
@@ -41,7 +41,9 @@ JSON_NAME: Final = "file.json"
 """Of such a file, for its type."""
 
 
-async def answer_file(view: View, asked: Asked, found: Resolved, headers: Mapping[str, str], name: str) -> Answer:
+async def answer_file(
+    view: View, asked: ContentRequest, found: Resolved, headers: Mapping[str, str], name: str
+) -> Answer:
     """`name` decides the type, else what the first bytes look like."""
     size = found.node.size_bytes
     headers = {**headers, "accept-ranges": "bytes", "content-type": await _type(view, found, name)}
@@ -57,7 +59,7 @@ async def answer_file(view: View, asked: Asked, found: Resolved, headers: Mappin
     return await begin(headers, view.read(found, span), span.stop - span.start, 206)
 
 
-def answer_bytes(asked: Asked, headers: Mapping[str, str], data: bytes) -> Answer:
+def answer_bytes(asked: ContentRequest, headers: Mapping[str, str], data: bytes) -> Answer:
     """Of bytes at hand, the range asked for; all of them without one, or with several."""
     spans = wanted_spans(asked.headers, len(data), headers["etag"])
     if len(spans) != 1:

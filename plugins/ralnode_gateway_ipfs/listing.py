@@ -22,7 +22,7 @@ from ralnode.dag.path import Resolved
 from ralnode.dag.unixfs import Kind
 from ralnode_gateway_ipfs.answer import Body, CutShortError, style_only
 from ralnode_gateway_ipfs.blocks import View
-from ralnode_gateway_ipfs.request import Asked, escape_path
+from ralnode_gateway_ipfs.request import ContentRequest, escape_path
 
 LISTING_CACHE: Final = "public, max-age=604800, stale-while-revalidate=2678400"
 """Of pages that another release may write in another way."""
@@ -43,7 +43,7 @@ def listing_etag(cid: bytes) -> str:
     return f'"DirIndex-{_TEMPLATE}_CID-{cids.to_text(cid)}"'
 
 
-async def write_listing(view: View, asked: Asked, found: Resolved) -> Body:
+async def write_listing(view: View, asked: ContentRequest, found: Resolved) -> Body:
     """HTML in pieces. Raises CutShortError."""
     path = "/" + asked.path.strip("/")
     title = escape(path.encode("utf-8", "surrogateescape").decode("utf-8", "replace"))
@@ -84,7 +84,7 @@ def _is_folder(cid: bytes, block: bytes) -> bool:
         return False
 
 
-def _breadcrumbs(asked: Asked) -> str:
+def _breadcrumbs(asked: ContentRequest) -> str:
     href = f"/ipfs/{cids.to_text(asked.root)}"
     parts = [f'/ipfs/<a href="{href}">{cids.to_text(asked.root)}</a>']
     for name in asked.names:

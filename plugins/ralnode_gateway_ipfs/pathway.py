@@ -21,12 +21,12 @@ from ralnode_gateway_ipfs.blocks import View, resolve_path
 from ralnode_gateway_ipfs.documents import answer_converted, answer_document, is_conversion
 from ralnode_gateway_ipfs.files import JSON_NAME, answer_file, is_json
 from ralnode_gateway_ipfs.listing import LISTING_CACHE, LISTING_POLICY, listing_etag, write_listing
-from ralnode_gateway_ipfs.request import Asked, Form, escape_path
+from ralnode_gateway_ipfs.request import ContentRequest, Form, escape_path
 
 _INDEX: Final = b"index.html"
 
 
-async def answer_path(node: NodeApi, asked: Asked, *, local_only: bool, converts: bool) -> Answer:
+async def answer_path(node: NodeApi, asked: ContentRequest, *, local_only: bool, converts: bool) -> Answer:
     """`converts`: from codec to codec, where asked. Raises GatewayError, UnavailableError, DagError."""
     view = View(node, asked.root, local_only=local_only)
     roots = await resolve_path(view, asked.root, asked.names)
@@ -51,7 +51,7 @@ async def answer_path(node: NodeApi, asked: Asked, *, local_only: bool, converts
     return await _file(view, asked, found, headers, name)
 
 
-def _headers(asked: Asked, roots: list[bytes]) -> dict[str, str]:
+def _headers(asked: ContentRequest, roots: list[bytes]) -> dict[str, str]:
     """Under 2 KiB in all: what repeats a long path is left out."""
     headers = {"etag": f'"{cids.to_text(roots[-1])}"', "cache-control": IMMUTABLE, "vary": "Accept"}
     path = escape_path(asked.path)
@@ -74,7 +74,7 @@ async def _open(view: View, cid: bytes) -> Resolved:
 
 
 async def _file(
-    view: View, asked: Asked, found: Resolved, headers: dict[str, str], name: bytes, typed_as: str = ""
+    view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str], name: bytes, typed_as: str = ""
 ) -> Answer:
     """`typed_as`: the name that decides the type, if another one than its own."""
     shown = asked.query.get("filename") or name.decode("utf-8", "replace")
@@ -87,7 +87,7 @@ async def _file(
     return await answer_file(view, asked, found, headers, typed_as or shown)
 
 
-async def _json(view: View, asked: Asked, found: Resolved, headers: dict[str, str], name: bytes) -> Answer:
+async def _json(view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str], name: bytes) -> Answer:
     """A file of JSON as what it is, whatever its name; nothing else of UnixFS is JSON or CBOR (IPIP-524)."""
     if asked.form is Form.CBOR or not found.node.is_file or not await is_json(view, found, name):
         raise GatewayError(406, f"this is UnixFS and no {asked.form.value}; ?format=raw gives the block")
@@ -95,7 +95,7 @@ async def _json(view: View, asked: Asked, found: Resolved, headers: dict[str, st
     return await _file(view, asked, found, headers, name, JSON_NAME)
 
 
-async def _directory(view: View, asked: Asked, found: Resolved, headers: dict[str, str]) -> Answer:
+async def _directory(view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str]) -> Answer:
     if not asked.path.endswith("/"):
         # The path begins with /ipfs/, so it cannot be taken for another host.
         location = escape_path(asked.path) + "/" + (f"?{asked.raw_query}" if asked.raw_query else "")
@@ -118,7 +118,7 @@ async def _directory(view: View, asked: Asked, found: Resolved, headers: dict[st
     return await begin(headers, write_listing(view, asked, found))
 
 
-async def _tar(view: View, asked: Asked, found: Resolved, headers: dict[str, str]) -> Answer:
+async def _tar(view: View, asked: ContentRequest, found: Resolved, headers: dict[str, str]) -> Answer:
     text = cids.to_text(found.cid)
     headers["etag"] = f'W/"{text}.x-tar"'
     headers["content-type"] = "application/x-tar"

@@ -47,7 +47,7 @@ TYPES: Final[Mapping[str, Form]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ContentRequest:
     method: str
     path: str
     """Decoded, from `/ipfs/` on."""
@@ -121,7 +121,7 @@ def read_query(scope: Scope) -> dict[str, str]:
         raise GatewayError(400, f"more than {_QUERY_FIELDS_MAX} parameters") from None
 
 
-def read_content_request(scope: Scope) -> Asked:
+def read_content_request(scope: Scope) -> ContentRequest:
     """Of a path that begins with /ipfs/. Raises GatewayError 400 or 406."""
     path = unquote(scope["raw_path"].decode("latin-1").partition("?")[0], errors="surrogateescape")
     query, headers = read_query(scope), read_headers(scope)
@@ -139,7 +139,7 @@ def read_content_request(scope: Scope) -> Asked:
     if len(names) > DAG_DEPTH_MAX:
         raise GatewayError(400, f"a path of more than {DAG_DEPTH_MAX} parts")
     form, by_accept = choose_form(query, headers.get("accept", ""))
-    return Asked(
+    return ContentRequest(
         scope["method"], path, scope["query_string"].decode("latin-1"), query, headers, root, names, form, by_accept
     )
 

@@ -17,12 +17,12 @@ from ralnode.dag.trustless import Format, GatewayError, GatewayRequest, parse_re
 from ralnode_gateway_ipfs.answer import HEADER_CHARS_MAX, Answer, Body, CutShortError, begin, disposition
 from ralnode_gateway_ipfs.blocks import View, local_block, resolve_path
 from ralnode_gateway_ipfs.files import answer_bytes
-from ralnode_gateway_ipfs.request import Asked, Form, escape_path
+from ralnode_gateway_ipfs.request import ContentRequest, Form, escape_path
 
 _WRITE_BYTES: Final = 256 * 1024
 
 
-async def answer_trustless(node: NodeApi, asked: Asked, *, local_only: bool) -> Answer:
+async def answer_trustless(node: NodeApi, asked: ContentRequest, *, local_only: bool) -> Answer:
     """Raises GatewayError."""
     wanted = _parse(asked)
     local_only = local_only or asked.is_head
@@ -41,14 +41,14 @@ async def answer_trustless(node: NodeApi, asked: Asked, *, local_only: bool) -> 
     return answer_bytes(asked, headers, block)
 
 
-def _parse(asked: Asked) -> GatewayRequest:
+def _parse(asked: ContentRequest) -> GatewayRequest:
     if asked.form is Form.CAR:
         path = asked.path.rstrip("/")
         return replace(parse_request(path, asked.query, asked.headers), path=asked.names)
     return GatewayRequest(asked.root, [], Format.RAW)
 
 
-def _headers(wanted: GatewayRequest, asked: Asked, roots: list[bytes]) -> Mapping[str, str]:
+def _headers(wanted: GatewayRequest, asked: ContentRequest, roots: list[bytes]) -> Mapping[str, str]:
     headers = wanted.headers()
     path = escape_path(asked.path)
     if len(path) <= HEADER_CHARS_MAX:

@@ -28,7 +28,7 @@ from ralnode_gateway_s3.errors import S3Error, translated
 from ralnode_gateway_s3.headers import check_honoured, from_query
 from ralnode_gateway_s3.lists import Lists
 from ralnode_gateway_s3.objects import Objects
-from ralnode_gateway_s3.request import Asked, read_request
+from ralnode_gateway_s3.request import S3Request, read_request
 from ralnode_gateway_s3.signature import Signed, Signer, check, read_claim
 from ralnode_gateway_s3.tagging import Tagging
 from ralnode_gateway_s3.uploads import Uploads
@@ -103,7 +103,7 @@ class App:
         except RalnodeError as error:
             self._log.warning("a download by S3 was cut off: %s", error)  # returning early closes the connection
 
-    async def _answer(self, signed: Signed, asked: Asked, sent: Body) -> Response:
+    async def _answer(self, signed: Signed, asked: S3Request, sent: Body) -> Response:
         """Raises S3Error."""
         program, signer = self._sign_in(signed)
         if hoisted := from_query(signed.query):
@@ -131,7 +131,7 @@ class App:
             )
         return program, check(signed, claim, program.secret)
 
-    def _operation(self, asked: Asked) -> tuple[str, Operation]:
+    def _operation(self, asked: S3Request) -> tuple[str, Operation]:
         about = "upload" if "uploadId" in asked.query else "file"
         if not asked.key:
             about = "bucket" if asked.bucket else "pool"

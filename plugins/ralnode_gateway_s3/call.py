@@ -15,12 +15,12 @@ from ralnode.api import ProgramKey
 from ralnode_gateway_s3 import xml
 from ralnode_gateway_s3.body import SignedBody
 from ralnode_gateway_s3.errors import S3Error
-from ralnode_gateway_s3.request import Asked
+from ralnode_gateway_s3.request import S3Request
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    asked: Asked
+    asked: S3Request
     program: ProgramKey
     body: SignedBody
     keys: Callable[[], Mapping[str, ProgramKey]]

@@ -20,7 +20,7 @@ from ralnode_gateway_s3.buckets import Buckets
 from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import latin
-from ralnode_gateway_s3.request import Asked
+from ralnode_gateway_s3.request import S3Request
 
 Rule: TypeAlias = Mapping[str, Sequence[str]]
 """The texts of a CORSRule, by the names of their elements."""
@@ -56,7 +56,7 @@ class Cors:
         await self._buckets.change(call, partial(_with_rules, rules=()))
         return Response(status_code=204)
 
-    async def preflight(self, asked: Asked) -> Response:
+    async def preflight(self, asked: S3Request) -> Response:
         """Answer a browser's OPTIONS, which is never signed. Raises S3Error."""
         method = asked.headers.get("access-control-request-method", "")
         if not (asked.headers.get("origin") and method):
@@ -66,11 +66,11 @@ class Cors:
             raise S3Error("AccessForbidden", "No CORS rule allows this request")
         return Response(headers=found)
 
-    async def headers_for(self, asked: Asked) -> dict[str, str]:
+    async def headers_for(self, asked: S3Request) -> dict[str, str]:
         """Return the headers that let a page read the answer to its request, be that a refusal."""
         return await self._allowing(asked, asked.method, ())
 
-    async def _allowing(self, asked: Asked, method: str, names: Sequence[str]) -> dict[str, str]:
+    async def _allowing(self, asked: S3Request, method: str, names: Sequence[str]) -> dict[str, str]:
         origin = asked.headers["origin"]
         try:
             rules = _rules_of(await self._buckets.facts(await self._tree.resolve(asked.bucket)))

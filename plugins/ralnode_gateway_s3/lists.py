@@ -14,7 +14,7 @@ from ralnode_gateway_s3.call import Call, answer
 from ralnode_gateway_s3.errors import S3Error
 from ralnode_gateway_s3.facts import modified_ms
 from ralnode_gateway_s3.listing import KEYS_MAX, Entry, Page, common_prefix, keys
-from ralnode_gateway_s3.request import Asked
+from ralnode_gateway_s3.request import S3Request
 from ralnode_gateway_s3.xml import Node, iso_date
 
 
@@ -121,7 +121,7 @@ class Lists:
 class _Form:
     """What all kinds of lists are asked, and how their parts are written."""
 
-    def __init__(self, asked: Asked) -> None:
+    def __init__(self, asked: S3Request) -> None:
         """Raises S3Error."""
         self.bucket = asked.bucket
         self.prefix = asked.query.get("prefix", "")

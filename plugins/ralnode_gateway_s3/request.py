@@ -39,7 +39,7 @@ _OF_LIST: Final = frozenset({"metadata"})
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class S3Request:
     method: str
     bucket: str
     """Empty: all of them."""
@@ -85,7 +85,7 @@ class Asked:
                 raise S3Error("InvalidArgument", f"{name} must be UTF-8") from None
 
 
-def read_request(scope: Mapping[str, Any]) -> tuple[Signed, Asked]:
+def read_request(scope: Mapping[str, Any]) -> tuple[Signed, S3Request]:
     """What was signed, and what it means. Raises S3Error."""
     headers: dict[str, str] = {}
     for name, value in scope["headers"]:
@@ -111,4 +111,4 @@ def read_request(scope: Mapping[str, Any]) -> tuple[Signed, Asked]:
         parts -= _OF_POOL
     if parts & {"list-type", "versions"}:
         parts -= _OF_LIST
-    return signed, Asked(scope["method"], bucket, key, query, headers, "&".join(sorted(parts)))
+    return signed, S3Request(scope["method"], bucket, key, query, headers, "&".join(sorted(parts)))

@@ -19,20 +19,20 @@ from ralnode.api import Metric, NodeApi, RalnodeError
 from ralnode.api.safety import is_safe
 from ralnode_ui_web import metrics
 from ralnode_ui_web.actions import Changing
-from ralnode_ui_web.auth_views import Signing
+from ralnode_ui_web.auth_views import AuthViews
 from ralnode_ui_web.compat import OldRoutes
 from ralnode_ui_web.content import Contents
 from ralnode_ui_web.files import Files
 from ralnode_ui_web.guard import Guard, log_failure
 from ralnode_ui_web.hosts import Hosts
-from ralnode_ui_web.json_api import Facts
-from ralnode_ui_web.key_views import Connecting
-from ralnode_ui_web.link_views import Visiting
+from ralnode_ui_web.json_api import JsonApi
+from ralnode_ui_web.key_views import KeyViews
+from ralnode_ui_web.link_views import LinkViews
 from ralnode_ui_web.linking import Linking
 from ralnode_ui_web.options import WebOptions
 from ralnode_ui_web.pages import make_templates
 from ralnode_ui_web.replies import NO_STORE, Replies, Trouble, trouble_of
-from ralnode_ui_web.status_views import Looking
+from ralnode_ui_web.status_views import StatusViews
 from ralnode_ui_web.uploading import Uploading
 from ralnode_ui_web.visitors import Authenticator
 from ralnode_ui_web.watched import WatchedFolders
@@ -52,20 +52,20 @@ class Site:
         self._node = node
         templates = make_templates()
         self._replies = Replies(templates)
-        self._looking = Looking(node, options, templates, self._replies)
+        self._looking = StatusViews(node, options, templates, self._replies)
         self._contents = Contents(node)
         parts = (
             self._looking,
-            Signing(node, auth, self._replies, password_changed),
-            Connecting(node, self._replies),
+            AuthViews(node, auth, self._replies, password_changed),
+            KeyViews(node, self._replies),
             Linking(node, self._replies),
-            Visiting(node, self._replies, options.files_shown),
+            LinkViews(node, self._replies, options.files_shown),
             Uploading(node, self._replies),  # before the pattern /actions/{action}
             Changing(node, self._replies),
             self._contents,
             Files(node, self._looking, self._replies, options.files_shown),
             WatchedFolders(node, self._replies),
-            Facts(node),
+            JsonApi(node),
             OldRoutes(node),
         )
         self.routes = [

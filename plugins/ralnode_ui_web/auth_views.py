@@ -27,7 +27,7 @@ from ralnode_ui_web.visitors import Authenticator, Visitor
 from ralnode_ui_web.words import sentence
 
 
-class Signing:
+class AuthViews:
     """`password_changed` is called when the page may have to move (see server.py)."""
 
     def __init__(

@@ -22,14 +22,14 @@ from ralnode_ui_web.fragments import View
 from ralnode_ui_web.media import TEXT, type_of
 from ralnode_ui_web.past import read_past, zone_name
 from ralnode_ui_web.replies import Replies, go_to, trouble_of
-from ralnode_ui_web.status_views import Looking
+from ralnode_ui_web.status_views import StatusViews
 from ralnode_ui_web.words import address, clock, listed, natural, sentence, version
 
 
 class Files:
     """Routes /files, /trash, /settings, /why and /damaged."""
 
-    def __init__(self, node: NodeApi, looking: Looking, replies: Replies, files_shown: int) -> None:
+    def __init__(self, node: NodeApi, looking: StatusViews, replies: Replies, files_shown: int) -> None:
         self._files_shown = files_shown
         self._node = node
         self._looking = looking

@@ -22,7 +22,7 @@ _CACHE_FACTOR = 10
 _CACHE_SECONDS_MAX = 1.0
 
 
-class Facts:
+class JsonApi:
     """Caches the status for ten times as long as it took to compute, so that frequent requests stay cheap."""
 
     def __init__(self, node: NodeApi) -> None:

@@ -16,7 +16,7 @@ from ralnode_ui_web.words import sentence
 _SCOPES: Final = {"write": "read and write", "read": "only read"}
 
 
-class Connecting:
+class KeyViews:
     """Routes under /account/keys; the guard admits only admins there."""
 
     def __init__(self, node: NodeApi, replies: Replies) -> None:

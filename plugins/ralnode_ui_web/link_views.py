@@ -38,7 +38,7 @@ _PROBLEMS: Final = {
 _LOG: Final = logging.getLogger("ralnode.ui web")
 
 
-class Visiting:
+class LinkViews:
     """The route /s/SECRET/PATH, which the guard lets anybody read."""
 
     def __init__(self, node: NodeApi, replies: Replies, files_shown: int) -> None:

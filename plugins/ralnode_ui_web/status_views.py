@@ -33,7 +33,7 @@ _BEAT_SECONDS: Final = 2.0
 """Between signs of life in a stream: a page that misses two of them says that its node does not answer (page.js)."""
 
 
-class Looking:
+class StatusViews:
     def __init__(self, node: NodeApi, options: WebOptions, templates: Environment, replies: Replies) -> None:
         self.live = Live(node, _LOG)
         self._node = node
