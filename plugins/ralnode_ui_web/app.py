@@ -52,10 +52,10 @@ class Site:
         self._node = node
         templates = make_templates()
         self._replies = Replies(templates)
-        self._looking = StatusViews(node, options, templates, self._replies)
+        self._status_views = StatusViews(node, options, templates, self._replies)
         self._contents = Contents(node)
         parts = (
-            self._looking,
+            self._status_views,
             AuthViews(node, auth, self._replies, password_changed),
             KeyViews(node, self._replies),
             Linking(node, self._replies),
@@ -63,7 +63,7 @@ class Site:
             Uploading(node, self._replies),  # before the pattern /actions/{action}
             Changing(node, self._replies),
             self._contents,
-            Files(node, self._looking, self._replies, options.files_shown),
+            Files(node, self._status_views, self._replies, options.files_shown),
             WatchedFolders(node, self._replies),
             JsonApi(node),
             OldRoutes(node),
@@ -88,10 +88,10 @@ class Site:
 
     async def start(self) -> None:
         self._contents.thumbnails.start()
-        await self._looking.start()
+        await self._status_views.start()
 
     async def stop(self) -> None:
-        await self._looking.stop()
+        await self._status_views.stop()
         await self._contents.thumbnails.stop()
 
     async def root(self, _request: Request) -> Response:

@@ -29,10 +29,10 @@ from ralnode_ui_web.words import address, clock, listed, natural, sentence, vers
 class Files:
     """Routes /files, /trash, /settings, /why and /damaged."""
 
-    def __init__(self, node: NodeApi, looking: StatusViews, replies: Replies, files_shown: int) -> None:
+    def __init__(self, node: NodeApi, status_views: StatusViews, replies: Replies, files_shown: int) -> None:
         self._files_shown = files_shown
         self._node = node
-        self._looking = looking
+        self._status_views = status_views
         self._replies = replies
 
     def routes(self) -> list[Route]:
@@ -64,7 +64,7 @@ class Files:
         lines = found.entries[:FOUND_MAX] if query.text else found.entries
         sized = await with_sizes(self._node, path, lines, known=tops)
         rows = (row_of(path, line, tops.get(line.path)) for line in sized if is_listed(line))
-        return self._looking.tab(
+        return self._status_views.tab(
             request, "folder.html", View("files", path.partition("/")[0]), path=path, above=above(path),
             listed=page_of(rows, query, self._files_shown), next="" if query.text else found.next, orders=ORDER_NAMES,
             zone=zone_name(), has_past=not found.is_fixed,
@@ -76,7 +76,7 @@ class Files:
         """Show a folder as it was. If nothing is kept from then, another day can be chosen."""
         path, parts = query.path, query.path.split("/")
         show = partial(
-            self._looking.tab, request, "past.html", View("files", parts[0]), path=path, query=query, orders=ORDER_NAMES,
+            self._status_views.tab, request, "past.html", View("files", parts[0]), path=path, query=query, orders=ORDER_NAMES,
             folders=["/".join(parts[:count]) for count in range(1, len(parts))], zone=zone_name(),
         )  # fmt: skip
         try:
@@ -141,7 +141,7 @@ class Files:
         before, mtime_ms, after = await self._beside(path)
         asked = {holder.node for holder in found.holders}
         entries = {entry.name: entry for entry in self._node.status().entries}
-        return self._looking.tab(
+        return self._status_views.tab(
             request, "file.html", View("files", path.partition("/")[0]), path=path, above=above(path), file=found, versions=versions,
             before=before, after=after, changed_ms=mtime_ms or found.changed_unix_ms,
             state=state(entries[path]) if path in entries else None, type=type_of(path), text=await self._text(path),
